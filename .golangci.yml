@@ -19,7 +19,7 @@ linters:
     - usestdlibvars
     - wastedassign
   settings:
-    # The three rings: pure <- tiers <- edges. See docs/tour.md.
+    # The three rings: pure <- tiers <- edges. See docs/develop/architecture.md.
     depguard:
       rules:
         pure:

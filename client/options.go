@@ -53,7 +53,7 @@ func defaults() options {
 // WithTransport replaces the connections, in tests and simulations.
 func WithTransport(t Transport) Option { return func(o *options) { o.transport = t } }
 
-// WithToken logs in at clusters that have users (docs/security.md). Keep tokens in files
+// WithToken logs in at clusters that have users (docs/operate/security.md). Keep tokens in files
 // or the environment, not in code.
 func WithToken(token string) Option { return WithTokenSource(func() string { return token }) }
 
@@ -164,7 +164,7 @@ func (l *lockedRand) float() float64 {
 	return l.r.Float64()
 }
 
-// Transport connects to AllocSvrs. The default speaks lean frames (docs/frames.md).
+// Transport connects to AllocSvrs. The default speaks lean frames (docs/reference/frames.md).
 type Transport interface {
 	// Dial makes a connection without waiting for it to be up.
 	Dial(addr string) (Conn, error)

@@ -1,6 +1,6 @@
 // Package ids makes the ids that are no stream's numbers: Snowflake ids, ranges
 // (as Leaf's segments), time-slot ids and session ids. They are made in the
-// caller's process; docs/choosing.md says which to take for what.
+// caller's process; docs/use/ids.md says which to take for what.
 //
 // # Why no id is made twice
 //

@@ -13,7 +13,7 @@ import (
 )
 
 // cutover is the Redis port's forward. While a cut-over is on it has its keys counted where
-// they count: docs/decisions/036.
+// they count: docs/develop/decisions.md#redis-cutover.
 type cutover struct {
 	// here counts in this cluster.
 	here  redis.Forward

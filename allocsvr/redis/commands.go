@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-// command is one that clients may send; docs/redis.md has them all.
+// command is one that clients may send; docs/reference/redis.md has them all.
 type command struct {
 	run func(c *client, args [][]byte) verdict
 	// least and most arguments after the name; most < 0: any number.

@@ -1,5 +1,5 @@
 // Package redis lets clients of Redis use an AllocSvr: INCR and INCRBY
-// allocate, GET and MGET read. docs/redis.md has all commands, and how they differ
+// allocate, GET and MGET read. docs/reference/redis.md has all commands, and how they differ
 // from those of Redis; a new one belongs there, in the table of commands.go, and in
 // that of package access, which says who may use it.
 //

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// example is a line of the tables in docs/redis.md.
+// example is a line of the tables in docs/reference/redis.md.
 type example struct {
 	line        int
 	names       []string
@@ -27,7 +27,7 @@ type example struct {
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
 func examples(t *testing.T) (all []example) {
-	b, err := os.ReadFile("../../docs/redis.md")
+	b, err := os.ReadFile("../../docs/reference/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestTheTableHasEveryCommand(t *testing.T) {
 	}
 	for name := range commands {
 		if !told[name] {
-			t.Errorf("docs/redis.md does not tell of %s", name)
+			t.Errorf("docs/reference/redis.md does not tell of %s", name)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (e example) try(t *testing.T, network, addr string, want []string) {
 		got := reply(t, c, r, command)
 		begin, cut := strings.CutSuffix(want[i], "…")
 		if got != want[i] && !(cut && strings.HasPrefix(got, begin)) {
-			t.Errorf("docs/redis.md:%d: %s: %s, want %s", e.line, command, got, want[i])
+			t.Errorf("docs/reference/redis.md:%d: %s: %s, want %s", e.line, command, got, want[i])
 		}
 	}
 }
@@ -161,7 +161,7 @@ func reply(t *testing.T, c net.Conn, r *bufio.Reader, command string) string {
 	return got
 }
 
-// readReply reads a reply and writes it as docs/redis.md does.
+// readReply reads a reply and writes it as docs/reference/redis.md does.
 func readReply(r *bufio.Reader) (string, error) {
 	line, err := r.ReadString('\n')
 	if err != nil {

@@ -59,7 +59,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 	return r
 }
 
-// The table of docs/steps.md; run with -v.
+// The table of docs/operate/steps.md; run with -v.
 func TestStepPoliciesOnTheChatTrace(t *testing.T) {
 	tr, err := testdata.ChatTrace()
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 )
 
 // lossAllowed is the most that may be lost of the key by what was declared at some
-// time (G4), as docs/steps.md promises it: for each loss before, a step, and what
+// time (G4), as docs/operate/steps.md promises it: for each loss before, a step, and what
 // the largest call asked for that then waited for a raise, or had given that up;
 // the numbers of calls whose answer nobody received, and what an operator raised
 // the counters by.

@@ -15,7 +15,7 @@ import (
 
 // Faults of several machines at once. No protocol heals all of them by itself: where data
 // is gone or old nobody may be served, until the operator has done what
-// docs/operations.md says. That is done here, and the run goes on.
+// docs/operate/recovery.md says. That is done here, and the run goes on.
 
 // An old copy of an AllocSvr's shared memory is put back, some after a reboot. It is found
 // out by whoever remembers more: the leader that heard the last heartbeats, so it must live.

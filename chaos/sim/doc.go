@@ -24,7 +24,7 @@
 // Faults also hit several machines at once: disks that are empty or old, stores that would
 // found a Set of their own, all AllocSvrs of a Set (disasters.go); stores are replaced and
 // leases change their length meanwhile (operator.go). Where a closed Set is the right outcome,
-// the run does what docs/operations.md tells the operator, and goes on.
+// the run does what docs/operate/recovery.md tells the operator, and goes on.
 //
 // Every fourth seed of the random runs is a cluster of two Sets, with StoreSvrs and
 // AllocSvrs each, between which ranges go there and back beside all other faults

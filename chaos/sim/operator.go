@@ -107,7 +107,7 @@ func injectReplaceStore(x *nemesis) bool {
 	return true
 }
 
-// replaceStore does what docs/operations.md says: the new store has no peers in its
+// replaceStore does what docs/operate/recovery.md says: the new store has no peers in its
 // configuration and is let in, and the old one goes, with its disk.
 func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	c := x.c

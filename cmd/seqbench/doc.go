@@ -2,7 +2,7 @@
 // anything that speaks the Redis protocol, and checks each number that it gets.
 //
 // One program drives all targets with the same callers, keys and clocks, so
-// that the ratio of two runs says something. See docs/performance.md.
+// that the ratio of two runs says something. See docs/reference/performance.md.
 //
 // Verification (verify.go) is for every key and needs 32 bytes a key: every
 // number is above all those that were there before its call began, and in the

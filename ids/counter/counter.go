@@ -10,7 +10,7 @@ import (
 )
 
 // Of gives the counters of a space of names. They are named ids/…. A space of their own
-// with small steps is best (docs/steps.md): then the loss of a machine costs least.
+// with small steps is best (docs/operate/steps.md): then the loss of a machine costs least.
 func Of(c *client.Client, space string) ids.Counter { return counter{c, space} }
 
 type counter struct {

@@ -16,7 +16,7 @@ type boottime struct{ fn uintptr }
 // Boottime is CLOCK_BOOTTIME, the clock of production: CLOCK_MONOTONIC, which
 // package time uses, stands still while the machine is suspended.
 //
-// Where the kernel offers it, it is read without a system call (docs/decisions/017).
+// Where the kernel offers it, it is read without a system call (docs/develop/decisions.md#lease-clock).
 func Boottime() Clock { return boottime{probedVDSO()} }
 
 // probedVDSO is the vDSO's function if it has shown to be right, else 0.

@@ -1,5 +1,5 @@
 // Package frames is lean frames: what the SDK and an AllocSvr say to each other. It
-// has the form, and both ends of a connection. docs/frames.md describes the form for
+// has the form, and both ends of a connection. docs/reference/frames.md describes the form for
 // clients in any language.
 //
 // Client is the one end; Service has the other for a server's connections that began

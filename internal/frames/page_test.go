@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// What docs/frames.md shows to those who write other clients is what is sent.
+// What docs/reference/frames.md shows to those who write other clients is what is sent.
 func TestTheExampleOfThePageIsWhatIsSent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/frames.md")
+	page, err := os.ReadFile("../../docs/reference/frames.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,5 +13,5 @@
 // restored or is another one, is never asked for a number: ErrLost. An error says by its code
 // whether a number may have been counted that nobody got.
 //
-// docs/decisions/036 has why nothing is given twice, or left out, on the way and back.
+// docs/develop/decisions.md#redis-cutover has why nothing is given twice, or left out, on the way and back.
 package marks

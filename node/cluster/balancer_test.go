@@ -14,13 +14,13 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-// The balancer of docs/redis.md, as it stands there but for the addresses.
+// The balancer of docs/reference/redis.md, as it stands there but for the addresses.
 func TestAPlainRedisClientGoesOnBehindTheBalancer(t *testing.T) {
 	program, err := exec.LookPath("haproxy")
 	if err != nil {
 		t.Skip("haproxy is not on the PATH: Debian's package of that name has it")
 	}
-	page, err := os.ReadFile("../../docs/redis.md")
+	page, err := os.ReadFile("../../docs/reference/redis.md")
 	if err != nil {
 		t.Fatal(err)
 	}

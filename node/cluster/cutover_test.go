@@ -123,14 +123,14 @@ func TestACutoverUnderLoadThereAndBack(t *testing.T) {
 	// A node that is killed is back before its keys are given to another one, which would cost numbers.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})
 	// The commands are those of the page.
-	page, err := os.ReadFile("../../docs/cutover.md")
+	page, err := os.ReadFile("../../docs/use/cutover.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	seqctl := func(line string) {
 		t.Helper()
 		if !strings.Contains(string(page), "$ seqctl cutover "+line+"\n") {
-			t.Errorf("docs/cutover.md does not have %q", line)
+			t.Errorf("docs/use/cutover.md does not have %q", line)
 		}
 		c := exec.Command("sh", "-c", "seqctl cutover "+strings.ReplaceAll(line, "10.0.0.5:6379", old.Addr))
 		c.Env = append(os.Environ(), "PATH="+p.opts.Bin+":"+os.Getenv("PATH"), "SEQ_SERVER="+strings.Join(p.Addrs(), ","))

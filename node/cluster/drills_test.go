@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// drill runs the commands of a page of docs/operations.md against real processes.
+// drill runs the commands of a page of docs/operate/recovery.md against real processes.
 type drill struct {
 	t *testing.T
 	p *Processes
@@ -58,7 +58,7 @@ var drilled = []string{
 
 func guide(t *testing.T) string {
 	t.Helper()
-	b, err := os.ReadFile("../../docs/operations.md")
+	b, err := os.ReadFile("../../docs/operate/recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 const deaf = 200 * time.Millisecond
 
 // The same clients use INCR, and lose the machine that counts, with redis-server and with this
-// cluster. docs/redis.md has the outcome.
+// cluster. docs/reference/performance.md has the outcome.
 func TestALostMachineBesideRedis(t *testing.T) {
 	twice, numbers := loseRedisMaster(t, false)
 	t.Logf("redis-server, its replica kept up: %d of %d numbers given twice", twice, numbers)

@@ -21,9 +21,9 @@ var runs = map[string]string{
 	"csharp": "mcs -r:System.Net.Http.dll -out:FILE.exe FILE && mono FILE.exe",
 }
 
-// The programs of docs/languages.md, as they stand there but for the ports.
+// The programs of docs/use/languages.md, as they stand there but for the ports.
 func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
-	page, err := os.ReadFile("../../docs/languages.md")
+	page, err := os.ReadFile("../../docs/use/languages.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 
 // The keys of 128 neighbouring positions are one entry of the file: a tree
 // of blocks is shallow and small, and a flush of scattered keys finds several of
-// them in each (docs/decisions/029). Several fit in a page. Names, whose positions are
+// them in each (docs/develop/decisions.md#block-storage). Several fit in a page. Names, whose positions are
 // hashes, have no neighbours; each has a block of its own.
 //
 // A block has its keys in order, each as

@@ -5,7 +5,7 @@
 //   - A heartbeat is acknowledged only after leadership was verified following its
 //     receipt, and never once the leader has decided that the lease ran out. Raft counts
 //     answers that were under way already, hence RaftTimeout ≤ 2 margins
-//     (docs/decisions/021).
+//     (docs/develop/decisions.md#lease-timing).
 //   - A new leader acts only after it has applied all that was ever committed, and expires
 //     no owner that it has not heard from before TTL + margin.
 //   - It only proposes: the state machine may refuse.

@@ -107,7 +107,7 @@ func (h *host) awaitFounding() {
 		if round >= askQuietly && why != told {
 			told = why
 			h.log.Warn("the Set is not founded from this empty directory", zap.String("why", why),
-				zap.String("remedy", `if no leader comes, since most of the stores lost their disks: put the last disks back, or do as "Two of three stores are lost" in docs/operations.md says`))
+				zap.String("remedy", `if no leader comes, since most of the stores lost their disks: put the last disks back, or do as "Two of three stores are lost" in docs/operate/recovery.md says`))
 		}
 		if !h.pause(askPause) {
 			return

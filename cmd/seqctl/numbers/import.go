@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 )
 
-// nameSpace is where the Redis port has text keys; see docs/redis.md.
+// nameSpace is where the Redis port has text keys; see docs/reference/redis.md.
 const nameSpace = "conv"
 
 type importing struct {

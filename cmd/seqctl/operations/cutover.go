@@ -35,7 +35,7 @@ word: how far it is, and what comes next. The steps are
   back    they count there again, at exactly the next number
   end     nothing is asked of the old server any more
 
-Each can be repeated. docs/cutover.md has the conditions. The password of the old server
+Each can be repeated. docs/use/cutover.md has the conditions. The password of the old server
 is taken from REDIS_PASSWORD.`,
 		Example: `  seqctl cutover start --redis 10.0.0.5:6379 --pattern 'seq:*'
   seqctl cutover

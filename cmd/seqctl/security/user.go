@@ -17,7 +17,7 @@ func UserCommand(a *app.App) *cobra.Command {
 		Use:   "user",
 		Short: "Say who may do what",
 		Long: `Say who may do what. Without any user everybody may do everything; with the first
-one nobody may do anything without a login. See docs/security.md for how to get there
+one nobody may do anything without a login. See docs/operate/security.md for how to get there
 without a gap.`,
 		Example: `  seqctl user add ann --role admin > ann.token
   seqctl --token-file ann.token user add im --role allocate --space conv > im.token
