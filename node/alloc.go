@@ -32,7 +32,10 @@ type AllocConfig struct {
 	// Alloc's from the call on, also when it fails.
 	RPC, Admin, Redis, HTTP net.Listener
 	// AdminAddr is how others reach Admin; empty: by the host by which they reach RPC.
-	AdminAddr     string
+	AdminAddr string
+	// AdminOnRPC makes the client port serve Admin and SetAdmin too, under the same roles.
+	// If nil, it does so when all listeners are on loopback.
+	AdminOnRPC    *bool
 	RedisPassword string
 	// Certs secure all ports and connections; nil: they are plain.
 	Certs *certs.Own
@@ -103,7 +106,11 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
 	opts.Admin, opts.Ready = cfg.AdminAddr, a.Ready
-	if a.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{Seq: a.Server, GRPCSeq: &everyKey{Server: a.Server, sdk: a.forward.client}, Ids: a.ids}, opts); err != nil {
+	services := rpc.Services{Seq: a.Server, GRPCSeq: &everyKey{Server: a.Server, sdk: a.forward.client}, Ids: a.ids}
+	if cfg.servesAdminOnRPC() {
+		services.Admin, services.SetAdmin = a.admin, a.admin
+	}
+	if a.rpc, err = rpc.Serve(cfg.RPC, services, opts); err != nil {
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.rpc.Stop) })

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -40,6 +41,9 @@ type AllocSvr struct {
 	Log                         Log
 	// SpaceSettings is Spaces, read.
 	SpaceSettings map[string]allocsvr.SpaceConfig
+	// AdminOnRPC is the setting admin_on_rpc; nil for auto.
+	AdminOnRPC *bool
+	adminOnRPC string
 }
 
 // Declare declares the keys.
@@ -49,6 +53,8 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	for _, e := range c.endpoints() {
 		e.declare(fs)
 	}
+	fs.StringVar(&c.adminOnRPC, "admin-on-rpc", "auto", "serve admin RPCs on the client port too: true, false, or auto (if the node listens on loopback only)")
+	fs.Lookup("admin-on-rpc").NoOptDefVal = "true"
 	fs.StringVar(&c.RedisPassword, "redis-password", "", "password that Redis clients must give; empty for none")
 	Secret(fs, "redis-password")
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
@@ -94,6 +100,11 @@ func (c *AllocSvr) Check(k *Keys) error {
 	add(checkName(k, "node", c.Node)...)
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
+	}
+	if on, err := strconv.ParseBool(c.adminOnRPC); err == nil {
+		c.AdminOnRPC = &on
+	} else if c.adminOnRPC != "auto" && c.adminOnRPC != "" {
+		add(k.Problem("admin-on-rpc", "%q: want true, false or auto", c.adminOnRPC))
 	}
 	if len(c.Stores) == 0 {
 		add(k.Problem("stores", "at least one is needed: the RPC addresses of the Set's StoreSvrs"))
