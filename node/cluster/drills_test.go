@@ -52,8 +52,8 @@ var (
 
 // drilled are the pages that these tests run.
 var drilled = []string{
-	"A disk is replaced", "Back up and restore", "All stores are lost", "Two of three stores are lost", "Old copies were put back",
-	"A Set is lost", "The first of several Sets is lost", "Stores that differ",
+	"Replace a store's disk", "Back up and restore", "All stores are lost", "Two of three stores are lost", "Stores were started from stale data",
+	"A Set is lost", "The first of several Sets is lost", "Replicas have diverged",
 }
 
 func guide(t *testing.T) string {
@@ -70,7 +70,7 @@ func TestEveryDrillOfTheGuideIsRun(t *testing.T) {
 	var titles []string
 	for _, at := range pageTitle.FindAllStringSubmatchIndex(text, -1) {
 		page, _, _ := strings.Cut(text[at[1]:], "\n##")
-		if title := text[at[2]:at[3]]; consoleBlock.MatchString(page) && title != "Founding a cluster" {
+		if title := text[at[2]:at[3]]; consoleBlock.MatchString(page) {
 			titles = append(titles, title)
 		}
 	}
@@ -219,7 +219,7 @@ func TestDrillsOfLostStores(t *testing.T) {
 	d.run("Two of three stores are lost")
 	d.issue(80, 3000)
 
-	d.run("Stores that differ")
+	d.run("Replicas have diverged")
 	d.issue(90, 3000)
 }
 
@@ -235,7 +235,7 @@ func TestDrillOfANewDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d.run("A disk is replaced")
+	d.run("Replace a store's disk")
 	// It counts: the other two are a majority only with it.
 	d.stop(d.p.Stores[:1])
 	d.issue(60, 30_000)
@@ -261,7 +261,7 @@ func TestDrillOfOldCopies(t *testing.T) {
 	}
 	d.start(d.p.Stores)
 	d.awaitClosed()
-	d.run("Old copies were put back")
+	d.run("Stores were started from stale data")
 	d.issue(70, 100)
 }
 
