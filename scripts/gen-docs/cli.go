@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+const cliIntro = "# Command-line reference\n\n" +
+	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
+	"Global flags are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
+
+// cliPage builds the binaries into dir and collects their help: their command
+// trees are in main packages, which cannot be imported.
+func cliPage(ctx context.Context, dir string) (string, error) {
+	binaries := []string{"seqctl", "seqsvr", "seqbench", "seqchaos"}
+	if err := cluster.BuildPrograms(ctx, dir, binaries...); err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	b.WriteString(cliIntro)
+	for _, name := range binaries {
+		if err := writeHelp(ctx, &b, dir, []string{name}); err != nil {
+			return "", err
+		}
+	}
+	return b.String(), nil
+}
+
+// writeHelp writes the help of a command and of all commands below it.
+func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []string) error {
+	title := strings.Join(command, " ")
+	cmd := exec.CommandContext(ctx, filepath.Join(dir, command[0]), slices.Concat(command[1:], []string{"--help"})...)
+	cmd.Env = []string{} // SEQ_SERVER and others would change the defaults shown
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%s --help: %w: %s", title, err, out)
+	}
+	help, _, _ := strings.Cut(string(out), "\nGlobal Flags:\n")
+	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
+	for _, sub := range subcommands(help) {
+		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// subcommands returns the commands that a help text lists, except Cobra's own.
+func subcommands(help string) (names []string) {
+	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
+	list, _, _ = strings.Cut(list, "\n\n")
+	for line := range strings.Lines(list) {
+		if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); name != "help" && name != "completion" {
+			names = append(names, name)
+		}
+	}
+	return names
+}

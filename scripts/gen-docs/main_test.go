@@ -1,0 +1,30 @@
+package main
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func TestCheckReportsAStalePageWithoutChangingIt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "page.md")
+	if update(path, "old", true) == nil {
+		t.Error("a missing page passed the check")
+	}
+	if err := update(path, "old", false); err != nil {
+		t.Fatal(err)
+	}
+	if update(path, "new", true) == nil {
+		t.Error("a stale page passed the check")
+	}
+	if err := update(path, "old", true); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestSubcommands(t *testing.T) {
+	got := subcommands("Usage:\n  x [command]\n\nAvailable Commands:\n  add-store  Add\n  help  Help\n  list  List\n\nFlags:\n  -h\n")
+	if want := []string{"add-store", "list"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
