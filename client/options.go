@@ -32,7 +32,7 @@ type options struct {
 	inFlight  int
 	queue     int
 	cache     string
-	logger    *slog.Logger
+	logger    logger
 	rand      *lockedRand
 }
 
@@ -103,7 +103,9 @@ func WithRouteCache(path string) Option { return func(o *options) { o.cache = pa
 
 // WithLogger has the client log what it cannot return: lost subscriptions,
 // unusable cache files. Without it nothing is logged.
-func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
+//
+// l is a *slog.Logger or a *zap.Logger. Dial rejects nil and other types.
+func WithLogger(l any) Option { return func(o *options) { o.logger = loggerOf(l) } }
 
 // WithSeed makes the order of servers and the jitter of back-offs repeatable.
 func WithSeed(seed uint64) Option {
@@ -111,11 +113,13 @@ func WithSeed(seed uint64) Option {
 }
 
 func (o *options) validate() error {
+	if o.logger == nil {
+		return invalid(Key{}, "option logger must be a non-nil *slog.Logger or *zap.Logger")
+	}
 	for _, c := range []struct {
 		bad  bool
 		name string
 	}{
-		{o.logger == nil, "logger"},
 		{o.budget <= 0, "budget"},
 		{o.maxBatch < 1, "max batch"},
 		{o.inFlight < 1, "in flight"},

@@ -1,0 +1,42 @@
+package client
+
+import (
+	"log/slog"
+	"reflect"
+)
+
+// logger is the part of *slog.Logger that the client uses.
+type logger interface {
+	Info(msg string, keysAndValues ...any)
+	Warn(msg string, keysAndValues ...any)
+}
+
+// sugaredLogger is the same part of *zap.SugaredLogger.
+type sugaredLogger interface {
+	Infow(msg string, keysAndValues ...any)
+	Warnw(msg string, keysAndValues ...any)
+}
+
+type zapLogger struct{ sugaredLogger }
+
+func (l zapLogger) Info(msg string, keysAndValues ...any) { l.Infow(msg, keysAndValues...) }
+func (l zapLogger) Warn(msg string, keysAndValues ...any) { l.Warnw(msg, keysAndValues...) }
+
+// loggerOf adapts the argument of WithLogger. It returns nil for nil and for unsupported types.
+func loggerOf(l any) logger {
+	v := reflect.ValueOf(l)
+	if v.Kind() != reflect.Pointer || v.IsNil() {
+		return nil
+	}
+	if l, ok := l.(*slog.Logger); ok {
+		return l
+	}
+	// Naming the result type of (*zap.Logger).Sugar would link zap into every program
+	// that uses the client, so the method is called by reflection.
+	if sugar := v.MethodByName("Sugar"); sugar.IsValid() && sugar.Type().NumIn() == 0 && sugar.Type().NumOut() == 1 {
+		if l, ok := sugar.Call(nil)[0].Interface().(sugaredLogger); ok {
+			return zapLogger{l}
+		}
+	}
+	return nil
+}
