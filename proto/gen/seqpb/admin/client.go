@@ -3,16 +3,169 @@
 package admin
 
 import (
-	"github.com/cloudwego/kitex/pkg/streaming"
-
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"context"
+	client "github.com/cloudwego/kitex/client"
+	callopt "github.com/cloudwego/kitex/client/callopt"
+	streamcall "github.com/cloudwego/kitex/client/callopt/streamcall"
+	streamclient "github.com/cloudwego/kitex/client/streamclient"
+	streaming "github.com/cloudwego/kitex/pkg/streaming"
+	transport "github.com/cloudwego/kitex/transport"
+	seqpb "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
+
+// Client is designed to provide IDL-compatible methods with call-option parameter for kitex framework.
+type Client interface {
+	Status(ctx context.Context, Req *seqpb.StatusRequest, callOptions ...callopt.Option) (r *seqpb.StatusReply, err error)
+	Drain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...callopt.Option) (stream Admin_DrainClient, err error)
+	Undrain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...callopt.Option) (r *seqpb.UndrainReply, err error)
+	Rebalance(ctx context.Context, Req *seqpb.RebalanceRequest, callOptions ...callopt.Option) (r *seqpb.RebalanceReply, err error)
+	AddStore(ctx context.Context, Req *seqpb.AddStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error)
+	RemoveStore(ctx context.Context, Req *seqpb.RemoveStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error)
+	Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...callopt.Option) (stream Admin_BackupClient, err error)
+	CloseSet(ctx context.Context, Req *seqpb.CloseSetRequest, callOptions ...callopt.Option) (r *seqpb.CloseSetReply, err error)
+	ReopenSet(ctx context.Context, Req *seqpb.ReopenSetRequest, callOptions ...callopt.Option) (r *seqpb.ReopenSetReply, err error)
+	SetLease(ctx context.Context, Req *seqpb.SetLeaseRequest, callOptions ...callopt.Option) (r *seqpb.SetLeaseReply, err error)
+	Restart(ctx context.Context, Req *seqpb.RestartRequest, callOptions ...callopt.Option) (r *seqpb.RestartReply, err error)
+}
+
+// StreamClient is designed to provide Interface for Streaming APIs.
+type StreamClient interface {
+	Drain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...streamcall.Option) (stream Admin_DrainClient, err error)
+	Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...streamcall.Option) (stream Admin_BackupClient, err error)
+}
 
 type Admin_DrainClient interface {
 	streaming.Stream
 	Recv() (*seqpb.DrainProgress, error)
 }
+
 type Admin_BackupClient interface {
 	streaming.Stream
 	Recv() (*seqpb.BackupChunk, error)
+}
+
+// NewClient creates a client for the service defined in IDL.
+func NewClient(destService string, opts ...client.Option) (Client, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+
+	options = append(options, opts...)
+
+	kc, err := client.NewClient(serviceInfo(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kAdminClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewClient creates a client for the service defined in IDL. It panics if any error occurs.
+func MustNewClient(destService string, opts ...client.Option) Client {
+	kc, err := NewClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kAdminClient struct {
+	*Calls
+}
+
+func (p *kAdminClient) Status(ctx context.Context, Req *seqpb.StatusRequest, callOptions ...callopt.Option) (r *seqpb.StatusReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Status(ctx, Req)
+}
+
+func (p *kAdminClient) Drain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...callopt.Option) (stream Admin_DrainClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Drain(ctx, Req)
+}
+
+func (p *kAdminClient) Undrain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...callopt.Option) (r *seqpb.UndrainReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Undrain(ctx, Req)
+}
+
+func (p *kAdminClient) Rebalance(ctx context.Context, Req *seqpb.RebalanceRequest, callOptions ...callopt.Option) (r *seqpb.RebalanceReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Rebalance(ctx, Req)
+}
+
+func (p *kAdminClient) AddStore(ctx context.Context, Req *seqpb.AddStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.AddStore(ctx, Req)
+}
+
+func (p *kAdminClient) RemoveStore(ctx context.Context, Req *seqpb.RemoveStoreRequest, callOptions ...callopt.Option) (r *seqpb.StoreChangeReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.RemoveStore(ctx, Req)
+}
+
+func (p *kAdminClient) Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...callopt.Option) (stream Admin_BackupClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Backup(ctx, Req)
+}
+
+func (p *kAdminClient) CloseSet(ctx context.Context, Req *seqpb.CloseSetRequest, callOptions ...callopt.Option) (r *seqpb.CloseSetReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.CloseSet(ctx, Req)
+}
+
+func (p *kAdminClient) ReopenSet(ctx context.Context, Req *seqpb.ReopenSetRequest, callOptions ...callopt.Option) (r *seqpb.ReopenSetReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.ReopenSet(ctx, Req)
+}
+
+func (p *kAdminClient) SetLease(ctx context.Context, Req *seqpb.SetLeaseRequest, callOptions ...callopt.Option) (r *seqpb.SetLeaseReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.SetLease(ctx, Req)
+}
+
+func (p *kAdminClient) Restart(ctx context.Context, Req *seqpb.RestartRequest, callOptions ...callopt.Option) (r *seqpb.RestartReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Restart(ctx, Req)
+}
+
+// NewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+func NewStreamClient(destService string, opts ...streamclient.Option) (StreamClient, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+	options = append(options, streamclient.GetClientOptions(opts)...)
+
+	kc, err := client.NewClient(serviceInfoForStreamClient(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kAdminStreamClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+// It panics if any error occurs.
+func MustNewStreamClient(destService string, opts ...streamclient.Option) StreamClient {
+	kc, err := NewStreamClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kAdminStreamClient struct {
+	*Calls
+}
+
+func (p *kAdminStreamClient) Drain(ctx context.Context, Req *seqpb.DrainRequest, callOptions ...streamcall.Option) (stream Admin_DrainClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, streamcall.GetCallOptions(callOptions))
+	return p.Calls.Drain(ctx, Req)
+}
+
+func (p *kAdminStreamClient) Backup(ctx context.Context, Req *seqpb.BackupRequest, callOptions ...streamcall.Option) (stream Admin_BackupClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, streamcall.GetCallOptions(callOptions))
+	return p.Calls.Backup(ctx, Req)
 }

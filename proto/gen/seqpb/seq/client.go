@@ -3,16 +3,145 @@
 package seq
 
 import (
-	"github.com/cloudwego/kitex/pkg/streaming"
-
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"context"
+	client "github.com/cloudwego/kitex/client"
+	callopt "github.com/cloudwego/kitex/client/callopt"
+	streamcall "github.com/cloudwego/kitex/client/callopt/streamcall"
+	streamclient "github.com/cloudwego/kitex/client/streamclient"
+	streaming "github.com/cloudwego/kitex/pkg/streaming"
+	transport "github.com/cloudwego/kitex/transport"
+	seqpb "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
+
+// Client is designed to provide IDL-compatible methods with call-option parameter for kitex framework.
+type Client interface {
+	Alloc(ctx context.Context, Req *seqpb.AllocRequest, callOptions ...callopt.Option) (r *seqpb.AllocReply, err error)
+	Current(ctx context.Context, Req *seqpb.CurrentRequest, callOptions ...callopt.Option) (r *seqpb.CurrentReply, err error)
+	Advance(ctx context.Context, Req *seqpb.AdvanceRequest, callOptions ...callopt.Option) (r *seqpb.AdvanceReply, err error)
+	Gaps(ctx context.Context, Req *seqpb.GapsRequest, callOptions ...callopt.Option) (r *seqpb.GapsReply, err error)
+	GetRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...callopt.Option) (r *seqpb.RouteTable, err error)
+	WatchRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...callopt.Option) (stream Seq_WatchRoutesClient, err error)
+	WatchKeys(ctx context.Context, Req *seqpb.WatchKeysRequest, callOptions ...callopt.Option) (stream Seq_WatchKeysClient, err error)
+}
+
+// StreamClient is designed to provide Interface for Streaming APIs.
+type StreamClient interface {
+	WatchRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...streamcall.Option) (stream Seq_WatchRoutesClient, err error)
+	WatchKeys(ctx context.Context, Req *seqpb.WatchKeysRequest, callOptions ...streamcall.Option) (stream Seq_WatchKeysClient, err error)
+}
 
 type Seq_WatchRoutesClient interface {
 	streaming.Stream
 	Recv() (*seqpb.RouteTable, error)
 }
+
 type Seq_WatchKeysClient interface {
 	streaming.Stream
 	Recv() (*seqpb.KeyValues, error)
+}
+
+// NewClient creates a client for the service defined in IDL.
+func NewClient(destService string, opts ...client.Option) (Client, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+
+	options = append(options, opts...)
+
+	kc, err := client.NewClient(serviceInfo(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kSeqClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewClient creates a client for the service defined in IDL. It panics if any error occurs.
+func MustNewClient(destService string, opts ...client.Option) Client {
+	kc, err := NewClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kSeqClient struct {
+	*Calls
+}
+
+func (p *kSeqClient) Alloc(ctx context.Context, Req *seqpb.AllocRequest, callOptions ...callopt.Option) (r *seqpb.AllocReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Alloc(ctx, Req)
+}
+
+func (p *kSeqClient) Current(ctx context.Context, Req *seqpb.CurrentRequest, callOptions ...callopt.Option) (r *seqpb.CurrentReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Current(ctx, Req)
+}
+
+func (p *kSeqClient) Advance(ctx context.Context, Req *seqpb.AdvanceRequest, callOptions ...callopt.Option) (r *seqpb.AdvanceReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Advance(ctx, Req)
+}
+
+func (p *kSeqClient) Gaps(ctx context.Context, Req *seqpb.GapsRequest, callOptions ...callopt.Option) (r *seqpb.GapsReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Gaps(ctx, Req)
+}
+
+func (p *kSeqClient) GetRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...callopt.Option) (r *seqpb.RouteTable, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.GetRoutes(ctx, Req)
+}
+
+func (p *kSeqClient) WatchRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...callopt.Option) (stream Seq_WatchRoutesClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.WatchRoutes(ctx, Req)
+}
+
+func (p *kSeqClient) WatchKeys(ctx context.Context, Req *seqpb.WatchKeysRequest, callOptions ...callopt.Option) (stream Seq_WatchKeysClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.WatchKeys(ctx, Req)
+}
+
+// NewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+func NewStreamClient(destService string, opts ...streamclient.Option) (StreamClient, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+	options = append(options, streamclient.GetClientOptions(opts)...)
+
+	kc, err := client.NewClient(serviceInfoForStreamClient(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kSeqStreamClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+// It panics if any error occurs.
+func MustNewStreamClient(destService string, opts ...streamclient.Option) StreamClient {
+	kc, err := NewStreamClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kSeqStreamClient struct {
+	*Calls
+}
+
+func (p *kSeqStreamClient) WatchRoutes(ctx context.Context, Req *seqpb.RoutesRequest, callOptions ...streamcall.Option) (stream Seq_WatchRoutesClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, streamcall.GetCallOptions(callOptions))
+	return p.Calls.WatchRoutes(ctx, Req)
+}
+
+func (p *kSeqStreamClient) WatchKeys(ctx context.Context, Req *seqpb.WatchKeysRequest, callOptions ...streamcall.Option) (stream Seq_WatchKeysClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, streamcall.GetCallOptions(callOptions))
+	return p.Calls.WatchKeys(ctx, Req)
 }

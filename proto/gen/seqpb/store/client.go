@@ -3,13 +3,123 @@
 package store
 
 import (
-	"github.com/cloudwego/kitex/pkg/streaming"
-
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"context"
+	client "github.com/cloudwego/kitex/client"
+	callopt "github.com/cloudwego/kitex/client/callopt"
+	streamcall "github.com/cloudwego/kitex/client/callopt/streamcall"
+	streamclient "github.com/cloudwego/kitex/client/streamclient"
+	streaming "github.com/cloudwego/kitex/pkg/streaming"
+	transport "github.com/cloudwego/kitex/transport"
+	seqpb "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
+
+// Client is designed to provide IDL-compatible methods with call-option parameter for kitex framework.
+type Client interface {
+	Session(ctx context.Context, callOptions ...callopt.Option) (stream Store_SessionClient, err error)
+	Execute(ctx context.Context, Req *seqpb.ExecuteRequest, callOptions ...callopt.Option) (r *seqpb.ExecuteReply, err error)
+	Read(ctx context.Context, Req *seqpb.ReadRequest, callOptions ...callopt.Option) (r *seqpb.ReadReply, err error)
+	ReadGaps(ctx context.Context, Req *seqpb.ReadGapsRequest, callOptions ...callopt.Option) (r *seqpb.ReadGapsReply, err error)
+	Founding(ctx context.Context, Req *seqpb.FoundingRequest, callOptions ...callopt.Option) (r *seqpb.FoundingReply, err error)
+}
+
+// StreamClient is designed to provide Interface for Streaming APIs.
+type StreamClient interface {
+	Session(ctx context.Context, callOptions ...streamcall.Option) (stream Store_SessionClient, err error)
+}
 
 type Store_SessionClient interface {
 	streaming.Stream
 	Send(*seqpb.SessionUp) error
 	Recv() (*seqpb.SessionDown, error)
+}
+
+// NewClient creates a client for the service defined in IDL.
+func NewClient(destService string, opts ...client.Option) (Client, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+
+	options = append(options, opts...)
+
+	kc, err := client.NewClient(serviceInfo(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kStoreClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewClient creates a client for the service defined in IDL. It panics if any error occurs.
+func MustNewClient(destService string, opts ...client.Option) Client {
+	kc, err := NewClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kStoreClient struct {
+	*Calls
+}
+
+func (p *kStoreClient) Session(ctx context.Context, callOptions ...callopt.Option) (stream Store_SessionClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Session(ctx)
+}
+
+func (p *kStoreClient) Execute(ctx context.Context, Req *seqpb.ExecuteRequest, callOptions ...callopt.Option) (r *seqpb.ExecuteReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Execute(ctx, Req)
+}
+
+func (p *kStoreClient) Read(ctx context.Context, Req *seqpb.ReadRequest, callOptions ...callopt.Option) (r *seqpb.ReadReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Read(ctx, Req)
+}
+
+func (p *kStoreClient) ReadGaps(ctx context.Context, Req *seqpb.ReadGapsRequest, callOptions ...callopt.Option) (r *seqpb.ReadGapsReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.ReadGaps(ctx, Req)
+}
+
+func (p *kStoreClient) Founding(ctx context.Context, Req *seqpb.FoundingRequest, callOptions ...callopt.Option) (r *seqpb.FoundingReply, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, callOptions)
+	return p.Calls.Founding(ctx, Req)
+}
+
+// NewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+func NewStreamClient(destService string, opts ...streamclient.Option) (StreamClient, error) {
+	var options []client.Option
+	options = append(options, client.WithDestService(destService))
+	options = append(options, client.WithTransportProtocol(transport.GRPC))
+	options = append(options, streamclient.GetClientOptions(opts)...)
+
+	kc, err := client.NewClient(serviceInfoForStreamClient(), options...)
+	if err != nil {
+		return nil, err
+	}
+	return &kStoreStreamClient{
+		Calls: NewCalls(kc),
+	}, nil
+}
+
+// MustNewStreamClient creates a stream client for the service's streaming APIs defined in IDL.
+// It panics if any error occurs.
+func MustNewStreamClient(destService string, opts ...streamclient.Option) StreamClient {
+	kc, err := NewStreamClient(destService, opts...)
+	if err != nil {
+		panic(err)
+	}
+	return kc
+}
+
+type kStoreStreamClient struct {
+	*Calls
+}
+
+func (p *kStoreStreamClient) Session(ctx context.Context, callOptions ...streamcall.Option) (stream Store_SessionClient, err error) {
+	ctx = client.NewCtxWithCallOptions(ctx, streamcall.GetCallOptions(callOptions))
+	return p.Calls.Session(ctx)
 }
