@@ -1,0 +1,6 @@
+package state
+
+import "github.com/seqsvr/seqsvr/sets"
+
+// Deprecated: Use sets.SpacesMax.
+const SpacesMax = sets.SpacesMax
