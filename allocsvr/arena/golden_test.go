@@ -1,0 +1,45 @@
+package arena
+
+import (
+	"bytes"
+	"encoding/binary"
+	"reflect"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/golden"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// An in-place upgrade resumes the arena that the previous release wrote.
+func TestGoldenArena(t *testing.T) {
+	g := golden.Open(t, "arena")
+	want := body{
+		cluster: "c", node: "a1", bootID: "boot", clusterID: "id", founding: "bootstrap",
+		session: 7, sections: 16, spaces: terms.DefaultSpaces(), pass: "secret",
+	}
+	r := region.NewHeap("golden", 1<<30)
+	if err := r.Grow(frontBytesFor(pageBytes, want.sections)); err != nil {
+		t.Fatal(err)
+	}
+	writeHeader(r, pageBytes, want.encode(), 3)
+	var written []byte
+	for i := range pageWords {
+		written = binary.LittleEndian.AppendUint64(written, r.Words(0, pageBytes)[i].Load())
+	}
+	g.Check("header", bytes.TrimRight(written, "\x00"))
+	if h, err := readHeader(r); err != nil || !reflect.DeepEqual(h.body, want) || h.incarnation != 3 {
+		t.Errorf("read %+v, %v", h, err)
+	}
+
+	words := func(values ...uint64) (b []byte) {
+		for _, v := range values {
+			b = binary.LittleEndian.AppendUint64(b, v)
+		}
+		return b
+	}
+	salt := saltOf(terms.Key{Space: 2, Hi: 3, Lo: 4})
+	g.Check("cell", words(seal(57, false, salt), seal(57, true, salt), sealPending(57, salt), sealMax(10000)))
+	g.Check("slot", words(dirEntry{kind: kindSparseUIDs, space: 2, no: 3}.word(4)))
+	g.Check("sizes", words(pageBytes, extentBytes, intentBytes, sectionWords, cellWords, nameEntryWords, dirEntryWords))
+}

@@ -1,0 +1,24 @@
+package access
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/golden"
+)
+
+func TestGoldenUserList(t *testing.T) {
+	g := golden.Open(t, "users")
+	users := Users{Version: 7, Key: "node key", List: []User{
+		{Name: "app", Role: Allocate, Space: "conv", Prefix: "si_", Rate: 5000, Token: TokenHash{1, 2, 3}},
+		{Name: "root", Role: Admin},
+	}}
+	check := func(name string) {
+		if got, err := DecodeUsers(g.Check(name, users.Encode(nil))); err != nil || !reflect.DeepEqual(got, users) {
+			t.Errorf("%s: decoded %+v, %v", name, got, err)
+		}
+	}
+	check("users")
+	users.Cutover = &Cutover{ID: "id", Addr: "redis:6379", User: "user", Password: "password", DB: 3, TLS: true, Pattern: "seq:*", Names: "conv"}
+	check("cutover")
+}

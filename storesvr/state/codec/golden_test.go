@@ -1,0 +1,193 @@
+package codec
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"reflect"
+	"strconv"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/golden"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// Samples of the types that have a hand-written encoding, with every flag in use.
+var (
+	sampleName = terms.Key{Space: 2, Hi: 0x0102030405060708, Lo: 0x1112131415161718}
+	sampleGaps = []state.Gap{
+		{From: 3, To: 200, Cause: state.CauseMachineLoss, Epoch: 4, Merged: true},
+		{From: 300, To: 400, Cause: state.CauseAdvance, Epoch: 5},
+		{From: 500, To: 600, Cause: state.CauseRestore, Epoch: 6},
+	}
+	sampleRecords = []state.KeyedRecord{
+		{Key: uid(42), Floor: 57, Bound: 57},
+		{Key: sampleName, Floor: 600, Bound: 10600, Epoch: 7, Gaps: sampleGaps},
+	}
+	samples = map[reflect.Type]any{
+		recordsType: sampleRecords,
+		resultsType: []state.OpResult{
+			{Refusal: state.RefusedEpoch, SectionEpoch: 9},
+			{Floor: 600, Bound: 10600, HoleFrom: 500, HoleTo: 600, HoleCause: state.CauseRestore, SectionEpoch: 7},
+		},
+		reflect.TypeFor[[]state.Op](): []state.Op{
+			{Kind: state.OpExtend, Epoch: 1, Key: uid(42), Cur: 2, Step: 10000},
+			{Kind: state.OpExtend, Epoch: 3, Key: sampleName, Cur: 4, Step: 10},
+			{Kind: state.OpReturn, Epoch: 5, Key: sampleName, Cur: 6},
+			{Kind: state.OpRelease, Epoch: 7, Section: 8, Next: 9},
+			{Kind: state.OpVacate, Move: 10, Part: 11},
+			{Kind: state.OpAdvance, Epoch: 12, Key: uid(13), Cur: 14, To: 15},
+			{Kind: state.OpAdvance, Epoch: 16, Key: sampleName, To: 17, IfNone: true},
+		},
+	}
+)
+
+// sampler fills every field of one format version with a value derived from the field's path.
+type sampler struct {
+	version int
+	// layout lists the fields in order. It also reveals changes that leave the
+	// sample's bytes alone, such as two swapped booleans.
+	layout []byte
+}
+
+func (s *sampler) fill(v reflect.Value, path string) {
+	s.layout = fmt.Appendf(s.layout, "%s %s\n", path, v.Kind())
+	n := crc32.ChecksumIEEE([]byte(path))
+	switch t := v.Type(); v.Kind() {
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Int, reflect.Int64:
+		v.SetInt(-int64(n%8000) - 1)
+	case reflect.String:
+		v.SetString(strconv.Itoa(int(n % 1000)))
+	case reflect.Pointer:
+		v.Set(reflect.New(t.Elem()))
+		s.fill(v.Elem(), path)
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if since, _ := strconv.Atoi(t.Field(i).Tag.Get("since")); since <= s.version {
+				s.fill(v.Field(i), path+"."+t.Field(i).Name)
+			}
+		}
+	case reflect.Array:
+		s.fill(v.Index(0), path)
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(t, 1, 1))
+		s.fill(v.Index(0), path)
+		if sample, ok := samples[t]; ok {
+			v.Set(reflect.ValueOf(sample))
+		}
+	case reflect.Map:
+		key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
+		s.fill(key, path+".key")
+		s.fill(value, path)
+		v.Set(reflect.MakeMap(t))
+		v.SetMapIndex(key, value)
+	default:
+		v.SetUint(uint64(n%255) + 1)
+	}
+}
+
+// sampleOf pins the layout of like's type and returns a filled value of it.
+func sampleOf[T any](g *golden.File, version int, like T) T {
+	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
+	s.fill(v, "")
+	g.Check(v.Type().Name()+".layout", binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(s.layout)))
+	return v.Interface().(T)
+}
+
+func pin[T any](t *testing.T, g *golden.File, version int, like T, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
+	t.Helper()
+	want := sampleOf(g, version, like)
+	got, err := dec(g.Check(reflect.TypeOf(like).Name(), enc(nil, want)))
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("pinned bytes decode to %+v, %v; want %+v", got, err, want)
+	}
+}
+
+// decodeUnchecked skips the invariants, which a generated sample does not satisfy.
+func decodeUnchecked[T any](b []byte) (v T, err error) {
+	err = decode("sample", b, &v)
+	return v, err
+}
+
+func TestGoldenEncodings(t *testing.T) {
+	for version := 1; version <= formatVersion; version++ {
+		g := golden.Open(t, fmt.Sprintf("version%d", version))
+		for _, c := range commands {
+			if c != nil {
+				pin(t, g, version, c, EncodeCommand, DecodeCommand)
+			}
+		}
+		pin(t, g, version, state.Reply{}, EncodeReply, DecodeReply)
+		pin(t, g, version, state.Meta{}, func(b []byte, m state.Meta) []byte { return EncodeMeta(b, &m) }, decodeUnchecked)
+		pin(t, g, version, sets.Published{}, func(b []byte, p sets.Published) []byte { return EncodePublished(b, &p) }, decodeUnchecked)
+		sampleOf(g, version, state.Record{})
+	}
+}
+
+func TestGoldenRecords(t *testing.T) {
+	g := golden.Open(t, "records")
+	for _, c := range []struct {
+		name string
+		rec  state.Record
+		gaps []state.Gap
+	}{
+		{"released", state.Record{Floor: 57, Bound: 57}, nil},
+		{"moved", state.Record{Floor: 57, Bound: 57, Moved: true}, nil},
+		{"reserved", state.Record{Floor: 600, Bound: 10600, Epoch: 7, Raised: 100, HoleAtFloor: true}, sampleGaps},
+	} {
+		rec, gaps, err := DecodeRecord(g.Check(c.name, EncodeRecord(nil, c.rec, c.gaps)))
+		if err != nil || rec != c.rec || !reflect.DeepEqual(gaps, c.gaps) {
+			t.Errorf("%s: decoded %+v, %+v, %v", c.name, rec, gaps, err)
+		}
+		g.Check(c.name+".hash", binary.BigEndian.AppendUint64(nil, HashRecord(sampleName, c.rec, c.gaps)))
+	}
+	page, err := DecodeRecords(g.Check("page", EncodeRecords(nil, sampleRecords)))
+	if err != nil || !reflect.DeepEqual(page, sampleRecords) {
+		t.Errorf("page: decoded %+v, %v", page, err)
+	}
+	g.Check("page.digest", binary.BigEndian.AppendUint64(nil, Digest(sampleRecords)))
+}
+
+func bytesOf[T ~uint8](values ...T) (b []byte) {
+	for _, v := range values {
+		b = append(b, byte(v))
+	}
+	return b
+}
+
+func TestGoldenEnumerations(t *testing.T) {
+	g := golden.Open(t, "enumerations")
+	g.Check("Role", bytesOf(access.Read, access.Allocate, access.Operate, access.Admin))
+	g.Check("Kind", bytesOf(terms.KindUID, terms.KindName))
+	g.Check("OutPhase", bytesOf(state.OutFrozen, state.OutSealed, state.OutThawed, state.OutGone))
+	g.Check("InPhase", bytesOf(state.InImporting, state.InActive, state.InDiscarded))
+	g.Check("MoveState", bytesOf(sets.MoveRunning, sets.MoveAborting, sets.MoveDone, sets.MoveAborted))
+	g.Check("PartState", bytesOf(sets.PartNone, sets.PartOpen, sets.PartCommitted, sets.PartAborted))
+	g.Check("Refusal", bytesOf(
+		state.OK, state.RefusedNotFounded, state.RefusedFounded, state.RefusedSession, state.RefusedIncarnation,
+		state.RefusedOldBatch, state.RefusedNotOwner, state.RefusedEpoch, state.RefusedCur, state.RefusedExhausted,
+		state.RefusedHeld, state.RefusedLower, state.RefusedInvalid, state.RefusedRange, state.RefusedFrozen,
+		state.RefusedSealed, state.RefusedThawed, state.RefusedWaiting, state.RefusedOldPart, state.RefusedDirectory,
+		state.RefusedClosed, state.RefusedOpen, state.RefusedOldArena, state.RefusedOldStore, state.RefusedLease))
+}
+
+// A key that maps to other bytes would restart at 1.
+func TestGoldenKeys(t *testing.T) {
+	g := golden.Open(t, "keys")
+	uids, names := terms.Space{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 1 << 63}, terms.DefaultSpaces()[1]
+	for _, c := range []struct {
+		space terms.Space
+		text  string
+	}{{uids, "42"}, {uids, "4294967295"}, {uids, "4294967296"}, {names, "si_1_2"}, {names, "群聊:7"}} {
+		k, err := c.space.Parse(c.text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		g.Check(c.text, binary.BigEndian.AppendUint32(putKey(nil, k), uint32(k.Section(1024))))
+	}
+}
