@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -37,6 +38,10 @@ func (c *calls) servers() []raft.Server {
 		return nil
 	}
 	return f.Configuration().Servers
+}
+
+func (c *calls) hasNonvoter() bool {
+	return slices.ContainsFunc(c.servers(), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
 // nodeAt is the id of the member with a Raft address; empty if it is not known.

@@ -122,7 +122,14 @@ func (c *calls) Verify(ctx context.Context) error {
 		return nil
 	}
 	return c.await(ctx, func() error {
-		if err := c.raft.VerifyLeader().Error(); err != nil {
+		// VerifyLeader counts the answers of non-voters towards the quorum. While there
+		// is one, leadership is proven by a commit, for which only voters count.
+		nonvoter := c.hasNonvoter()
+		err := c.raft.VerifyLeader().Error()
+		if err == nil && (nonvoter || c.hasNonvoter()) {
+			err = c.raft.Barrier(enqueueTimeout).Error()
+		}
+		if err != nil {
 			return fmt.Errorf("%w: %w", ErrNotLeader, err)
 		}
 		return nil
