@@ -63,7 +63,7 @@ func (m *Map) spaces() []terms.Space {
 			out[n-1].MaxUID = max(out[n-1].MaxUID, uint64(e.Last))
 			continue
 		}
-		out = append(out, terms.Space{ID: e.Space, Kind: terms.KindUID, MaxUID: uint64(e.Last)})
+		out = append(out, terms.Space{ID: e.Space, Kind: terms.KindUID, MaxUID: uint64(e.Last), Unhashed: true})
 	}
 	return out
 }

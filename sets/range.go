@@ -24,7 +24,7 @@ var ErrBadRange = errors.New("invalid range")
 
 // Whole is all positions that a space has.
 func Whole(s terms.Space) Range {
-	if s.Kind == terms.KindUID && s.MaxUID <= terms.DenseUIDMax {
+	if s.Kind == terms.KindUID && (s.MaxUID <= terms.DenseUIDMax || s.Unhashed) {
 		return Range{Space: s.ID, Last: terms.Position(s.MaxUID)}
 	}
 	return Range{Space: s.ID, Last: math.MaxUint64}

@@ -37,7 +37,7 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	s.ID = 0
 	for _, old := range has {
 		if old.Name == s.Name {
-			if s.ID = old.ID; s == old {
+			if s.ID = old.ID; s == old.Declared() {
 				return nil
 			}
 			return refuse("there is a space %q already, %s: choose another name", s.Name, old)

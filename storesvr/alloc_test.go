@@ -86,7 +86,7 @@ type alloc struct {
 }
 
 func hello(node string) *seqpb.Hello {
-	return &seqpb.Hello{Protocol: 1, Cluster: testCluster, Node: node, Addr: node + ":7000", Version: "test"}
+	return &seqpb.Hello{Protocol: 1, MaxVersion: state.MaxVersion, Cluster: testCluster, Node: node, Addr: node + ":7000", Version: "test"}
 }
 
 // attach opens a session and runs it. It answers when welcomed or refused.

@@ -43,7 +43,11 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 			// Instead of a Set that was lost: what the directory says is its own.
 			g.Ranges = sets.Normal(p.Map.Owned(cfg.Set))
 		}
-		todo = append(todo, g, state.PutMap{Published: p})
+		todo = append(todo, g)
+		if rep.ClusterVersion > 1 {
+			todo = append(todo, state.SetVersion{Version: rep.ClusterVersion})
+		}
+		todo = append(todo, state.PutMap{Published: p})
 	}
 	for _, p := range cfg.Peers {
 		todo = append(todo, state.PutStore{Node: p})

@@ -89,7 +89,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.admin = admin.New(n.ctx, admin.Config{Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout, Backups: backups}, group, n.leader, n.moves)
 	n.wg.Go(func() { backups.Run(n.ctx) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
-	n.wg.Go(func() { n.leader.Run(n.founding, n.moves.Duties()...) })
+	n.wg.Go(func() { n.leader.Run(n.founding, append(n.moves.Duties(), n.raiseVersion)...) })
 	n.wg.Go(n.tellFailure)
 	if cfg.Guard != nil {
 		n.learnUsers()

@@ -42,6 +42,9 @@ const (
 	fixedBytes = wordBody * 8
 )
 
+// unhashedFlag is stored with the kind of a space.
+const unhashedFlag = 1 << 8
+
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
 // body is what the header says once and for all.
@@ -71,7 +74,11 @@ func (b body) encode() []byte {
 	for _, s := range b.spaces {
 		d = binary.AppendUvarint(d, uint64(s.ID))
 		d = str(d, s.Name)
-		d = binary.AppendUvarint(d, uint64(s.Kind))
+		kind := uint64(s.Kind)
+		if s.Unhashed {
+			kind |= unhashedFlag
+		}
+		d = binary.AppendUvarint(d, kind)
 		d = binary.AppendUvarint(d, s.MaxUID)
 	}
 	return str(d, b.pass)
@@ -103,8 +110,9 @@ func decodeBody(p []byte) (b body, err error) {
 	b.sections = uint32(num())
 	n := num()
 	for i := uint64(0); i < n && err == nil; i++ {
+		id, name, kind := num(), str(), num()
 		b.spaces = append(b.spaces, terms.Space{
-			ID: terms.SpaceID(num()), Name: str(), Kind: terms.Kind(num()), MaxUID: num(),
+			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
 		})
 	}
 	if r.Len() > 0 { // a header of a time before there were passes ends with zeros, or here

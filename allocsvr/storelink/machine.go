@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Protocol is the version of the session protocol that Hello announces.
@@ -228,6 +229,7 @@ func (m *machine) opened(gen uint64) []action {
 	p, id := &m.peer, m.id
 	return []action{send{gen: gen, up: &seqpb.SessionUp{Hello: &seqpb.Hello{
 		Protocol:          Protocol,
+		MaxVersion:        state.MaxVersion,
 		Cluster:           p.Cluster,
 		ClusterId:         id.ClusterID,
 		Founding:          id.Founding,

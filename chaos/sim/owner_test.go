@@ -30,7 +30,7 @@ type owner struct {
 // playOwner registers (or resumes) a session and waits until it owns section 0.
 func (p *play) playOwner(node string, resume *owner) *owner {
 	p.t.Helper()
-	hello := &seqpb.Hello{Protocol: 1, Cluster: clusterName, Node: node, Addr: rpcAddr(node), Version: "played"}
+	hello := &seqpb.Hello{Protocol: 1, MaxVersion: state.MaxVersion, Cluster: clusterName, Node: node, Addr: rpcAddr(node), Version: "played"}
 	if resume != nil {
 		hello.ResumeSession, hello.ResumeIncarnation = uint64(resume.session), uint32(resume.inc)
 		hello.Pass = resume.pass

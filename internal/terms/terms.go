@@ -132,6 +132,9 @@ type Space struct {
 	Kind Kind
 	// MaxUID is the largest uid; meaningful for KindUID only.
 	MaxUID uint64
+	// Unhashed keeps uids above DenseUIDMax at their own position. It is set for
+	// spaces created in store format 1, whose sections and ranges depend on that.
+	Unhashed bool `since:"2"`
 }
 
 // String is NAME:uid:MAX_UID or NAME:name, as configurations have it.
@@ -165,6 +168,12 @@ func ParseSpace(text string) (s Space, err error) {
 	return s, nil
 }
 
+// Declared is the space as a configuration or a command states it.
+func (s Space) Declared() Space {
+	s.Unhashed = false
+	return s
+}
+
 // DenseUIDMax is the largest dense uid: up to it they are taken to be given out one after
 // the other, and neighbours share a section and memory. Above it are snowflakes and the like,
 // which have no neighbours: sparse uids are placed and kept as names are.
@@ -195,7 +204,7 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid > s.MaxUID {
 		return Key{}, fmt.Errorf("%w: uid %d is outside [0, %d]", ErrBadKey, uid, s.MaxUID)
 	}
-	if uid <= DenseUIDMax {
+	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
 	// Beyond the positions of dense uids, and not the uid, so that Lo is not 0.

@@ -31,6 +31,8 @@ type Set struct {
 	Sections     uint32   `json:"sections"`
 	Unowned      uint32   `json:"unowned"`
 	Moving       uint32   `json:"moving"`
+	// ClusterVersion is the version that all nodes of the Set support.
+	ClusterVersion uint32 `json:"cluster_version"`
 	// Closed is why the Set serves nobody; empty: it is open.
 	Closed string `json:"closed,omitempty"`
 	// Differ says that its stores have different counters; empty: they do not.
@@ -108,7 +110,7 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 		set := Set{
 			Name: s.Name, Ranges: append([]string{}, s.Ranges...), Stores: []Store{}, Allocs: []Alloc{},
 			RouteVersion: s.RouteVersion, Sections: s.Sections, Unowned: s.Unowned, Moving: s.Moving,
-			Closed: s.Closed, Differ: s.Differ, Backup: backupOf(s), Said: health.Set{SetStatus: s},
+			ClusterVersion: max(1, s.ClusterVersion), Closed: s.Closed, Differ: s.Differ, Backup: backupOf(s), Said: health.Set{SetStatus: s},
 		}
 		for _, n := range s.Stores {
 			set.Stores = append(set.Stores, Store{n.Id, n.Addr, n.RaftAddr, n.Role, n.Applied, n.Voter, n.LastContactMs})

@@ -43,7 +43,10 @@ func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (re
 		}
 	}
 	if wrong == nil {
-		_, wrong = d.moves.CheckQuorum(ctx, q.Name, q.Stores)
+		var leader *seqpb.PartStateReply
+		if leader, wrong = d.moves.CheckQuorum(ctx, q.Name, q.Stores); wrong == nil {
+			wrong = status.CheckVersion("store "+leader.Store, leader.MaxVersion, d.group.ClusterVersion())
+		}
 	}
 	if wrong != nil {
 		return rep, status.Invalidf("%v", wrong)

@@ -40,6 +40,7 @@ func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
 	rep := &seqpb.StatusReply{Cluster: o.cfg.Cluster, ClusterId: m.Genesis.ClusterID, MapVersion: m.Published.Map.Version}
 	set := &seqpb.SetStatus{Name: o.cfg.Set, RouteVersion: m.RouteVersion, Sections: uint32(len(m.Sections))}
 	set.Closed, set.Differ = m.Closed, o.group.Differ()
+	set.ClusterVersion = m.ClusterVersion()
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
 	set.Stores = o.storeStatuses(ctx, &m, applied)

@@ -241,7 +241,7 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		least = len(m.Genesis.Spaces)
 	}
 	both := min(len(spaces), len(now))
-	if both != 0 && (both < least || !slices.Equal(spaces[:both], now[:both])) {
+	if both != 0 && (both < least || !slices.EqualFunc(spaces[:both], now[:both], func(a, b terms.Space) bool { return a == b.Declared() })) {
 		return fmt.Errorf("spaces: this node's configuration says %v, and the cluster has %v, for good: correct it", spaces, now)
 	}
 	if len(spaces) > both {

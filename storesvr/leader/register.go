@@ -50,6 +50,10 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 		t.mu.Unlock()
 		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NODE_IN_USE, "another hello of node %q is being answered", h.Node)
 	}
+	if err := status.CheckVersion("AllocSvr "+h.Node, h.MaxVersion, max(t.minVersion, t.l.group.ClusterVersion())); err != nil {
+		t.mu.Unlock()
+		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "%v", err)
+	}
 	t.greeting[h.Node] = true
 	t.mu.Unlock()
 	defer func() {
@@ -82,7 +86,7 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	default:
 		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
 	}
-	st := &stream{term: t, node: h.Node, session: rep.Session.ID, incarnation: rep.Session.Incarnation, poked: make(chan struct{}, 1), held: make(chan []*seqpb.KeyRef)}
+	st := &stream{term: t, node: h.Node, session: rep.Session.ID, incarnation: rep.Session.Incarnation, maxVersion: h.MaxVersion, poked: make(chan struct{}, 1), held: make(chan []*seqpb.KeyRef)}
 	w := t.welcome(&rep.Session, resumed, string(whyNot))
 	st.ttl = time.Duration(w.TtlMs) * time.Millisecond
 	t.enter(st, at)

@@ -32,6 +32,8 @@ type stream struct {
 	node        string
 	session     terms.SessionID
 	incarnation terms.Incarnation
+	// maxVersion is the highest cluster version that the AllocSvr announced.
+	maxVersion uint32
 	// ttl is the length of leases that it was welcomed with, beaten that a heartbeat has
 	// come since. term.mu guards it.
 	ttl    time.Duration

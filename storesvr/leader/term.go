@@ -75,6 +75,8 @@ type term struct {
 	looked time.Duration
 	// directives is the version of the last directive.
 	directives uint64
+	// minVersion is the cluster version that is being enabled.
+	minVersion uint32
 }
 
 func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
@@ -158,10 +160,11 @@ func (t *term) prepare() bool {
 		}
 		return false
 	}
-	var founded bool
+	var founded, converted bool
 	var self state.StoreNode
 	if err := l.group.Read(func(st *state.State) {
 		founded, self = st.Meta.Genesis.Sections != 0, st.Meta.Stores[l.cfg.Self.ID]
+		converted = founded && st.Lease == 0
 	}); err != nil {
 		return false
 	}
@@ -174,6 +177,9 @@ func (t *term) prepare() bool {
 			}
 			return false
 		}
+	}
+	if converted {
+		todo = l.completeFormat1()
 	}
 	if self != l.cfg.Self {
 		todo = append(todo, state.PutStore{Node: l.cfg.Self})

@@ -49,7 +49,7 @@ func (d *driver) askMap() error {
 	var home string
 	if err := svc.group.Read(func(st *state.State) {
 		m := &st.Meta
-		q = seqpb.DirectoryRequest{Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID, WaitVersion: m.Published.Map.Version, WaitMs: uint32(mapWait.Milliseconds()), UsersVersion: m.Users.Version}
+		q = seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID, WaitVersion: m.Published.Map.Version, WaitMs: uint32(mapWait.Milliseconds()), UsersVersion: m.Users.Version}
 		home = m.Published.Home
 	}); err != nil {
 		return err

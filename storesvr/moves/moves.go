@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
@@ -120,7 +121,7 @@ func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb
 	again := foundPause
 	for {
 		rep, err := askAt(ctx, svc.client, "", svc.cfg.Directory, setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
-			return c.Directory(ctx, &seqpb.DirectoryRequest{Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID})
+			return c.Directory(ctx, &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID})
 		})
 		var p sets.Published
 		if err == nil {

@@ -42,6 +42,9 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	if q.Cluster != svc.cfg.Cluster {
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store is of cluster %q, not %q: check the addresses of the directory", svc.cfg.Cluster, q.Cluster))
 	}
+	if err := status.CheckVersion("the calling store", q.MaxVersion, svc.group.ClusterVersion()); err != nil {
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "%v", err))
+	}
 	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(q.WaitMs)*time.Millisecond, setWaitMax))
 	defer cancel()
 	if !notify.Take(svc.setWaits) {
@@ -66,6 +69,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 				news = m.Directory.Map.Version > q.WaitVersion || m.Users.Version > q.UsersVersion
 				rep.Cluster, rep.ClusterId, rep.Spaces = g.Cluster, g.ClusterID, status.Spaces(m.Spaces())
 				rep.Published, rep.Users = codec.EncodePublished(nil, &m.Directory.Published), m.EncodedUsers()
+				rep.ClusterVersion = m.ClusterVersion()
 			}
 		}); err != nil {
 			return nil, err
@@ -194,7 +198,10 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 
 // self is what this store is, whatever its Set is at.
 func (svc *Service) self() *seqpb.PartStateReply {
-	return &seqpb.PartStateReply{Version: state.MovesVersion, Store: svc.cfg.Self.ID, FreeBytes: svc.freeBytes()}
+	return &seqpb.PartStateReply{
+		Version: state.MovesVersion, Store: svc.cfg.Self.ID, FreeBytes: svc.freeBytes(),
+		ClusterVersion: svc.group.ClusterVersion(), MaxVersion: state.MaxVersion,
+	}
 }
 
 // freeBytes of this node's disk; 0 is not known.

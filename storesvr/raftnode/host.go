@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // host is this node as its peers meet it, and what it learns from them.
@@ -40,7 +41,7 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 	return raftnet.Preamble{
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
 		Unborn: h.unborn(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
-		Idle: h.idle(), Page: h.compared.digest(),
+		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion,
 	}
 }
 
@@ -72,6 +73,9 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	own := h.Preamble(in.Node)
 	err := own.Disagrees(&in)
+	if err == nil {
+		err = checkSupport(&in, h.ClusterVersion())
+	}
 	if err == nil {
 		h.noteBirth(&in)
 	}

@@ -28,6 +28,8 @@ type calls struct {
 	transferred atomic.Uint64
 	// contact has when each peer was last heard from, for those that are not now.
 	contact *guard.Contacts
+	// clusterVersion limits what may be proposed.
+	clusterVersion func() uint32
 }
 
 // enqueueTimeout bounds the wait for a place in Raft's queue.
@@ -57,6 +59,9 @@ func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, er
 
 // ProposeEncoded is Propose of a command that came encoded, and can be decoded. It keeps data.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
+	if err := c.checkEnabled(data); err != nil {
+		return state.Reply{}, err
+	}
 	var rep state.Reply
 	err := c.await(ctx, func() error {
 		f := c.raft.Apply(data, enqueueTimeout)

@@ -335,6 +335,8 @@ type (
 		Move  sets.MoveID
 		Part  sets.Part
 		NowMS int64
+		// Next also opens the following part. Only logs converted from store format 1 set it.
+		Next sets.Range `since:"2"`
 	}
 	AbortMove struct {
 		Move   sets.MoveID

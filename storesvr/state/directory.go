@@ -70,7 +70,13 @@ func (c AbortPart) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 func (c EndPart) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.EndPart(c.Move, c.Part, c.NowMS) })
+	return direct(s, index, rep, func(d *sets.Directory) error {
+		err := d.EndPart(c.Move, c.Part, c.NowMS)
+		if err == nil && c.Next != (sets.Range{}) {
+			_ = d.OpenPart(c.Move, c.Part+1, c.Next) // refused if the move was aborted meanwhile
+		}
+		return err
+	})
 }
 
 func (c AbortMove) apply(s *State, index uint64, rep *Reply) Refusal {

@@ -70,6 +70,8 @@ type Meta struct {
 	Events Events
 	// MovesEnded: all moves up to it are over. Nothing of them is in Out or In, or will be.
 	MovesEnded sets.MoveID
+	// Version is 0 until the first SetVersion, and only grows. Read it with ClusterVersion.
+	Version uint32 `since:"2"`
 }
 
 // Spaces of the cluster: those of its founding, and what was added since.

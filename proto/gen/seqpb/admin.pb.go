@@ -100,6 +100,9 @@ type SetStatus struct {
 
 	// The time by the clock of the leader (Unix ms).
 	ClockMs uint64 `protobuf:"varint,14,opt,name=clock_ms" json:"clock_ms,omitempty"`
+
+	// The version that all nodes of the Set support; 0 means 1.
+	ClusterVersion uint32 `protobuf:"varint,15,opt,name=cluster_version" json:"cluster_version,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -202,6 +205,13 @@ func (x *SetStatus) GetDiffer() string {
 func (x *SetStatus) GetClockMs() uint64 {
 	if x != nil {
 		return x.ClockMs
+	}
+	return 0
+}
+
+func (x *SetStatus) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
 	}
 	return 0
 }

@@ -795,6 +795,9 @@ type Space struct {
 	// "uid" or "name"
 	Kind   string `protobuf:"bytes,3,opt,name=kind" json:"kind,omitempty"`
 	MaxUid uint64 `protobuf:"varint,4,opt,name=max_uid" json:"max_uid,omitempty"`
+
+	// Every uid is its own position, also above 2^32-1. Set only for spaces created in store format 1.
+	Unhashed bool `protobuf:"varint,5,opt,name=unhashed" json:"unhashed,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -829,6 +832,13 @@ func (x *Space) GetMaxUid() uint64 {
 		return x.MaxUid
 	}
 	return 0
+}
+
+func (x *Space) GetUnhashed() bool {
+	if x != nil {
+		return x.Unhashed
+	}
+	return false
 }
 
 type Range struct {

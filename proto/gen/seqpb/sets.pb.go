@@ -15,6 +15,9 @@ type DirectoryRequest struct {
 	WaitVersion  uint64 `protobuf:"varint,3,opt,name=wait_version" json:"wait_version,omitempty"`
 	WaitMs       uint32 `protobuf:"varint,4,opt,name=wait_ms" json:"wait_ms,omitempty"`
 	UsersVersion uint64 `protobuf:"varint,5,opt,name=users_version" json:"users_version,omitempty"`
+
+	// The highest cluster version that the caller supports; 0 means 1.
+	MaxVersion uint32 `protobuf:"varint,6,opt,name=max_version" json:"max_version,omitempty"`
 }
 
 func (x *DirectoryRequest) Reset() { *x = DirectoryRequest{} }
@@ -58,6 +61,13 @@ func (x *DirectoryRequest) GetUsersVersion() uint64 {
 	return 0
 }
 
+func (x *DirectoryRequest) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
 type DirectoryReply struct {
 	Refusal   *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Cluster   string   `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
@@ -69,6 +79,9 @@ type DirectoryReply struct {
 
 	// Who may do what, in the encoding of internal/access; empty: there are no users.
 	Users []byte `protobuf:"bytes,6,opt,name=users" json:"users,omitempty"`
+
+	// The directory Set's cluster version; 0 means 1.
+	ClusterVersion uint32 `protobuf:"varint,7,opt,name=cluster_version" json:"cluster_version,omitempty"`
 }
 
 func (x *DirectoryReply) Reset() { *x = DirectoryReply{} }
@@ -117,6 +130,13 @@ func (x *DirectoryReply) GetUsers() []byte {
 		return x.Users
 	}
 	return nil
+}
+
+func (x *DirectoryReply) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
 }
 
 type SetCommandRequest struct {
@@ -400,6 +420,11 @@ type PartStateReply struct {
 
 	// The Set has no AllocSvr: nobody would serve what moves there. Only if no move was named.
 	Unserved bool `protobuf:"varint,9,opt,name=unserved" json:"unserved,omitempty"`
+
+	// The Set's cluster version, and the highest one that this store supports; 0 means 1.
+	// Only if no move was named.
+	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version" json:"cluster_version,omitempty"`
+	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version" json:"max_version,omitempty"`
 }
 
 func (x *PartStateReply) Reset() { *x = PartStateReply{} }
@@ -469,6 +494,20 @@ func (x *PartStateReply) GetUnserved() bool {
 		return x.Unserved
 	}
 	return false
+}
+
+func (x *PartStateReply) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
+}
+
+func (x *PartStateReply) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
 }
 
 type VerdictRequest struct {

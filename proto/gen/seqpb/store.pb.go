@@ -135,6 +135,9 @@ type Hello struct {
 
 	// No store has welcomed this process yet: it has just started.
 	Started bool `protobuf:"varint,17,opt,name=started" json:"started,omitempty"`
+
+	// The highest cluster version that this binary supports; 0 means 1.
+	MaxVersion uint32 `protobuf:"varint,18,opt,name=max_version" json:"max_version,omitempty"`
 }
 
 func (x *Hello) Reset() { *x = Hello{} }
@@ -253,6 +256,13 @@ func (x *Hello) GetStarted() bool {
 		return x.Started
 	}
 	return false
+}
+
+func (x *Hello) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
 }
 
 type Heartbeat struct {

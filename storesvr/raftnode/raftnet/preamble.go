@@ -49,6 +49,8 @@ type Preamble struct {
 	// Idle: nothing that the directory has can count yet. Nobody needs to remember its marks, and the
 	// directory that the node had before, if it is put back, is still the newest.
 	Idle bool `json:"idle,omitempty"`
+	// MaxVersion is the highest cluster version that its binary supports; 0 means 1.
+	MaxVersion uint32 `json:"max_version,omitempty"`
 	// Refused says why there is to be no connection; empty: there is.
 	Refused string `json:"refused,omitempty"`
 }

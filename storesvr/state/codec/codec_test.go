@@ -88,7 +88,8 @@ func TestDecodersRefuse(t *testing.T) {
 		input  []byte
 	}{
 		{"nothing", command, nil},
-		{"a newer format", command, []byte{2, tagBatch}},
+		{"a newer format", command, []byte{state.MaxVersion + 1, tagBatch, 1, 1, 1, 0, 0}},
+		{"a command before its version", command, []byte{1, tags[reflect.TypeFor[state.SetKey]()], 0}},
 		{"an unknown command", command, []byte{1, 199}},
 		{"an unknown op", command, []byte{1, tagBatch, 1, 1, 1, 0, 1, 7, 1, 0, 0}},
 		{"a release with a fingerprint", command, []byte{1, tagBatch, 1, 1, 1, 0, 1, opFingerprint | 3, 1, 0, 0}},

@@ -22,6 +22,7 @@ var commands = [...]state.Command{
 	27: state.CreateSet{}, 28: state.UpdateSet{}, 29: state.RetireSet{}, 30: state.AddSpace{},
 	31: state.StartMove{}, 32: state.OpenPart{}, 33: state.CommitPart{}, 34: state.AbortPart{}, 35: state.EndPart{}, 36: state.AbortMove{},
 	37: state.PutUser{}, 38: state.DropUser{}, 39: state.PutUsers{}, 40: state.BeginCutover{}, 41: state.EndCutover{}, 42: state.Note{},
+	43: state.SetVersion{}, 44: state.SetKey{}, 45: state.Preload{},
 }
 
 var tags = func() map[reflect.Type]byte {
@@ -36,20 +37,21 @@ var tags = func() map[reflect.Type]byte {
 
 // EncodeCommand appends the encoding of c to dst.
 func EncodeCommand(dst []byte, c state.Command) []byte {
+	v := reflect.ValueOf(c)
+	version := max(commandSince(c), versionOf(v))
 	if b, ok := c.(state.Batch); ok {
-		return putBatch(append(dst, formatVersion, tagBatch), &b)
+		return putBatch(append(dst, version, tagBatch), &b)
 	}
 	tag, known := tags[reflect.TypeOf(c)]
 	if !known {
 		panic(fmt.Sprintf("codec: command of unknown type %T", c))
 	}
-	return putFields(append(dst, formatVersion, tag), reflect.ValueOf(c))
+	return putFields(append(dst, version, tag), v, version)
 }
 
 // DecodeCommand reads what EncodeCommand wrote; its error is a *pack.Error.
 func DecodeCommand(b []byte) (c state.Command, err error) {
-	r := newReader("command", b)
-	r.Format(formatVersion, formatVersion)
+	r := newVersionedReader("command", b)
 	switch tag := int(r.Byte("command kind")); {
 	case r.Bad():
 	case tag == tagBatch:
@@ -61,6 +63,9 @@ func DecodeCommand(b []byte) (c state.Command, err error) {
 	default:
 		r.Fail("unknown command kind %d", tag)
 	}
+	if r.version < commandSince(c) {
+		r.Fail("%T is not part of version %d", c, r.version)
+	}
 	if err := r.End(); err != nil {
 		return nil, err
 	}
@@ -69,7 +74,7 @@ func DecodeCommand(b []byte) (c state.Command, err error) {
 
 // EncodeReply appends the encoding of rep to dst.
 func EncodeReply(dst []byte, rep state.Reply) []byte {
-	return putFields(append(dst, formatVersion), reflect.ValueOf(rep))
+	return encode(dst, reflect.ValueOf(rep))
 }
 
 // DecodeReply reads what EncodeReply wrote; its error is a *pack.Error.
@@ -80,7 +85,7 @@ func DecodeReply(b []byte) (rep state.Reply, err error) {
 
 // EncodeMeta appends the encoding of m to dst. Equal states have equal bytes.
 func EncodeMeta(dst []byte, m *state.Meta) []byte {
-	return putFields(append(dst, formatVersion), reflect.ValueOf(m).Elem())
+	return encode(dst, reflect.ValueOf(m).Elem())
 }
 
 // DecodeMeta reads what EncodeMeta wrote; its error is a *pack.Error. It

@@ -3,8 +3,6 @@
 //
 // What there are many of has an encoding of its own: batches (batch.go), records (record.go,
 // page.go). Everything else is written field by field as its type has them (fields.go).
+// version.go has the rules for adding a field or a command.
 // Decoders refuse what they do not know with a *pack.Error, and never panic.
 package codec
-
-// formatVersion is the first byte of everything encoded here. A change of a type is a new format.
-const formatVersion = 1

@@ -22,7 +22,7 @@ var (
 
 // putFields appends a value: of a struct its fields in order, of numbers the shorter the
 // smaller they are, and of texts, lists and maps their length first. Equal values have equal bytes.
-func putFields(dst []byte, v reflect.Value) []byte {
+func putFields(dst []byte, v reflect.Value, version byte) []byte {
 	switch v.Kind() {
 	case reflect.Bool:
 		return pack.Bool(dst, v.Bool())
@@ -36,14 +36,16 @@ func putFields(dst []byte, v reflect.Value) []byte {
 		if v.IsNil() {
 			return pack.Bool(dst, false)
 		}
-		return putFields(pack.Bool(dst, true), v.Elem())
+		return putFields(pack.Bool(dst, true), v.Elem(), version)
 	case reflect.Struct:
-		for i := range v.NumField() {
-			dst = putFields(dst, v.Field(i))
+		for i, since := range schemaOf(v.Type()).since {
+			if since <= version {
+				dst = putFields(dst, v.Field(i), version)
+			}
 		}
 		return dst
 	case reflect.Array:
-		return putItems(dst, v)
+		return putItems(dst, v, version)
 	case reflect.Slice:
 		switch v.Type() {
 		case recordsType:
@@ -51,20 +53,20 @@ func putFields(dst []byte, v reflect.Value) []byte {
 		case resultsType:
 			return putResults(dst, v.Interface().([]state.OpResult))
 		}
-		return putItems(pack.Len(dst, v.Len()), v)
+		return putItems(pack.Len(dst, v.Len()), v, version)
 	case reflect.Map:
 		dst = pack.Len(dst, v.Len())
 		for _, k := range slices.SortedFunc(slices.Values(v.MapKeys()), compareKeys) {
-			dst = putFields(putFields(dst, k), v.MapIndex(k))
+			dst = putFields(putFields(dst, k, version), v.MapIndex(k), version)
 		}
 		return dst
 	}
 	panic("codec: no encoding for " + v.Type().String())
 }
 
-func putItems(dst []byte, v reflect.Value) []byte {
+func putItems(dst []byte, v reflect.Value, version byte) []byte {
 	for i := range v.Len() {
-		dst = putFields(dst, v.Index(i))
+		dst = putFields(dst, v.Index(i), version)
 	}
 	return dst
 }
@@ -98,8 +100,10 @@ func (r reader) fields(v reflect.Value) {
 			r.fields(v.Elem())
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			r.fields(v.Field(i))
+		for i, since := range schemaOf(t).since {
+			if since <= r.version {
+				r.fields(v.Field(i))
+			}
 		}
 	case reflect.Array:
 		r.items(v)
@@ -156,8 +160,10 @@ func (r reader) entries(v reflect.Value) {
 func leastBytes(t reflect.Type) (n int) {
 	switch t.Kind() {
 	case reflect.Struct:
-		for i := range t.NumField() {
-			n += leastBytes(t.Field(i).Type)
+		for i, since := range schemaOf(t).since {
+			if since == 1 {
+				n += leastBytes(t.Field(i).Type)
+			}
 		}
 		return n
 	case reflect.Array:
@@ -167,9 +173,13 @@ func leastBytes(t reflect.Type) (n int) {
 }
 
 // reader reads the terms of package state.
-type reader struct{ *pack.Reader }
+type reader struct {
+	*pack.Reader
+	// version selects the fields that are present.
+	version byte
+}
 
-func newReader(what string, b []byte) reader { return reader{pack.NewReader(what, b)} }
+func newReader(what string, b []byte) reader { return reader{Reader: pack.NewReader(what, b)} }
 
 func (r reader) seq(field string) terms.Seq {
 	return terms.Seq(r.Limited(field, uint64(terms.MaxSeq)))
@@ -199,7 +209,7 @@ func (r reader) key(fingerprint bool) terms.Key {
 
 // EncodePublished appends the encoding of what a directory publishes to dst.
 func EncodePublished(dst []byte, p *sets.Published) []byte {
-	return putFields(append(dst, formatVersion), reflect.ValueOf(p).Elem())
+	return encode(dst, reflect.ValueOf(p).Elem())
 }
 
 // DecodePublished reads what EncodePublished wrote, and refuses what is not valid; its error is a *pack.Error.
@@ -215,8 +225,7 @@ func DecodePublished(b []byte) (p sets.Published, err error) {
 
 // decode reads a whole value, after the version.
 func decode[T any](what string, b []byte, v *T) error {
-	r := newReader(what, b)
-	r.Format(formatVersion, formatVersion)
+	r := newVersionedReader(what, b)
 	r.fields(reflect.ValueOf(v).Elem())
 	err := r.End()
 	if err != nil {

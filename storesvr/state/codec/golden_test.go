@@ -95,6 +95,9 @@ func (s *sampler) fill(v reflect.Value, path string) {
 func sampleOf[T any](g *golden.File, version int, like T) T {
 	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
 	s.fill(v, "")
+	if c, ok := v.Addr().Interface().(*state.SetVersion); ok {
+		c.Version = uint32(version)
+	}
 	g.Check(v.Type().Name()+".layout", binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(s.layout)))
 	return v.Interface().(T)
 }
@@ -115,10 +118,10 @@ func decodeUnchecked[T any](b []byte) (v T, err error) {
 }
 
 func TestGoldenEncodings(t *testing.T) {
-	for version := 1; version <= formatVersion; version++ {
+	for version := 1; version <= state.MaxVersion; version++ {
 		g := golden.Open(t, fmt.Sprintf("version%d", version))
 		for _, c := range commands {
-			if c != nil {
+			if c != nil && int(commandSince(c)) <= version {
 				pin(t, g, version, c, EncodeCommand, DecodeCommand)
 			}
 		}

@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"reflect"
+
 	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -18,13 +20,12 @@ const (
 
 // EncodeRecords appends the encoding of a page of an export to dst.
 func EncodeRecords(dst []byte, records []state.KeyedRecord) []byte {
-	return putKeyedRecords(append(dst, formatVersion), records)
+	return encode(dst, reflect.ValueOf(records))
 }
 
 // DecodeRecords reads what EncodeRecords wrote; its error is a *pack.Error.
 func DecodeRecords(b []byte) ([]state.KeyedRecord, error) {
-	r := newReader("records", b)
-	r.Format(formatVersion, formatVersion)
+	r := newVersionedReader("records", b)
 	records := r.keyedRecords()
 	if err := r.End(); err != nil {
 		return nil, err

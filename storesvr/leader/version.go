@@ -1,0 +1,71 @@
+package leader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/google/uuid"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// EnableVersion raises the Set's cluster version if all its AllocSvrs and stores
+// support it. Otherwise the error names the first node that does not.
+func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
+	t := l.acting()
+	if t == nil {
+		return raftnode.ErrNotLeader
+	}
+	if err := l.group.CheckMembersSupport(ctx, version); err != nil {
+		return err
+	}
+	if err := t.requireVersion(version); err != nil {
+		return err
+	}
+	_, err := l.group.Propose(ctx, state.SetVersion{Version: version})
+	return err
+}
+
+// requireVersion checks the AllocSvrs and, under the same lock, starts refusing older ones.
+func (t *term) requireVersion(version uint32) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var blocked error
+	if err := t.l.group.Read(func(st *state.State) { blocked = t.checkSessionsSupport(&st.Meta, version) }); err != nil {
+		return err
+	}
+	if blocked == nil {
+		t.minVersion = version
+	}
+	return blocked
+}
+
+func (t *term) checkSessionsSupport(m *state.Meta, version uint32) error {
+	switch {
+	case len(t.greeting) > 0:
+		return errors.New("an AllocSvr is connecting")
+	case len(m.Sessions) == 0 && len(m.Ranges) > 0:
+		// All of them may be stopped and still run the previous release.
+		return errors.New("no AllocSvr is connected")
+	}
+	for _, ses := range liveSessions(m) {
+		st := t.streams[ses.ID]
+		if st == nil {
+			return fmt.Errorf("AllocSvr %s is not connected", ses.Node)
+		}
+		if err := status.CheckVersion("AllocSvr "+ses.Node, st.maxVersion, version); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// completeFormat1 supplies what a Set converted from store format 1 lacks. Only
+// binaries with version 2 can convert, so all its stores support that version.
+// The lease comes last, because its absence marks the work as unfinished.
+func (l *Leader) completeFormat1() []state.Command {
+	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
+}

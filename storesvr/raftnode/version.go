@@ -1,0 +1,61 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// ClusterVersion is the Set's cluster version, as far as this node has applied the log.
+func (g *Group) ClusterVersion() uint32 {
+	g.fsm.mu.RLock()
+	defer g.fsm.mu.RUnlock()
+	return g.fsm.st.ClusterVersion()
+}
+
+// checkEnabled keeps commands that some node may not understand out of the log.
+func (c *calls) checkEnabled(data []byte) error {
+	if len(data) == 0 || data[0] == 1 {
+		return nil
+	}
+	needed, enabled := uint32(data[0]), c.clusterVersion()
+	if needed <= enabled {
+		return nil
+	}
+	cmd, err := codec.DecodeCommand(data)
+	if err != nil {
+		return err
+	}
+	switch cmd.(type) {
+	case state.SetVersion, state.Genesis: // these establish the version
+		return nil
+	}
+	return status.Invalidf("this operation needs cluster version %d, and set %q is at version %d: finish upgrading all nodes first", needed, c.cfg.Set, enabled)
+}
+
+// CheckMembersSupport asks every other member, voter or not, whether it understands a cluster version.
+func (g *Group) CheckMembersSupport(ctx context.Context, version uint32) error {
+	return g.await(ctx, func() error {
+		for _, s := range g.host.others(g.servers()) {
+			if g.contact.Since(s.ID) > 0 {
+				return fmt.Errorf("store %s does not answer heartbeats", s.ID)
+			}
+			p, err := g.host.visit(s)
+			if err != nil {
+				return fmt.Errorf("store %s is unreachable", s.ID)
+			}
+			if err := checkSupport(&p, version); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func checkSupport(p *raftnet.Preamble, version uint32) error {
+	return status.CheckVersion("store "+p.Node, p.MaxVersion, version)
+}

@@ -1,0 +1,110 @@
+package codec
+
+import (
+	"reflect"
+	"strconv"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// An encoding starts with the lowest cluster version that can represent its value.
+// A field tagged `since:"N"` is present from version N on, so a value that leaves
+// such fields zero has the bytes that older binaries read and write.
+
+// commandSince is the version that introduced a command.
+func commandSince(c state.Command) byte {
+	switch c := c.(type) {
+	case state.SetVersion:
+		// A binary that lacks the new version must stop at this entry.
+		return byte(max(2, c.Version))
+	case state.SetKey, state.Preload:
+		return 2
+	}
+	return 1
+}
+
+// schema holds a type's `since` tags.
+type schema struct {
+	// since is the version of each field of a struct.
+	since []byte
+	// newest is the highest version anywhere in the type.
+	newest byte
+}
+
+var schemas sync.Map // reflect.Type to *schema
+
+func schemaOf(t reflect.Type) *schema {
+	if s, ok := schemas.Load(t); ok {
+		return s.(*schema)
+	}
+	s := &schema{newest: 1}
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		s.newest = schemaOf(t.Elem()).newest
+	case reflect.Struct:
+		for f := range t.Fields() {
+			since := fieldSince(f)
+			s.since = append(s.since, since)
+			s.newest = max(s.newest, since, schemaOf(f.Type).newest)
+		}
+	}
+	schemas.Store(t, s)
+	return s
+}
+
+func fieldSince(f reflect.StructField) byte {
+	tag, tagged := f.Tag.Lookup("since")
+	if !tagged {
+		return 1
+	}
+	n, err := strconv.ParseUint(tag, 10, 8)
+	if err != nil || n < 2 || n > state.MaxVersion {
+		panic("codec: the since tag of " + f.Name + " is not between 2 and state.MaxVersion")
+	}
+	return byte(n)
+}
+
+// versionOf is the highest version among v's fields that are in use.
+func versionOf(v reflect.Value) byte {
+	version, s := byte(1), schemaOf(v.Type())
+	if s.newest == 1 || unused(v) {
+		return version
+	}
+	switch v.Kind() {
+	case reflect.Pointer:
+		return versionOf(v.Elem())
+	case reflect.Struct:
+		for i, since := range s.since {
+			if f := v.Field(i); !unused(f) {
+				version = max(version, since, versionOf(f))
+			}
+		}
+	default:
+		for _, item := range v.Seq2() {
+			version = max(version, versionOf(item))
+		}
+	}
+	return version
+}
+
+// unused treats nil and empty alike, because equal states must have equal bytes.
+func unused(v reflect.Value) bool {
+	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
+		return v.Len() == 0
+	}
+	return v.IsZero()
+}
+
+// encode appends v's version and its fields.
+func encode(dst []byte, v reflect.Value) []byte {
+	version := versionOf(v)
+	return putFields(append(dst, version), v, version)
+}
+
+// newVersionedReader reads the version that b starts with.
+func newVersionedReader(what string, b []byte) reader {
+	r := newReader(what, b)
+	r.version = r.Format(1, state.MaxVersion)
+	return r
+}

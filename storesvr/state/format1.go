@@ -1,0 +1,39 @@
+package state
+
+import "github.com/seqsvr/seqsvr/sets"
+
+// These commands occur only in Sets whose data was converted from store format 1.
+
+// SetKey gives a Set the session secret that format 1 did not have. An existing one is kept.
+type SetKey struct{ Key string }
+
+func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
+	if s.Genesis.Key == "" {
+		s.Genesis.Key = c.Key
+	}
+	return OK
+}
+
+// Preload copies records of a migration before their part is opened. It is
+// replayed from converted logs and never proposed.
+type Preload struct {
+	Move    sets.MoveID
+	Range   sets.Range
+	From    string
+	Records []KeyedRecord
+}
+
+func (c Preload) apply(s *State, _ uint64, _ *Reply) Refusal {
+	switch {
+	case c.Move == 0 || !s.validImport(c.Range, c.From, c.Records):
+		return RefusedInvalid
+	case s.In[c.Move] == nil:
+		return RefusedOldPart
+	case sets.OverlapAny(s.Ranges, c.Range):
+		return RefusedRange
+	}
+	for i := range c.Records {
+		s.join(&c.Records[i])
+	}
+	return OK
+}

@@ -1,0 +1,17 @@
+package state
+
+// MaxVersion is the highest cluster version that this binary understands.
+// docs/develop/storage-formats.md describes how to add one.
+const MaxVersion = 2
+
+// ClusterVersion is the version that every node of the Set understands. No
+// command or field of a later version is replicated.
+func (m *Meta) ClusterVersion() uint32 { return max(1, m.Version) }
+
+// SetVersion raises the Set's cluster version. It never lowers it.
+type SetVersion struct{ Version uint32 }
+
+func (c SetVersion) apply(s *State, _ uint64, _ *Reply) Refusal {
+	s.Version = max(s.Version, c.Version)
+	return OK
+}

@@ -1,0 +1,62 @@
+package storesvr
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// A new cluster is ready within the first few attempts; an upgrade can take days.
+const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
+
+// raiseVersion is the leader's duty to enable this binary's cluster version once every node supports it.
+func (n *Node) raiseVersion(ctx context.Context, log *zap.Logger) {
+	reason := ""
+	for pause := versionRetryMin; n.group.ClusterVersion() < state.MaxVersion; pause = min(pause*5/4, versionRetryMax) {
+		err := n.checkOtherSets(ctx)
+		if err == nil {
+			err = n.leader.EnableVersion(ctx, state.MaxVersion)
+		}
+		if err == nil {
+			log.Info("cluster version raised", zap.Int("version", state.MaxVersion))
+			return
+		}
+		if !notify.Pause(ctx, pause) {
+			return
+		}
+		if err.Error() != reason {
+			reason = err.Error()
+			log.Info("cluster version not raised yet", zap.String("reason", reason))
+		}
+	}
+}
+
+// checkOtherSets makes the directory Set go last, because all Sets read what it publishes.
+func (n *Node) checkOtherSets(ctx context.Context) error {
+	var names []string
+	if err := n.group.Read(func(st *state.State) {
+		if st.Directory != nil {
+			names = st.Published.Map.Sets
+		}
+	}); err != nil {
+		return err
+	}
+	for _, set := range names {
+		if set == n.cfg.Set {
+			continue
+		}
+		rep, err := n.moves.CheckQuorum(ctx, set, n.moves.Addresses(set))
+		if err != nil {
+			return err
+		}
+		if rep.ClusterVersion < state.MaxVersion {
+			return fmt.Errorf("set %q is still at cluster version %d", set, max(1, rep.ClusterVersion))
+		}
+	}
+	return nil
+}
