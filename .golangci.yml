@@ -66,6 +66,7 @@ linters:
           files:
             - "**/internal/**/*.go"
             - "!**/cmd/internal/**/*.go"
+            - "!**/storesvr/**/*.go"
             - "!**/internal/fake/*.go"
             - "!$test"
           allow:

@@ -53,6 +53,9 @@ func (d *Dir) open(want Identity, o Options) error {
 		if err := id.Check(d.Path, want); err != nil {
 			return err
 		}
+		if err := d.convert(&id); err != nil {
+			return err
+		}
 	} else {
 		if err := d.mustBeNew(); err != nil {
 			return err

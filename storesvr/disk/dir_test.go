@@ -173,7 +173,7 @@ func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
 		"another set":        {keep, other(func(i *Identity) { i.Set = "x" }), new(*files.RefusedError), `set is "s1"`},
 		"another node":       {keep, other(func(i *Identity) { i.Node = "x" }), new(*files.RefusedError), `node is "n1"`},
 		"another cluster id": {keep, other(func(i *Identity) { i.ClusterID = "x" }), new(*files.RefusedError), `cluster id is "id-1"`},
-		"newer format":       {edit(files.IdentityFile, replace(`"format": 3`, `"format": 4, "more": 1`)), me, new(*files.RefusedError), `format is "4", want "3"`},
+		"newer format":       {edit(files.IdentityFile, replace(`"format": 4`, `"format": 5, "more": 1`)), me, new(*files.RefusedError), `format is "5", want "4"`},
 		"identity torn":      {edit(files.IdentityFile, half), me, new(*files.CorruptError), "not an identity"},
 		"identity gone":      {remove(files.IdentityFile), me, new(*files.MissingError), "state.db is there"},
 		"state gone":         {remove(files.StateFile), me, new(*files.MissingError), "run before"},

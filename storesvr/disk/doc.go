@@ -16,9 +16,9 @@
 //   - A snapshot is a view of one moment, streamed with flat memory. A restore
 //     is verified whole before it replaces the old file; until then the old state stands.
 //   - A Cut is a page of one moment too, memory and file alike. Neither holds anything up.
-//   - A directory of another cluster, Set or node, of another format, or with a
+//   - A directory of another cluster, Set or node, of an unknown format, or with a
 //     part missing is refused with an error that names path, found, want and remedy.
-//     Nothing is ever reset.
+//     Nothing is ever reset. Formats of earlier releases are converted (internal/upgrade).
 //
 // Invariants: reads look at the active generation, then the frozen ones from
 // new to old, then the file. Only the apply goroutine writes to the active

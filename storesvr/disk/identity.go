@@ -14,10 +14,11 @@ import (
 	"path/filepath"
 
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
 )
 
 // FormatVersion is of the directory: identity and the log's framing. See StateFormat, too.
-const FormatVersion = 3
+const FormatVersion = 4
 
 // Identity says whose directory it is.
 type Identity struct {
@@ -85,14 +86,16 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	if err := json.Unmarshal(b, &f); err != nil {
 		return Identity{}, false, &files.CorruptError{Path: path, What: "not an identity", Err: err}
 	}
-	if f.Format != FormatVersion {
+	if f.Format != FormatVersion && !upgrade.Supports(f.Format) {
 		return Identity{}, false, files.WrongFormat(path, f.Format, FormatVersion)
 	}
 	var whole identityFile
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	err = d.Decode(&whole)
-	if err == nil {
+	if f.Format == 1 && whole.Checksum == "" { // that format had no checksum and no bootstrap ID
+		whole.Founding = upgrade.BootstrapID(whole.ClusterID, whole.Set)
+	} else if err == nil {
 		var sum string
 		if sum, err = whole.checksum(); err == nil && sum != whole.Checksum {
 			err = files.ErrChecksum

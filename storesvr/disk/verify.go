@@ -42,23 +42,28 @@ func Verify(dir string) (Report, error) {
 		return rep, &files.MissingError{Path: filepath.Join(dir, files.IdentityFile), Reason: "there is none", Remedy: "name the directory of a StoreSvr"}
 	}
 	rep.Identity = id
+	err = WithCurrentFormat(dir, "", func(dir string) error { return verifyFiles(dir, &rep) })
+	return rep, err
+}
+
+func verifyFiles(dir string, rep *Report) error {
 	statePath := filepath.Join(dir, files.StateFile)
 	raftPath := filepath.Join(dir, files.RaftFile)
 	for _, path := range []string{statePath, raftPath} {
 		if err := files.CheckBolt(path); errors.Is(err, os.ErrNotExist) {
-			return rep, &files.MissingError{Path: path, Reason: "the file is missing", Remedy: files.RemedyWipe}
+			return &files.MissingError{Path: path, Reason: "the file is missing", Remedy: files.RemedyWipe}
 		}
 	}
-	if err := readOnly(statePath, func(tx *files.Tx) error { return verifyState(statePath, tx, &rep) }); err != nil {
-		return rep, err
+	if err := readOnly(statePath, func(tx *files.Tx) error { return verifyState(statePath, tx, rep) }); err != nil {
+		return err
 	}
-	if err := verifyLog(raftPath, &rep); err != nil {
-		return rep, err
+	if err := verifyLog(raftPath, rep); err != nil {
+		return err
 	}
 	if rep.Applied > rep.LogLast && rep.LogLast != 0 {
-		return rep, &files.CorruptError{Path: raftPath, What: fmt.Sprintf("its last entry is %d, but %d was applied", rep.LogLast, rep.Applied)}
+		return &files.CorruptError{Path: raftPath, What: fmt.Sprintf("its last entry is %d, but %d was applied", rep.LogLast, rep.Applied)}
 	}
-	return rep, nil
+	return nil
 }
 
 // readOnly is for a state.db that no process has open.

@@ -72,6 +72,14 @@ func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 		return made, err
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
+	err = disk.WithCurrentFormat(dir, scratch, func(dir string) (err error) {
+		made, err = salvage(dir, scratch, w)
+		return err
+	})
+	return made, err
+}
+
+func salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	if err := copyFile(filepath.Join(scratch, files.StateFile), filepath.Join(dir, files.StateFile)); err != nil {
 		return made, err
 	}

@@ -1,5 +1,6 @@
-// Package raftlog is Raft's log, vote and term in one bbolt file.
+// Package raftlog stores Raft's log, vote and term in raft-boltdb, and detects corruption.
 //
-// It knows in one record which entries it has (loghead.go), and what was committed is not
-// cut off its end.
+// raft-boltdb trusts its file. This wrapper adds a checksum to each entry (entry.go) and
+// a head record that lists which entries must exist (loghead.go). It also refuses to
+// truncate committed entries.
 package raftlog

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
-	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
@@ -22,77 +22,27 @@ type logHead struct {
 	Committed uint64
 	// Stable is what Raft keeps beside the log.
 	Stable map[string][]byte
+	// Deleted entries are no longer part of the log, but may still be in the file:
+	// raft-boltdb removes them in a transaction after the one that writes this head.
+	Deleted indexRange `json:",omitzero"`
 }
 
-func checksumOf(sealed []byte) uint64 {
-	return uint64(binary.LittleEndian.Uint32(sealed[len(sealed)-files.SumBytes:]))
-}
+// headIndex is where the head is stored, as an entry. It is thereby written in the same
+// transaction as the entries that it describes, and costs no sync of its own.
+const headIndex = math.MaxUint64
 
-func (h *logHead) add(index uint64, sealed []byte) {
+// indexRange includes both ends. No entry has index 0, so the zero value is empty.
+type indexRange struct{ From, To uint64 }
+
+func (r indexRange) has(index uint64) bool { return index != 0 && r.From <= index && index <= r.To }
+
+func (h *logHead) add(index, sum uint64) {
 	if h.Count == 0 || index < h.First {
 		h.First = index
 	}
 	h.Last = max(h.Last, index)
 	h.Count++
-	h.Sum += checksumOf(sealed)
-}
-
-// drop takes an entry off that is replaced or removed; first and last stay.
-func (h *logHead) drop(sealed []byte) {
-	h.Count--
-	h.Sum -= checksumOf(sealed)
-}
-
-// remove deletes entries, both ends included.
-func (h *logHead) remove(entries *bbolt.Bucket, from, to uint64) error {
-	c := entries.Cursor()
-	k, v := c.Seek(logKey(from))
-	var gone [][]byte
-	for ; k != nil && binary.BigEndian.Uint64(k) <= to; k, v = c.Next() {
-		h.drop(v)
-		gone = append(gone, k)
-	}
-	switch {
-	case h.Count == 0:
-		h.First, h.Last = 0, 0
-	case from <= h.First && k != nil:
-		h.First = binary.BigEndian.Uint64(k)
-	case to >= h.Last:
-		c.Seek(logKey(from))
-		if k, _ = c.Prev(); k == nil {
-			return errors.New("entries are missing")
-		}
-		h.Last = binary.BigEndian.Uint64(k)
-	}
-	for _, k := range gone {
-		if err := entries.Delete(k); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// write makes a change, and writes the head of what is there then.
-func (h *logHead) write(tx *bbolt.Tx, change func(*bbolt.Bucket, *logHead) error) error {
-	entries, err := tx.CreateBucketIfNotExists(bucketEntries)
-	if err != nil {
-		return err
-	}
-	own, err := tx.CreateBucketIfNotExists(bucketHead)
-	if err != nil {
-		return err
-	}
-	if h.Stable == nil {
-		h.Stable = map[string][]byte{}
-	}
-	if err := change(entries, h); err != nil {
-		return err
-	}
-	text, err := json.Marshal(h)
-	if err != nil {
-		return err
-	}
-	return own.Put(keyHead, files.Seal(keyHead, text))
+	h.Sum += sum
 }
 
 // errNoHead: the file was created, and never used: the process died before its first write.
@@ -102,51 +52,59 @@ var errNoHead = errors.New("it has no head")
 // set, is given its entries. sums are their checksums. os.ErrNotExist if there is no file.
 func ReadLog(path string, each func(*raft.Log) error) (head logHead, sums map[uint64]uint64, err error) {
 	sums = map[uint64]uint64{}
-	if err := files.CheckBolt(path); err != nil {
-		return head, sums, err
-	}
-	var found logHead
-	headless := true
-	err = files.ReadPages(path, func(bucket string, key, value []byte) (err error) {
-		if bucket == string(bucketHead) {
-			if value, err = files.Unseal(key, value); err == nil {
-				err = json.Unmarshal(value, &head)
-			}
-			headless = err != nil
-			if err != nil {
-				err = &files.CorruptError{Path: path, What: "its head", Err: err}
-			}
-			return err
-		}
-		if len(key) != 8 {
-			return &files.CorruptError{Path: path, What: fmt.Sprintf("index of %d bytes", len(key))}
-		}
-		index := binary.BigEndian.Uint64(key)
-		if _, err := files.Unseal(key, value); err != nil {
-			return corruptLog(path, index, err)
-		}
-		found.add(index, value)
-		sums[index] = checksumOf(value)
-		if each == nil {
-			return nil
-		}
-		var l raft.Log
-		if err := decodeLog(key, value, &l); err != nil {
-			return corruptLog(path, index, err)
-		}
-		return each(&l)
-	})
+	indexes, err := storedIndexes(path)
 	if err != nil {
 		return head, sums, err
 	}
-	if headless {
-		return head, sums, &files.CorruptError{Path: path, What: "it cannot be used", Err: errNoHead}
+	db, err := openStore(path, true)
+	if err != nil {
+		return head, sums, err
+	}
+	defer db.Close()
+	var stored raft.Log
+	if _, err := readEntry(db, path, headIndex, &stored); err != nil {
+		return head, sums, err
+	}
+	if err := json.Unmarshal(stored.Data, &head); err != nil {
+		return head, sums, corruptLog(path, headIndex, err)
+	}
+	var found logHead
+	for _, index := range indexes {
+		if index == headIndex || head.Deleted.has(index) {
+			continue
+		}
+		var l raft.Log
+		if sums[index], err = readEntry(db, path, index, &l); err == nil && each != nil {
+			err = each(&l)
+		}
+		if err != nil {
+			return head, sums, err
+		}
+		found.add(index, sums[index])
 	}
 	if found.First != head.First || found.Last != head.Last || found.Count != head.Count || found.Sum != head.Sum {
 		return head, sums, &files.CorruptError{Path: path, What: fmt.Sprintf("%d entries from %d to %d, its head says %d from %d to %d, or others",
 			found.Count, found.First, found.Last, head.Count, head.First, head.Last)}
 	}
 	return head, sums, nil
+}
+
+// storedIndexes checks the file's pages before bbolt follows them, and lists the entries.
+func storedIndexes(path string) (indexes []uint64, err error) {
+	if err := files.CheckBolt(path); err != nil {
+		return nil, err
+	}
+	err = files.ReadPages(path, func(bucket string, key, _ []byte) error {
+		if bucket != "logs" || len(key) != 8 {
+			return &files.CorruptError{Path: path, What: fmt.Sprintf("unexpected key %x in bucket %q", key, bucket)}
+		}
+		indexes = append(indexes, binary.BigEndian.Uint64(key))
+		return nil
+	})
+	if err == nil && len(indexes) == 0 {
+		err = &files.CorruptError{Path: path, What: "it cannot be used", Err: errNoHead}
+	}
+	return indexes, err
 }
 
 // EachEntry visits the entries of a stopped node's log in their order, verified.

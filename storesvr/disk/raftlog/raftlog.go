@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,11 +11,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"go.etcd.io/bbolt"
 )
 
 // Log is raft.db: the Raft log, and what Raft keeps beside it: its term and its vote.
@@ -25,14 +25,13 @@ import (
 // read once, at the start, together with all entries, and answers from memory then.
 type Log struct {
 	path string
-	db   *bbolt.DB
+	db   *raftboltdb.BoltStore
 	once sync.Once
 	err  error
 
 	// writing is held for the time of a transaction that writes.
 	writing sync.Mutex
-	// broken: a transaction met a damaged page. It stays open, as bbolt, to roll it back,
-	// would read all pages in a goroutine whose panic nobody can catch.
+	// broken is the first failed write. Nothing is written after it.
 	broken error
 
 	mu   sync.RWMutex
@@ -51,13 +50,6 @@ var (
 	_ raft.StableStore = (*Log)(nil)
 )
 
-// The buckets of raft.db, and the head's key in its own.
-var (
-	bucketEntries = []byte("entries")
-	bucketHead    = []byte("head")
-	keyHead       = []byte("head")
-)
-
 // Open opens dir's raft.db, creating it only if create is set.
 func Open(dir string, create bool) (*Log, error) {
 	r := &Log{path: filepath.Join(dir, files.RaftFile)}
@@ -67,11 +59,13 @@ func Open(dir string, create bool) (*Log, error) {
 		return nil, err
 	}
 	made := err != nil
-	if r.db, err = files.OpenBolt(r.path, files.BoltOptions()); err != nil {
+	if r.db, err = openStore(r.path, false); err != nil {
 		return nil, err
 	}
 	if made {
-		err = r.update(func(*bbolt.Bucket, *logHead) error { return nil })
+		err = r.write(logHead{Stable: map[string][]byte{}}, nil, nil)
+	} else {
+		err = r.eraseDeleted()
 	}
 	if err == nil {
 		err = files.SyncDir(dir)
@@ -83,34 +77,54 @@ func Open(dir string, create bool) (*Log, error) {
 	return r, nil
 }
 
-// update changes the entries and the head in one transaction, which is synced.
-func (r *Log) update(change func(*bbolt.Bucket, *logHead) error) error {
-	if r.broken != nil {
-		return r.broken
+func openStore(path string, readOnly bool) (db *raftboltdb.BoltStore, err error) {
+	o := files.BoltOptions()
+	if readOnly {
+		o.ReadOnly, o.InitialMmapSize = true, 0
 	}
-	h := r.head
-	h.Stable = maps.Clone(h.Stable)
-	h.Committed = max(h.Committed, r.committed.Load())
-	err := files.Guard(r.path, "write", func() error {
-		tx, err := r.db.Begin(true)
-		if err != nil {
-			return err
-		}
-		if err := h.write(tx, change); err != nil {
-			return &files.CorruptError{Path: r.path, What: "write", Err: err}
-		}
-		return tx.Commit()
+	err = files.Guard(path, "open", func() (err error) {
+		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: o, MsgpackUseNewTimeFormat: true})
+		return err
 	})
-	if err = files.BoltError(r.path, "write", err); err != nil {
-		if errors.As(err, new(*files.CorruptError)) {
-			r.broken = err
-		}
+	return db, files.BoltError(path, "open", err)
+}
+
+// transact runs one synced transaction of raft-boltdb.
+func (r *Log) transact(tx func() error) error {
+	if r.broken == nil {
+		r.broken = files.BoltError(r.path, "write", files.Guard(r.path, "write", tx))
+	}
+	return r.broken
+}
+
+// write stores entries and the head in one transaction. Readers then see the
+// new head together with what publish, if set, changes in memory.
+func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
+	h.Committed = r.committed.Load()
+	text, err := json.Marshal(h)
+	if err != nil {
+		return err
+	}
+	head, _ := withChecksum(raft.Log{Index: headIndex, Type: raft.LogNoop, Data: text})
+	if err := r.transact(func() error { return r.db.StoreLogs(append(entries, head)) }); err != nil {
 		return err
 	}
 	r.mu.Lock()
-	r.head = h
-	r.mu.Unlock()
+	defer r.mu.Unlock()
+	if r.head = h; publish != nil {
+		publish()
+	}
 	return nil
+}
+
+// eraseDeleted is the second half of DeleteRange. Open repeats it after a crash.
+func (r *Log) eraseDeleted() error {
+	gone := r.head.Deleted
+	if gone == (indexRange{}) {
+		return nil
+	}
+	r.head.Deleted = indexRange{}
+	return r.transact(func() error { return r.db.DeleteRange(gone.From, gone.To) })
 }
 
 // FirstIndex is 0 if the log is empty.
@@ -150,28 +164,14 @@ func (r *Log) get(index uint64, l *raft.Log) error {
 	r.mu.RLock()
 	sum, known := r.sums[index]
 	r.mu.RUnlock()
-	found := false
-	err := files.Guard(r.path, "a log entry cannot be read", func() error {
-		return r.db.View(func(tx *bbolt.Tx) error {
-			key := logKey(index)
-			v := tx.Bucket(bucketEntries).Get(key)
-			found = v != nil
-			var err error
-			switch {
-			case found:
-				if err = decodeLog(key, v, l); err == nil && (!known || checksumOf(v) != sum) {
-					err = errors.New("it is an older one")
-				}
-			case known:
-				err = errors.New("it is missing")
-			}
-			return corruptLog(r.path, index, err)
-		})
-	})
-	if err == nil && !found {
+	found, err := readEntry(r.db, r.path, index, l)
+	switch {
+	case !known && errors.Is(err, errMissing):
 		return raft.ErrLogNotFound
+	case err == nil && (!known || found != sum):
+		return corruptLog(r.path, index, errors.New("it is an older one"))
 	}
-	return files.BoltError(r.path, "read", err)
+	return err
 }
 
 // StoreLog is StoreLogs of one.
@@ -182,32 +182,21 @@ func (r *Log) StoreLogs(logs []*raft.Log) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	sums := make(map[uint64]uint64, len(logs))
-	err := r.update(func(entries *bbolt.Bucket, h *logHead) error {
-		for _, l := range logs {
-			key := logKey(l.Index)
-			if h.Count > 0 && l.Index >= h.First && l.Index <= h.Last {
-				if old := entries.Get(key); old != nil {
-					h.drop(old)
-				}
-			}
-			v := encodeLog(key, l)
-			if err := entries.Put(key, v); err != nil {
-				return err
-			}
-			h.add(l.Index, v)
-			sums[l.Index] = checksumOf(v)
+	h, stored := r.head, make([]*raft.Log, len(logs), len(logs)+1)
+	for i, l := range logs {
+		if old, replaced := r.sums[l.Index]; replaced {
+			h.Count--
+			h.Sum -= old
 		}
-		return nil
-	})
-	if err == nil {
-		r.mu.Lock()
+		stored[i], sums[l.Index] = withChecksum(*l)
+		h.add(l.Index, sums[l.Index])
+	}
+	return r.write(h, stored, func() {
 		maps.Copy(r.sums, sums)
 		for _, l := range logs {
 			r.recent[l.Index%uint64(len(r.recent))] = *l
 		}
-		r.mu.Unlock()
-	}
-	return err
+	})
 }
 
 // NoteCommitted says that all entries up to index are committed. It is written with the next
@@ -232,18 +221,28 @@ func (r *Log) DeleteRange(from, to uint64) error {
 	if h, committed := &r.head, r.Committed(); from > h.First && from <= min(h.Last, committed) && to >= h.Last {
 		return &files.CommittedError{Path: r.path, From: from, Committed: committed}
 	}
-	err := r.update(func(entries *bbolt.Bucket, h *logHead) error { return h.remove(entries, from, to) })
-	if err == nil {
-		r.mu.Lock()
-		maps.DeleteFunc(r.sums, func(i, _ uint64) bool { return from <= i && i <= to })
+	if err := r.markDeleted(indexRange{from, min(to, headIndex-1)}); err != nil {
+		return err
+	}
+	return r.eraseDeleted()
+}
+
+// markDeleted writes the head that no longer lists the entries. From then on they are gone.
+func (r *Log) markDeleted(gone indexRange) error {
+	h := logHead{Stable: r.head.Stable, Deleted: gone}
+	for index, sum := range r.sums {
+		if !gone.has(index) {
+			h.add(index, sum)
+		}
+	}
+	return r.write(h, nil, func() {
+		maps.DeleteFunc(r.sums, func(index, _ uint64) bool { return gone.has(index) })
 		for i := range r.recent {
-			if at := r.recent[i].Index; from <= at && at <= to {
+			if gone.has(r.recent[i].Index) {
 				r.recent[i] = raft.Log{}
 			}
 		}
-		r.mu.Unlock()
-	}
-	return err
+	})
 }
 
 // errNotFound has the text by which Raft knows that it never kept a value.
@@ -253,10 +252,10 @@ var errNotFound = errors.New("not found")
 func (r *Log) Set(k, v []byte) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	return r.update(func(_ *bbolt.Bucket, h *logHead) error {
-		h.Stable[string(k)] = slices.Clone(v)
-		return nil
-	})
+	h := r.head
+	h.Stable = maps.Clone(h.Stable)
+	h.Stable[string(k)] = slices.Clone(v)
+	return r.write(h, nil, nil)
 }
 
 // Get answers one of Raft's own values.
@@ -292,61 +291,7 @@ func (r *Log) Close() error {
 	r.once.Do(func() {
 		r.writing.Lock()
 		defer r.writing.Unlock()
-		if r.broken == nil { // otherwise closing would wait for the transaction that stays open
-			r.err = files.BoltError(r.path, "close", r.db.Close())
-		}
+		r.err = files.BoltError(r.path, "close", r.db.Close())
 	})
 	return r.err
-}
-
-func logKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
-
-// encodeLog is an entry on disk:
-//
-//	term (8) · when it was appended, in ns, 0 if not known (8) · type (1) · length of the extensions (4) · extensions · data · checksum with the key (4)
-func encodeLog(key []byte, l *raft.Log) []byte {
-	appended := int64(0)
-	if !l.AppendedAt.IsZero() {
-		appended = l.AppendedAt.UnixNano()
-	}
-	b := make([]byte, 0, logHeadBytes+len(l.Extensions)+len(l.Data)+files.SumBytes)
-	b = binary.LittleEndian.AppendUint64(b, l.Term)
-	b = binary.LittleEndian.AppendUint64(b, uint64(appended))
-	b = append(b, byte(l.Type))
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Extensions)))
-	return files.Seal(key, append(append(b, l.Extensions...), l.Data...))
-}
-
-const logHeadBytes = 8 + 8 + 1 + 4
-
-// decodeLog keeps nothing of b.
-func decodeLog(key, b []byte, l *raft.Log) error {
-	v, err := files.Unseal(key, b)
-	if err != nil {
-		return err
-	}
-	if len(v) < logHeadBytes || len(key) != 8 {
-		return fmt.Errorf("entry of %d bytes", len(v))
-	}
-	le := binary.LittleEndian
-	ext, rest := uint64(le.Uint32(v[17:])), v[logHeadBytes:]
-	if ext > uint64(len(rest)) {
-		return errors.New("it ends inside its extensions")
-	}
-	*l = raft.Log{Index: binary.BigEndian.Uint64(key), Term: le.Uint64(v), Type: raft.LogType(v[16])}
-	if at := int64(le.Uint64(v[8:])); at != 0 {
-		l.AppendedAt = time.Unix(0, at)
-	}
-	if ext > 0 {
-		l.Extensions = slices.Clone(rest[:ext])
-	}
-	l.Data = slices.Clone(rest[ext:])
-	return nil
-}
-
-func corruptLog(path string, index uint64, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &files.CorruptError{Path: path, What: fmt.Sprintf("log entry %d", index), Err: err}
 }

@@ -78,6 +78,10 @@ const SnapshotsRetained = 2
 func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (Storage, error) {
 	f := notify.NewFailure()
 	o.Failed = f.Set
+	if id, known, err := disk.LoadIdentity(dir); err == nil && known && id.Format != disk.FormatVersion {
+		log.Warn("converting the data directory; earlier releases cannot open it afterwards",
+			zap.String("dir", dir), zap.Int("from_format", id.Format), zap.Int("to_format", disk.FormatVersion))
+	}
 	d, err := disk.OpenDir(dir, want, o)
 	if err != nil {
 		return Storage{}, err

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/fixtures"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+)
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDevServesReleasedData(t *testing.T) {
+	for _, name := range fixtures.Names(t, "*") {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			dir, shape := fixtures.Extract(t, name), "--sets=2"
+			wide := strings.HasSuffix(name, "wide")
+			if wide {
+				shape = "--stores=1"
+			}
+			// The ports that it lists may belong to another test.
+			noError(t, os.RemoveAll(filepath.Join(dir, "cluster.json")))
+			last := fixtures.Counters(t, dir)
+			for _, mayHaveGap := range []bool{strings.HasSuffix(name, "killed"), false} {
+				d := startDev(t, "--data", dir, shape)
+				c, err := client.Dial(ctx, []string{d.listen})
+				noError(t, err)
+				checkCountersContinue(ctx, t, c, last, mayHaveGap)
+				for _, k := range []client.Key{client.UID(9), client.Name("conv", "lost")} {
+					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != 1 || gaps[0].From != 1 {
+						t.Errorf("gaps of %v: %+v, %v", k, gaps, err)
+					}
+				}
+				if r, err := c.Route(ctx, client.UID(42)); err != nil || !wide && r.Set != "s2" {
+					t.Errorf("route of a migrated key: %+v, %v", r, err)
+				}
+				if !wide && !strings.HasPrefix(name, "format1") {
+					checkUsersAndCutover(ctx, t, d)
+				}
+				noError(t, c.Close())
+				d.end(t)
+			}
+		})
+	}
+}
+
+func checkCountersContinue(ctx context.Context, t *testing.T, c *client.Client, last map[fixtures.Key]int64, mayHaveGap bool) {
+	for k, before := range last {
+		r, err := c.Alloc(ctx, client.In(k.Space, k.Text))
+		noError(t, err)
+		declared := r.Discontinuity != nil && r.Discontinuity.From <= before+1 && r.First > before && r.First <= before+10001
+		if r.First != before+1 && !(mayHaveGap && declared) {
+			t.Errorf("%v stood at %d and continues with %d, gap %+v", k, before, r.First, r.Discontinuity)
+		}
+		last[k] = r.First
+	}
+}
+
+func checkUsersAndCutover(ctx context.Context, t *testing.T, d *dev) {
+	conn, err := rpc.Dialer{}.Admin(d.listen)
+	noError(t, err)
+	defer conn.Close()
+	users, err := conn.UserList(ctx, &seqpb.UserListRequest{})
+	if err != nil || len(users.Users) != 2 || users.Users[1].Name != "reader" || users.Users[1].Prefix != "si_" {
+		t.Errorf("users: %+v, %v", users, err)
+	}
+	if rep, err := conn.CutoverGet(ctx, &seqpb.CutoverGetRequest{}); err != nil || rep.Cutover.GetPattern() != "cutover:*" {
+		t.Errorf("cutover: %+v, %v", rep, err)
+	}
+}
+
+func TestBackupsOfReleasedData(t *testing.T) {
+	check := func(name string, r io.Reader, uid uint64, want int64) {
+		var got int64
+		_, err := backup.Read(r, func(c backup.Counter) error {
+			if c.Space.Name == "uid" && c.Key.UID() == uid {
+				got = int64(c.Most)
+			}
+			return nil
+		})
+		if err != nil || got < want || got > want+10000 {
+			t.Errorf("%s: uid %d stood at %d, the backup has %d, %v", name, uid, want, got, err)
+		}
+	}
+	released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, "format3-stopped"), "backup.s2"))
+	noError(t, err)
+	check("released backup", bytes.NewReader(released), 42, 101)
+
+	for _, name := range fixtures.Names(t, "*-wide") {
+		dir := fixtures.Extract(t, name)
+		var offline bytes.Buffer
+		noError(t, backup.WriteFromDir(&offline, filepath.Join(dir, "s1"), t.TempDir()))
+		check(name, &offline, 13800000000, fixtures.Counters(t, dir)[fixtures.Key{Space: "uid", Text: "13800000000"}])
+	}
+}

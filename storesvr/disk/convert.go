@@ -1,0 +1,76 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
+)
+
+// convert brings the directory to the current format, or completes an interrupted conversion.
+func (d *Dir) convert(id *Identity) error {
+	if id.Format != FormatVersion {
+		if err := d.stage(id); err != nil {
+			return fmt.Errorf("convert from store format %d: %w", id.Format, err)
+		}
+		id.Format = FormatVersion
+		if err := id.Save(d.Path); err != nil {
+			return err
+		}
+	}
+	return upgrade.Finish(d.Path)
+}
+
+func (d *Dir) stage(id *Identity) error {
+	if !id.Formatted || id.Discard != "" {
+		// The files were never used, or are known to be wrong.
+		return errors.Join(upgrade.Abandon(d.Path), putAside(d.Path))
+	}
+	if err := d.mustBeWhole(); err != nil {
+		return err
+	}
+	return upgrade.Stage(d.Path, id.Format, buildConverted)
+}
+
+func buildConverted(dir string, snapshot io.Reader) error {
+	if snapshot == nil {
+		return Create(dir)
+	}
+	_, err := buildState(filepath.Join(dir, files.StateFile), snapshot, nil)
+	return err
+}
+
+// WithCurrentFormat calls read with a directory that holds a stopped node's data in the
+// current format, and leaves dir unchanged. Data of an earlier release is converted
+// into a temporary directory under scratch; "" means the system's default.
+func WithCurrentFormat(dir, scratch string, read func(dir string) error) error {
+	id, known, err := LoadIdentity(dir)
+	if err != nil {
+		return err
+	}
+	if !known || id.Format == FormatVersion && !upgrade.Pending(dir) {
+		return read(dir)
+	}
+	// The converters read pages directly, which is unsafe while a node writes them.
+	db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout})
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	view, err := os.MkdirTemp(scratch, "seqsvr-converted-")
+	if err != nil {
+		return err
+	}
+	if err = upgrade.View(dir, view, id.Format, buildConverted); err == nil {
+		if err = read(view); err != nil {
+			err = fmt.Errorf("%s, read through a converted copy: %w", dir, err)
+		}
+	}
+	return errors.Join(err, os.RemoveAll(view))
+}

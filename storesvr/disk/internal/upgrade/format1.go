@@ -1,0 +1,95 @@
+package upgrade
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// convertFormat1 rewrites every part: format 1 has other encodings of commands, records and the meta state.
+func convertFormat1(src, dst string, build BuildState) error {
+	if err := writeLog(dst, func(w *logWriter) error { return copyLog1(filepath.Join(src, files.RaftFile), w) }); err != nil {
+		return err
+	}
+	if err := convertState1(filepath.Join(src, files.StateFile), dst, build); err != nil {
+		return err
+	}
+	return convertSnapshot1(src, dst)
+}
+
+// BootstrapID is the bootstrap ID of a Set from format 1, which had none. All
+// replicas must derive the same one.
+func BootstrapID(clusterID, set string) string {
+	if clusterID == "" {
+		return ""
+	}
+	return clusterID + "/" + set
+}
+
+func readOnly() *bbolt.Options { return &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout} }
+
+// copyLog1 reads a plain raft-boltdb file, whose entries have a checksum at the end of their Extensions.
+func copyLog1(path string, w *logWriter) error {
+	var indexes []uint64
+	err := files.ReadPages(path, func(bucket string, key, value []byte) error {
+		switch {
+		case bucket == "conf":
+			return w.Set(key, value)
+		case bucket != "logs" || len(key) != 8:
+			return &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket)}
+		}
+		indexes = append(indexes, binary.BigEndian.Uint64(key))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return files.Guard(path, "a log entry cannot be read", func() error {
+		db, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: readOnly()})
+		if err != nil {
+			return files.BoltError(path, "open", err)
+		}
+		defer db.Close()
+		for _, index := range indexes {
+			l, err := readEntry1(db, index)
+			if err != nil {
+				return corrupt(path, fmt.Sprintf("log entry %d", index), err)
+			}
+			if err := w.add(l); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// readEntry1 verifies an entry and re-encodes its command.
+func readEntry1(db raft.LogStore, index uint64) (*raft.Log, error) {
+	l := new(raft.Log)
+	if err := db.GetLog(index, l); err != nil {
+		return nil, err
+	}
+	le := binary.LittleEndian
+	fixed := append(le.AppendUint64(le.AppendUint64(nil, l.Index), l.Term), byte(l.Type))
+	sum := crc32.Update(crc32.Checksum(fixed, files.Castagnoli), files.Castagnoli, l.Data)
+	if l.Index != index || len(l.Extensions) != files.SumBytes || le.Uint32(l.Extensions) != sum {
+		return nil, files.ErrChecksum
+	}
+	l.Extensions = nil
+	if l.Type == raft.LogCommand {
+		c, err := decodeCommand1(l.Data)
+		if err != nil {
+			return nil, err
+		}
+		l.Data = codec.EncodeCommand(nil, c)
+	}
+	return l, nil
+}
