@@ -1,0 +1,160 @@
+package chaos
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// upgradeRig is a cluster of two Sets in which each node has its own copy of its binary.
+type upgradeRig struct {
+	*cluster.Processes
+	t                   *testing.T
+	oldBin, newBin, dir string
+}
+
+func TestRollingUpgrade(t *testing.T) {
+	oldBin, newBin := os.Getenv("SEQ_UPGRADE_FROM"), t.TempDir()
+	if oldBin == "" {
+		t.Skip("needs the binaries of a release: run scripts/rolling-upgrade")
+	}
+	if out, err := exec.Command("go", "build", "-o", newBin, "../cmd/storesvr", "../cmd/allocsvr", "../cmd/seqctl", "./internal/upgradeload").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
+		r := startUpgradeRig(t, oldBin, newBin)
+		r.roll(slices.Concat(r.Stores, r.Allocs), true)
+	})
+	t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
+		r := startUpgradeRig(t, oldBin, newBin)
+		r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
+	})
+}
+
+func startUpgradeRig(t *testing.T, oldBin, newBin string) *upgradeRig {
+	r := &upgradeRig{t: t, oldBin: oldBin, newBin: newBin, dir: t.TempDir()}
+	var err error
+	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
+		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
+		Wrap: func(node string, argv []string) []string {
+			own := filepath.Join(r.dir, node)
+			if _, err := os.Stat(own); err != nil {
+				r.install(node, argv[0])
+			}
+			return append([]string{own}, argv[1:]...)
+		},
+	})
+	must(t, err)
+	t.Cleanup(func() {
+		if r.Stop(); t.Failed() {
+			r.Logs(t.Output(), 4<<10)
+		}
+	})
+	return r
+}
+
+// install replaces a node's binary as a package manager does.
+func (r *upgradeRig) install(node, binary string) {
+	to := filepath.Join(r.dir, node)
+	must(r.t, exec.Command("cp", binary, to+".new").Run())
+	must(r.t, os.Rename(to+".new", to))
+}
+
+func (r *upgradeRig) seqctl(bin string, args ...string) string {
+	r.t.Helper()
+	args = append([]string{"--server", strings.Join(r.Addrs(), ","), "--timeout", "60s", "--output", "json"}, args...)
+	out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput()
+	if err != nil {
+		r.t.Fatalf("seqctl %v: %v\n%s", args, err, out)
+	}
+	return string(out)
+}
+
+func (r *upgradeRig) upgraded() bool {
+	return strings.Count(r.seqctl(r.newBin, "status"), fmt.Sprintf(`"cluster_version":%d`, state.MaxVersion)) == 2
+}
+
+// startLoad returns a function that stops the load and returns its output.
+func (r *upgradeRig) startLoad(bin string) func() string {
+	var out bytes.Buffer
+	cmd := exec.CommandContext(r.t.Context(), filepath.Join(bin, "upgradeload"), r.Addrs()...)
+	cmd.Stdout, cmd.Stderr = &out, os.Stderr
+	stdin, err := cmd.StdinPipe()
+	must(r.t, err)
+	must(r.t, cmd.Start())
+	return func() string {
+		must(r.t, stdin.Close())
+		if err := cmd.Wait(); err != nil || out.Len() == 0 {
+			r.t.Fatalf("the load with the SDK of %s failed: %v", bin, err)
+		}
+		return out.String()
+	}
+}
+
+func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
+	t, ctx := r.t, r.t.Context()
+	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)
+	for i, m := range order {
+		// A migration in every mix of versions, ordered by both versions of seqctl.
+		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
+		if r.upgraded() {
+			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
+		}
+		r.install(m.ID, filepath.Join(r.newBin, m.Program))
+		if inPlace && m.Program == "allocsvr" {
+			r.seqctl(r.newBin, "restart", m.ID)
+		} else {
+			must(t, m.Term(ctx))
+			must(t, m.StartReady(ctx))
+		}
+		must(t, r.WaitReady(ctx))
+		time.Sleep(time.Second) // let the load run in this mix
+	}
+	for deadline := time.Now().Add(time.Minute); !r.upgraded(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the cluster version was not raised after the last node")
+		}
+	}
+	r.refusesDowngrade(r.Stores[0], "format")
+	r.refusesDowngrade(r.Allocs[0], "upgrade its binary")
+	checkContiguous(t, stopOld()+stopNew())
+}
+
+func (r *upgradeRig) refusesDowngrade(m *cluster.Process, reason string) {
+	t, ctx := r.t, r.t.Context()
+	must(t, m.Term(ctx))
+	must(t, os.Truncate(m.LogPath, 0))
+	r.install(m.ID, filepath.Join(r.oldBin, m.Program))
+	err := m.StartReady(ctx)
+	if log, _ := os.ReadFile(m.LogPath); err == nil || !bytes.Contains(log, []byte(reason)) {
+		t.Fatalf("downgrade of %s: %v\n%s", m.ID, err, log)
+	}
+}
+
+func checkContiguous(t *testing.T, lines string) {
+	issued := map[int][]int{}
+	for line := range strings.Lines(lines) {
+		var key, number int
+		_, err := fmt.Sscan(line, &key, &number)
+		must(t, err)
+		issued[key] = append(issued[key], number)
+	}
+	for key, numbers := range issued {
+		slices.Sort(numbers)
+		for i, n := range numbers {
+			if n != i+1 {
+				t.Fatalf("key %d: %d follows %d", key, n, i)
+			}
+		}
+	}
+	t.Logf("%d calls on %d keys: no failure, duplicate or skipped number", strings.Count(lines, "\n"), len(issued))
+}
