@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/fixtures"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -25,20 +29,16 @@ func noError(t *testing.T, err error) {
 }
 
 func TestDevServesReleasedData(t *testing.T) {
-	for _, name := range fixtures.Names(t, "*") {
+	for _, name := range append(fixtures.Names(t, "*-stopped"), fixtures.Names(t, "*-killed")...) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			dir, shape := fixtures.Extract(t, name), "--sets=2"
-			wide := strings.HasSuffix(name, "wide")
-			if wide {
-				shape = "--stores=1"
-			}
+			dir := fixtures.Extract(t, name)
 			// The ports that it lists may belong to another test.
 			noError(t, os.RemoveAll(filepath.Join(dir, "cluster.json")))
 			last := fixtures.Counters(t, dir)
 			for _, mayHaveGap := range []bool{strings.HasSuffix(name, "killed"), false} {
-				d := startDev(t, "--data", dir, shape)
+				d := startDev(t, "--data", dir, "--sets=2", "--log-level=error")
 				c, err := client.Dial(ctx, []string{d.listen})
 				noError(t, err)
 				checkCountersContinue(ctx, t, c, last, mayHaveGap)
@@ -47,10 +47,10 @@ func TestDevServesReleasedData(t *testing.T) {
 						t.Errorf("gaps of %v: %+v, %v", k, gaps, err)
 					}
 				}
-				if r, err := c.Route(ctx, client.UID(42)); err != nil || !wide && r.Set != "s2" {
+				if r, err := c.Route(ctx, client.UID(42)); err != nil || r.Set != "s2" {
 					t.Errorf("route of a migrated key: %+v, %v", r, err)
 				}
-				if !wide && !strings.HasPrefix(name, "format1") {
+				if !strings.HasPrefix(name, "format1") {
 					checkUsersAndCutover(ctx, t, d)
 				}
 				noError(t, c.Close())
@@ -60,10 +60,40 @@ func TestDevServesReleasedData(t *testing.T) {
 	}
 }
 
+// Format 1 placed uids above 2^32 differently from later formats.
+func TestLargeUIDsOfReleasedDataContinue(t *testing.T) {
+	for _, name := range fixtures.Names(t, "*-wide") {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			dir, spaces := fixtures.Extract(t, name), terms.DefaultSpaces()
+			spaces[0].MaxUID = 9e18
+			last := fixtures.Counters(t, dir)
+			for range 2 { // the second start resumes the arena
+				cl, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: spaces, LeaseTTL: time.Minute})
+				noError(t, err)
+				noError(t, cl.WaitReady(ctx))
+				c, err := client.Dial(ctx, cl.Addrs())
+				noError(t, err)
+				checkCountersContinue(ctx, t, c, last, false)
+				noError(t, c.Close())
+				cl.Kill()
+			}
+		})
+	}
+}
+
 func checkCountersContinue(ctx context.Context, t *testing.T, c *client.Client, last map[fixtures.Key]int64, mayHaveGap bool) {
-	for k, before := range last {
-		r, err := c.Alloc(ctx, client.In(k.Space, k.Text))
-		noError(t, err)
+	keys := slices.Collect(maps.Keys(last))
+	var requests []client.Request
+	for _, k := range keys {
+		requests = append(requests, client.Request{Key: client.In(k.Space, k.Text), N: 1})
+	}
+	results, err := c.AllocMany(ctx, requests)
+	noError(t, err)
+	for i, k := range keys {
+		r, before := results[i], last[k]
+		noError(t, r.Err)
 		declared := r.Discontinuity != nil && r.Discontinuity.From <= before+1 && r.First > before && r.First <= before+10001
 		if r.First != before+1 && !(mayHaveGap && declared) {
 			t.Errorf("%v stood at %d and continues with %d, gap %+v", k, before, r.First, r.Discontinuity)
