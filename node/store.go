@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -38,8 +39,9 @@ type StoreConfig struct {
 // Store is a running StoreSvr with its ports.
 type Store struct {
 	*storesvr.Node
-	rpc  *rpc.Server
-	http *httpd.Server
+	admin *storeAdmin
+	rpc   *rpc.Server
+	http  *httpd.Server
 }
 
 // StartStore opens the directory and starts.
@@ -80,8 +82,10 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 		return nil, err
 	}
 	undo.add(s.Node.Kill)
+	s.admin = &storeAdmin{Service: s.Admin(), id: cfg.ID, conns: stores.New(as.Admin)}
+	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
-		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.Admin(), Sets: s.Moves(), SetAdmin: s.Admin(),
+		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin,
 	}, rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: cfg.Guard, Logger: cfg.Logger}); err != nil {
 		return nil, err
 	}
@@ -101,6 +105,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 func (s *Store) Stop(ctx context.Context) error {
 	err := s.Node.Stop(ctx)
 	err = errors.Join(err, s.rpc.Stop(ctx))
+	s.admin.conns.Close()
 	if s.http != nil {
 		err = errors.Join(err, s.http.Stop(ctx))
 	}
@@ -111,6 +116,7 @@ func (s *Store) Stop(ctx context.Context) error {
 func (s *Store) Kill() {
 	stopNow(s.rpc.Stop)
 	s.Node.Kill()
+	s.admin.conns.Close()
 	if s.http != nil {
 		stopNow(s.http.Stop)
 	}
