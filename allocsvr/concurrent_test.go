@@ -36,7 +36,7 @@ func real(t testing.TB, cfg storetest.Config, names ...string) (*storetest.Store
 			t.Fatal(err)
 		}
 		t.Cleanup(s.Kill)
-		n.Server, n.Local = s, s.Local()
+		n.Server = s
 		nodes = append(nodes, n)
 		for s.Ready() != nil {
 			time.Sleep(time.Millisecond)

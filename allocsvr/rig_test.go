@@ -34,7 +34,6 @@ type rig struct {
 // node is a machine with at most one AllocSvr process.
 type node struct {
 	*Server
-	Local
 	name   string
 	net    *storetest.Net
 	memory *region.Heap
@@ -84,7 +83,7 @@ func (r *rig) boot(name string, change ...func(*Config)) *node {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	n.Server, n.Local = s, s.Local()
+	n.Server = s
 	r.peers.Listen(n.cfg.Addr, s)
 	time.Sleep(20 * time.Millisecond)
 	return n
@@ -155,18 +154,4 @@ func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Dura
 		return
 	}
 	sv.issuer.Advance(ctx, asks, min(wait, s.cfg.MaxWait))
-}
-
-// CurrentOne reads the last number issued of one key.
-func (s *Server) CurrentOne(ctx context.Context, key terms.Key) (terms.Seq, error) {
-	sv, err := s.arrived(func() context.Context { return ctx }, s.cfg.MaxWait)
-	if err != nil {
-		return 0, err
-	}
-	if !sv.Spaces().Have(key) {
-		return 0, invalid("there is no space %d", key.Space)
-	}
-	rs := [1]Read{{Key: key}}
-	sv.issuer.Current(ctx, rs[:], s.cfg.MaxWait)
-	return rs[0].Value, rs[0].Err
 }
