@@ -5,92 +5,81 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Gaps lists the declared holes of a key, ascending: for a reader who was away
 // and finds numbers missing. Of very old ones several may be joined to one.
 func (c *Client) Gaps(ctx context.Context, key Key) ([]Gap, error) {
+	out, err := c.GapsMany(ctx, []Key{key})
+	if out == nil {
+		return nil, err
+	}
+	return out[0].Gaps, out[0].Err
+}
+
+// KeyGaps has the gaps of one key, or the reason why they could not be read.
+type KeyGaps struct {
+	Key  Key
+	Gaps []Gap
+	Err  error
+}
+
+// GapsMany lists the gaps of many keys; see Gaps, and AllocMany for errors.
+func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	if err := c.enter(); err != nil {
 		return nil, ofRead(err)
 	}
 	defer c.leave()
-	id, space, err := key.resolve(c.routes.hub.Load())
-	if err != nil {
-		return nil, ofRead(err)
+	out := make([]KeyGaps, len(keys))
+	todo := make([]retryKey, len(keys))
+	table := c.routes.hub.Load()
+	for i, key := range keys {
+		id, space, err := key.resolve(table)
+		if err != nil {
+			return nil, ofRead(err)
+		}
+		todo[i] = retryKey{index: i, key: key, id: id, space: space}
 	}
-	req := &seqpb.GapsRequest{Space: space.Name}
-	key.ask(id, space, &req.Uids, &req.Names)
-	ctx, cancel := c.bounded(ctx)
-	defer cancel()
-	gaps, err := c.gapsOf(ctx, key, id, req, 1)
-	if err != nil {
-		return nil, err
-	}
-	return gaps[0], nil
-}
-
-// gapsOf asks for the holes of n keys, which are where key is. id is that key's.
-func (c *Client) gapsOf(ctx context.Context, key Key, id terms.Key, req *seqpb.GapsRequest, n int) ([][]Gap, error) {
-	for waits := 0; ; waits++ {
-		gaps, set, addr, err := c.gapsOnce(ctx, id, req, n)
-		if err == nil {
-			return gaps, nil
-		}
-		code := status.CodeOf(err)
-		next, refresh := decide(outcome{code: code, idempotent: true})
-		if refresh {
-			c.routes.refreshFor(set)
-		}
-		failure := &Error{Kind: kindOfRead(code), Key: key, Owner: addr, Err: err, reads: true}
-		if next == stepFail {
-			return nil, failure
-		}
-		if !notify.Pause(ctx, delay(code, waits, c.opts.rand.float())) {
-			failure.Err = both(ctx.Err(), err)
-			return nil, failure
+	c.retry(ctx, retrier{anyNode: true, batchMax: c.opts.maxBatch, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
+		return sendGaps(ctx, conn, batch, out)
+	}}, todo)
+	failed := 0
+	for i, k := range todo {
+		if out[i].Key = k.key; k.cause != nil {
+			out[i].Err = &Error{Kind: kindOfRead(k.code), Key: k.key, Owner: k.addr, Err: k.cause, reads: true}
+			failed++
 		}
 	}
+	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
 }
 
 // gapsTimeout is for one node to answer; then the owner might be another one.
 const gapsTimeout = time.Second
 
-// gapsOnce asks the key's owner, or any node of its Set while it has none.
-func (c *Client) gapsOnce(ctx context.Context, id terms.Key, req *seqpb.GapsRequest, n int) (gaps [][]Gap, set, addr string, err error) {
-	r, err := c.routes.hub.Load().Lookup(id)
-	if err != nil {
-		return nil, "", "", status.Refusef(seqpb.Code_CODE_NOT_READY, "%v", err)
-	}
-	if addr = r.Owner.Addr; addr == "" {
-		if addr = c.routes.anyOf(r.Set); addr == "" {
-			c.routes.refreshFor(r.Set)
-			return nil, r.Set, "", status.Refusef(seqpb.Code_CODE_NOT_READY, "no node of set %s is known yet", r.Set)
-		}
+// sendGaps makes one request, and stores its results in out.
+func sendGaps(ctx context.Context, conn Conn, batch []*retryKey, out []KeyGaps) error {
+	req := &seqpb.GapsRequest{Space: batch[0].space.Name}
+	for _, k := range batch {
+		k.key.ask(k.id, k.space, &req.Uids, &req.Names)
 	}
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
-	err = c.pool.use(addr, func(conn Conn) error {
-		rep, err := conn.Gaps(ctx, req)
-		if err != nil {
-			return err
+	rep, err := conn.Gaps(ctx, req)
+	if err != nil {
+		return err
+	}
+	parsed, err := status.ParseGapsOf(len(batch), rep.Gaps)
+	if err != nil {
+		return fmt.Errorf("%w: %v", errMalformed, err)
+	}
+	for i, k := range batch {
+		for _, g := range parsed[i] {
+			out[k.index].Gaps = append(out[k.index].Gaps, Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause})
 		}
-		parsed, err := status.ParseGapsOf(n, rep.Gaps)
-		if err != nil {
-			return fmt.Errorf("%w: %v", errMalformed, err)
-		}
-		gaps = make([][]Gap, n)
-		for i := range parsed {
-			for _, g := range parsed[i] {
-				gaps[i] = append(gaps[i], Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause})
-			}
-		}
-		return nil
-	})
-	return gaps, r.Set, addr, err
+	}
+	return nil
 }
 
 // anyOf is an AllocSvr of a Set; "" if none is known. In a cluster of one Set any
@@ -154,57 +143,26 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	return out, err
 }
 
-// holesAsk is a request for the holes of keys of one Set and space.
-type holesAsk struct {
-	key Key // the first of them
-	id  terms.Key
-	req *seqpb.GapsRequest
-	of  []int
-}
-
 // countHoles sets InHoles. It waits no longer for the stores than gapsTimeout: what a
 // reader lacks is known without them.
 func (c *Client) countHoles(ctx context.Context, ds []Difference) {
-	t := c.routes.hub.Load()
-	type place struct{ set, space string }
-	last := map[place]*holesAsk{}
-	var asks []*holesAsk
+	var keys []Key
+	var behind []*Difference
 	for i := range ds {
-		d := &ds[i]
-		if d.Missing == 0 {
-			continue
+		if d := &ds[i]; d.Missing > 0 {
+			d.InHoles = -1
+			keys, behind = append(keys, d.Key), append(behind, d)
 		}
-		d.InHoles = -1
-		id, space, err := d.Key.resolve(t)
-		if err != nil {
-			continue
-		}
-		r, err := t.Lookup(id)
-		if err != nil {
-			continue
-		}
-		at := place{r.Set, space.Name}
-		a := last[at]
-		if a == nil || len(a.of) == c.opts.maxBatch {
-			a = &holesAsk{key: d.Key, id: id, req: &seqpb.GapsRequest{Space: space.Name}}
-			last[at], asks = a, append(asks, a)
-		}
-		a.of = append(a.of, i)
-		d.Key.ask(id, space, &a.req.Uids, &a.req.Names)
 	}
-	if len(asks) == 0 || c.enter() != nil {
+	if len(keys) == 0 {
 		return
 	}
-	defer c.leave()
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
-	for _, a := range asks {
-		gaps, err := c.gapsOf(ctx, a.key, a.id, a.req, len(a.of))
-		if err != nil {
-			return
-		}
-		for n, i := range a.of {
-			ds[i].InHoles = ds[i].within(gaps[n])
+	found, _ := c.GapsMany(ctx, keys) // a key that fails stays at -1
+	for i, g := range found {
+		if g.Err == nil {
+			behind[i].InHoles = behind[i].within(g.Gaps)
 		}
 	}
 }

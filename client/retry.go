@@ -1,0 +1,117 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// retryKey is one key of an idempotent call that is not coalesced with other calls.
+type retryKey struct {
+	// index is the key's position in the call.
+	index int
+	key   Key
+	id    terms.Key
+	space *terms.Space
+	// variant separates keys that cannot share a request.
+	variant [2]bool
+	// set, addr and cause describe the last attempt. cause is nil after a success.
+	set, addr string
+	code      seqpb.Code
+	cause     error
+}
+
+func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), cause }
+
+// retrier is the retry loop of such calls. Each round groups the keys by node, sends the groups
+// in parallel, and backs off before it repeats those that failed temporarily.
+type retrier struct {
+	// anyNode: every node of a key's Set can answer, not only its owner.
+	anyNode bool
+	// batchMax is the most keys in one request.
+	batchMax int
+	// send makes one request. It fails single keys with retryKey.fail, or all by returning an error.
+	send func(ctx context.Context, conn Conn, batch []*retryKey) error
+}
+
+// retry returns when every key has succeeded or failed for good, or ctx has ended.
+func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	todo := make([]*retryKey, len(keys))
+	for i := range keys {
+		todo[i] = &keys[i]
+	}
+	for waits := 0; ; waits++ {
+		var wg sync.WaitGroup
+		for _, group := range c.groupByNode(todo, r.anyNode) {
+			wg.Go(func() { c.sendGroup(ctx, r, group) })
+		}
+		wg.Wait()
+		todo = slices.DeleteFunc(todo, func(k *retryKey) bool {
+			if k.cause == nil {
+				return true
+			}
+			next, refresh := decide(outcome{code: k.code, idempotent: true})
+			if refresh || k.addr == "" {
+				c.routes.refreshFor(k.set)
+			}
+			return next == stepFail
+		})
+		if len(todo) == 0 {
+			return
+		}
+		if !notify.Pause(ctx, delay(todo[0].code, waits, c.opts.rand.float())) {
+			for _, k := range todo {
+				k.cause = both(ctx.Err(), k.cause)
+			}
+			return
+		}
+	}
+}
+
+func (c *Client) sendGroup(ctx context.Context, r retrier, group []*retryKey) {
+	for batch := range slices.Chunk(group, r.batchMax) {
+		if err := c.pool.use(batch[0].addr, func(conn Conn) error { return r.send(ctx, conn, batch) }); err != nil {
+			for _, k := range batch {
+				k.fail(err)
+			}
+		}
+	}
+}
+
+// retryGroup identifies keys that can share a request.
+type retryGroup struct {
+	addr, set, space string
+	variant          [2]bool
+}
+
+// groupByNode routes the keys, and fails those that have no node.
+func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*retryKey {
+	table := c.routes.hub.Load()
+	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
+	for _, k := range keys {
+		route, err := table.Lookup(k.id)
+		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil
+		if err == nil && anyNode { // one node per Set: the first key's owner, if it has one
+			if k.addr = cmp.Or(chosen[k.set], k.addr); k.addr == "" {
+				k.addr = c.routes.anyOf(k.set)
+			}
+			chosen[k.set] = k.addr
+		}
+		if err != nil || k.addr == "" {
+			k.code, k.cause = seqpb.Code_CODE_NOT_READY, both(err, errors.New("the key's section has no owner yet"))
+			continue
+		}
+		g := retryGroup{k.addr, k.set, k.space.Name, k.variant}
+		groups[g] = append(groups[g], k)
+	}
+	return groups
+}
