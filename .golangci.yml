@@ -67,6 +67,7 @@ linters:
             - "**/internal/**/*.go"
             - "!**/cmd/internal/**/*.go"
             - "!**/storesvr/**/*.go"
+            - "!**/node/internal/**/*.go"
             - "!**/internal/fake/*.go"
             - "!$test"
           allow:

@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -40,8 +41,8 @@ type Server struct {
 	// starting ends when the node serves for the first time, or has had its time to begin.
 	starting <-chan struct{}
 	started  context.CancelFunc
-	news     *notify.Signal // something about sections, routes or the lease changed
-	turns    turns
+	news     *notify.Signal    // something about sections, routes or the lease changed
+	seq      *dispatch.Seq     // serves the methods of seqpb.Seq
 	issued   issue.Counters    // of all sessions
 	held     sections.Counters // of all sessions
 	load     loadBook
@@ -90,7 +91,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	log := cfg.Logger.With(zap.String("node", cfg.Node))
 	s := &Server{
-		cfg: cfg, log: log, news: notify.NewSignal(), turns: newTurns(),
+		cfg: cfg, log: log, news: notify.NewSignal(),
 		ended: make(chan struct{}), down: make(chan struct{}), failed: make(chan error, 1),
 	}
 	table, err := cachedRoutes(&cfg, log)
@@ -99,6 +100,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	s.hub = router.NewHub(table)
 	s.guard = cachedUsers(&cfg, log)
+	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
 	s.arena, err = arena.Open(arena.Options{
 		Path: cfg.ArenaPath, Cluster: cfg.Cluster, Node: cfg.Node, MaxBytes: cfg.ArenaMaxBytes, HugePages: cfg.ArenaHugePages,
 		BootID: cfg.BootID, Region: cfg.Region, Logger: log, Bugs: cfg.Bugs.Arena,

@@ -16,12 +16,14 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/redis"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
+	"github.com/seqsvr/seqsvr/node/internal/remote"
 )
 
 // AllocConfig of an Alloc.
@@ -88,8 +90,8 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	if a.beside = cfg.Neighbours; a.beside == nil {
 		a.beside = &Neighbours{}
 	}
-	a.beside.add(a.Local())
-	undo.add(func() { a.beside.remove(a.Local()) })
+	a.beside.add(a.PipelineConfig().Local)
+	undo.add(func() { a.beside.remove(a.PipelineConfig().Local) })
 	as := dialer
 	as.Token = a.Guard().Key
 	a.admin = newAdminForwarder(as, cfg.Node, a.Leader, cfg.Stores)
@@ -97,6 +99,7 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	a.forward = newForward(as, cfg.Addr, cfg.Cluster, cfg.Logger)
 	a.ids = idkinds.NewService(a.forward.client)
 	undo.add(a.closeClient)
+	pipeline := a.newPipeline(&cfg)
 	if err = cfg.openAdmin(); err != nil {
 		return nil, err
 	}
@@ -105,8 +108,8 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
-	opts.Admin, opts.Ready = cfg.AdminAddr, a.Ready
-	services := rpc.Services{Seq: a.Server, GRPCSeq: &everyKey{Server: a.Server, sdk: a.forward.client}, Ids: a.ids}
+	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, a.Ready, pipeline.Metrics()
+	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids)}
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin = a.admin, a.admin
 	}
@@ -115,10 +118,9 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	}
 	undo.add(func() { stopNow(a.rpc.Stop) })
 	if cfg.Redis != nil {
-		a.cutover = newCutover(a.forward, a.Guard(), cfg.Node, cfg.Logger)
 		if a.redis, err = redis.Serve(cfg.Redis, redis.Config{
 			TLS: portTLS(cfg.Certs), Guard: a.Guard(),
-			Local: local{a.Local(), a.beside}, Forward: a.cutover, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword,
+			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword,
 			Version: cfg.Version, Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
@@ -127,16 +129,32 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	}
 	if cfg.HTTP != nil {
 		api := httpapi.New(httpapi.Config{
-			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
+			Pipeline: pipeline,
+			Guard:    a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
 		})
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
-			Ready: a.Ready, Collectors: []prometheus.Collector{a.Collector()}, Pprof: cfg.Pprof, Addr: cfg.HTTPAddr, Guard: a.Guard(), API: api,
+			Ready: a.Ready, Collectors: []prometheus.Collector{a.Collector(), pipeline.Metrics()}, Pprof: cfg.Pprof, Addr: cfg.HTTPAddr, Guard: a.Guard(), API: api,
 			TLS: portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
 		}
+		pipeline.Metrics().TrackConnections(dispatch.HTTP, a.http.Connections)
 	}
 	return a, nil
+}
+
+// newPipeline builds the request pipeline that all client ports share.
+func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
+	p := a.PipelineConfig()
+	p.Remote, p.Metrics = remote.SDK(a.forward.client), dispatch.NewMetrics()
+	if cfg.Neighbours != nil {
+		p.Local = withNeighbours{p.Local, cfg.Neighbours}
+	}
+	if cfg.Redis != nil {
+		a.cutover = newCutover(p.Remote, a.Guard(), cfg.Node, cfg.Logger)
+		p.Cutover = a.cutover
+	}
+	return dispatch.New(p)
 }
 
 // openAdmin opens the port for administration where that is left open.
@@ -190,7 +208,7 @@ func (a *Alloc) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.http.Serve
 
 // Stop hands everything back, sends callers on meanwhile, and closes the ports.
 func (a *Alloc) Stop(ctx context.Context) error {
-	a.beside.remove(a.Local())
+	a.beside.remove(a.PipelineConfig().Local)
 	err := a.Server.Stop(ctx)
 	if a.redis != nil {
 		err = errors.Join(err, a.redis.Stop(ctx))
@@ -234,7 +252,7 @@ func (a *Alloc) Yield() {
 
 // Kill ends as a crash would; the arena stays.
 func (a *Alloc) Kill() {
-	a.beside.remove(a.Local())
+	a.beside.remove(a.PipelineConfig().Local)
 	stopNow(a.rpc.Stop)
 	stopNow(a.inner.Stop)
 	a.Server.Kill()
@@ -249,7 +267,7 @@ func (a *Alloc) Kill() {
 }
 
 // The hot calls of an AllocSvr are carried out where they are read.
-var _ frames.InlineSeq = (*allocsvr.Server)(nil)
+var _ frames.InlineSeq = (*dispatch.Seq)(nil)
 
 // storeConn gives rpc.StoreConn the shape that package allocsvr asks for.
 type storeConn struct{ *rpc.StoreConn }

@@ -2,21 +2,23 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr/redis"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/marks"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// cutover is the Redis port's forward. While a cut-over is on it has its keys counted where
+// cutover is the Redis port's dispatch.Remote. While a cut-over is on it has its keys counted where
 // they count: docs/develop/decisions.md#redis-cutover.
 type cutover struct {
-	// here counts in this cluster.
-	here  redis.Forward
+	// Remote counts in this cluster.
+	dispatch.Remote
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
@@ -41,8 +43,8 @@ const (
 	joinAgain = 500 * time.Millisecond
 )
 
-func newCutover(here redis.Forward, guard *access.Guard, node string, log *zap.Logger) *cutover {
-	c := &cutover{here: here, guard: guard, node: node, log: log}
+func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger) *cutover {
+	c := &cutover{Remote: here, guard: guard, node: node, log: log}
 	c.open, c.end = context.WithCancel(context.Background())
 	c.wg.Go(c.follow)
 	return c
@@ -114,130 +116,130 @@ func (c *cutover) close() {
 	}
 }
 
-// Alloc implements redis.Forward, as those that follow. It has each key counted by the old server, or takes numbers here that it confirms.
-func (c *cutover) Alloc(ctx context.Context, calls []redis.Call) {
+// Alloc has each key counted by the old server, or allocates here and has the old server confirm.
+func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
-	left := split(calls, func(k *redis.Call) bool { return m.Has(k.Space, k.Key) }, func(own []redis.Call) { c.here.Alloc(ctx, own) })
-	for len(left) > 0 {
+	for left := split(ctx, m, items, c.Remote.Alloc); len(left) > 0; {
 		left = c.allocOld(ctx, m, left)
 	}
+	return nil
 }
 
-// allocOld makes one attempt, and answers those that found the old server on its turn again.
-func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, calls []*redis.Call) (again []*redis.Call) {
-	counts := make([]marks.Count, len(calls))
-	for i, k := range calls {
-		counts[i] = marks.Count{Key: k.Key, N: k.N}
+// allocOld makes one attempt. It returns the items to retry because counting moved back to the old server.
+func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
+	counts := make([]marks.Count, len(items))
+	for i, it := range items {
+		counts[i] = marks.Count{Key: it.Text(), N: it.N}
 	}
 	turn, err := m.Count(ctx, counts)
 	if err != nil {
-		return failAll(calls, err)
+		return failAll(items, err)
 	}
-	var here []redis.Call
-	var from []*redis.Call
-	var raise []redis.Advance
-	for i, k := range calls {
-		switch n := &counts[i]; {
-		case n.Err != nil || !n.Here:
-			k.Value, k.Err = n.Last, n.Err
-		default:
-			here, from = append(here, redis.Call{Space: k.Space, Key: k.Key, N: k.N}), append(from, k)
-			if n.Raise > 0 {
-				raise = append(raise, redis.Advance{Space: k.Space, Key: k.Key, To: n.Raise})
-			}
+	var here, raise []*dispatch.Item
+	for i, it := range items {
+		n := &counts[i]
+		if n.Err != nil || !n.Here {
+			it.Before, it.Value, it.Err = terms.Seq(n.Last)-terms.Seq(it.N), terms.Seq(n.Last), n.Err
+			continue
+		}
+		here = append(here, it)
+		if n.Raise > 0 {
+			raise = append(raise, &dispatch.Item{Space: it.Space, Key: it.Key, Name: it.Name, To: terms.Seq(n.Raise)})
 		}
 	}
-	if len(here) == 0 {
+	runAll(ctx, raise, c.Remote.Advance)
+	for _, it := range raise {
+		if it.Err != nil {
+			return failAll(here, it.Err)
+		}
+	}
+	runAll(ctx, here, c.Remote.Alloc)
+	given := slices.DeleteFunc(here, func(it *dispatch.Item) bool { return it.Err != nil })
+	if len(given) == 0 {
 		return nil
 	}
-	if len(raise) > 0 {
-		c.here.Advance(ctx, raise)
-		for i := range raise {
-			if raise[i].Err != nil {
-				return failAll(from, raise[i].Err)
-			}
-		}
-	}
-	c.here.Alloc(ctx, here)
-	numbers := make([]marks.Number, 0, len(here))
-	var given []*redis.Call
-	for i, k := range from {
-		if k.Value, k.Err = here[i].Value, here[i].Err; k.Err == nil {
-			numbers, given = append(numbers, marks.Number{Key: k.Key, Last: k.Value}), append(given, k)
-		}
-	}
-	if len(numbers) == 0 {
-		return nil
+	numbers := make([]marks.Number, len(given))
+	for i, it := range given {
+		numbers[i] = marks.Number{Key: it.Text(), Last: int64(it.Value)}
 	}
 	if err := m.Confirm(ctx, turn, numbers); err != nil {
 		return failAll(given, err)
 	}
-	for i, k := range given {
+	for i, it := range given {
 		if !numbers[i].Confirmed {
-			again = append(again, k)
+			again = append(again, it)
 		}
 	}
 	return again
 }
 
 // Current reads the old server, which knows the last number of each key wherever it counts.
-func (c *cutover) Current(ctx context.Context, calls []redis.Call) {
+func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
-	left := split(calls, func(k *redis.Call) bool { return m.Has(k.Space, k.Key) }, func(own []redis.Call) { c.here.Current(ctx, own) })
+	left := split(ctx, m, items, c.Remote.Current)
 	if len(left) == 0 {
-		return
+		return nil
 	}
 	keys := make([]string, len(left))
-	for i, k := range left {
-		keys[i] = k.Key
+	for i, it := range left {
+		keys[i] = it.Text()
 	}
 	values, err := m.Read(ctx, keys)
 	if err != nil {
-		failAll(left, err)
-		return
+		return err
 	}
-	for i, k := range left {
-		k.Value, k.Err = values[i].Last, values[i].Err
+	for i, it := range left {
+		it.Value, it.Err = terms.Seq(values[i].Last), values[i].Err
 	}
+	return nil
 }
 
 // Advance raises at the old server. Where the key counts here its mark says so, and whoever
 // takes the next number raises the counter first.
-func (c *cutover) Advance(ctx context.Context, to []redis.Advance) {
+func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
-	for _, a := range split(to, func(a *redis.Advance) bool { return m.Has(a.Space, a.Key) }, func(own []redis.Advance) { c.here.Advance(ctx, own) }) {
-		if a.Value, a.Raised, a.Err = m.Raise(ctx, a.Key, a.To, a.IfNone); a.Raised {
-			a.Value = a.To
+	for _, it := range split(ctx, m, items, c.Remote.Advance) {
+		before, raised, err := m.Raise(ctx, it.Text(), int64(it.To), it.IfNone)
+		if it.Before, it.Value, it.Err = terms.Seq(before), terms.Seq(before), err; raised {
+			it.Value = it.To
 		}
 	}
+	return nil
 }
 
-// split answers the items that are of the old server, and has the others done.
-func split[T any](items []T, old func(*T) bool, do func([]T)) (left []*T) {
-	var own []T
-	var from []int
-	for i := range items {
-		if old(&items[i]) {
-			left = append(left, &items[i])
+// remoteOp is an operation of a dispatch.Remote.
+type remoteOp func(context.Context, []*dispatch.Item) error
+
+// split returns the items that are under cutover, and runs op on the others.
+func split(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
+	own := make([]*dispatch.Item, 0, len(items))
+	for _, it := range items {
+		if m != nil && m.Has(it.Space.Name, it.Text()) {
+			old = append(old, it)
 		} else {
-			own, from = append(own, items[i]), append(from, i)
+			own = append(own, it)
 		}
 	}
-	if len(own) > 0 {
-		do(own)
-		for i, at := range from {
-			items[at] = own[i]
-		}
-	}
-	return left
+	runAll(ctx, own, op)
+	return old
 }
 
-func failAll(calls []*redis.Call, err error) []*redis.Call {
-	for _, k := range calls {
-		k.Value, k.Err = 0, err
+// runAll leaves every failure of op in the items.
+func runAll(ctx context.Context, items []*dispatch.Item, op remoteOp) {
+	if len(items) == 0 {
+		return
+	}
+	if err := op(ctx, items); err != nil {
+		failAll(items, err)
+	}
+}
+
+func failAll(items []*dispatch.Item, err error) []*dispatch.Item {
+	for _, it := range items {
+		it.Err = err
 	}
 	return nil
 }

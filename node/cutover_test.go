@@ -13,47 +13,45 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr/redis"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/marks"
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // counters stands for the cluster: it counts, and never goes back.
 type counters struct {
+	dispatch.Remote
 	mu sync.Mutex
-	at map[string]int64
+	at map[string]terms.Seq
 }
 
 // dawdle has others come in between.
 func dawdle() { time.Sleep(rand.N(300 * time.Microsecond)) }
 
-func (c *counters) Alloc(_ context.Context, calls []redis.Call) {
+func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
 	c.mu.Lock()
-	for i := range calls {
-		c.at[calls[i].Key] += int64(calls[i].N)
-		calls[i].Value = c.at[calls[i].Key]
+	for _, it := range items {
+		c.at[it.Text()] += terms.Seq(it.N)
+		it.Value = c.at[it.Text()]
 	}
 	c.mu.Unlock()
 	dawdle()
+	return nil
 }
 
-func (c *counters) Current(_ context.Context, calls []redis.Call) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := range calls {
-		calls[i].Value = c.at[calls[i].Key]
-	}
-}
-
-func (c *counters) Advance(_ context.Context, to []redis.Advance) {
+func (c *counters) Advance(_ context.Context, items []*dispatch.Item) error {
 	dawdle()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for i := range to {
-		c.at[to[i].Key] = max(c.at[to[i].Key], to[i].To)
+	for _, it := range items {
+		c.at[it.Text()] = max(c.at[it.Text()], it.To)
 	}
+	return nil
 }
+
+var conv = &terms.DefaultSpaces()[1]
 
 // crowd is callers of two nodes and of the old server itself, each with its own counter of calls.
 type crowd struct {
@@ -102,7 +100,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	here := &counters{at: map[string]int64{}}
+	here := &counters{at: map[string]terms.Seq{}}
 	const keys, callers, rounds = 3, 12, 20
 	c := &crowd{got: map[string][]int64{}, calls: make([]atomic.Int64, callers)}
 	var nodes []*cutover
@@ -126,7 +124,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 						c.refused.Add(1)
 					}
 				} else {
-					calls := []redis.Call{{Space: "conv", Key: key, N: 1 + rand.Uint32N(3)}, {Space: "conv", Key: key, N: 1}, {Space: "conv", Key: "own", N: 1}}
+					calls := []*dispatch.Item{{Space: conv, Name: []byte(key), N: 1 + rand.Uint32N(3)}, {Space: conv, Name: []byte(key), N: 1}, {Space: conv, Name: []byte("own"), N: 1}}
 					nodes[i%3].Alloc(ctx, calls)
 					for _, k := range calls {
 						if k.Err != nil {
@@ -134,7 +132,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 							over.Store(true)
 							return
 						}
-						c.took(k.Key, k.Value, k.N)
+						c.took(k.Text(), int64(k.Value), k.N)
 					}
 				}
 				c.calls[i].Add(1)
@@ -143,7 +141,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 	}
 	raise := func(moving []*marks.Count) error {
 		for _, m := range moving {
-			here.Advance(ctx, []redis.Advance{{Key: m.Key, To: m.Raise}})
+			here.Advance(ctx, []*dispatch.Item{{Space: conv, Name: []byte(m.Key), To: terms.Seq(m.Raise)}})
 		}
 		return nil
 	}

@@ -6,15 +6,14 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr/redis"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// forward serves the Redis door's keys that other nodes own, through the SDK.
-// The SDK is dialled at the first such key: it learns the routes from this node.
+// forward holds the SDK client with which this node calls its own cluster. The client is
+// dialled at first use, and learns the routes from this node.
 type forward struct {
 	as            rpc.Dialer
 	addr, cluster string
@@ -55,75 +54,6 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	}
 	f.c = c
 	return c, nil
-}
-
-// Alloc implements redis.Forward.
-func (f *forward) Alloc(ctx context.Context, calls []redis.Call) {
-	c, err := f.client(ctx)
-	var results []client.Result
-	if err == nil {
-		reqs := make([]client.Request, len(calls))
-		for i, k := range calls {
-			reqs[i] = client.Request{Key: client.In(k.Space, k.Key), N: int64(k.N)}
-		}
-		results, err = c.AllocMany(ctx, reqs)
-	}
-	for i := range calls {
-		switch {
-		case len(results) != len(calls):
-			calls[i].Err = err
-		case results[i].Err != nil:
-			calls[i].Err = results[i].Err
-		default:
-			calls[i].Value = results[i].Last()
-		}
-	}
-}
-
-// Current implements redis.Forward.
-func (f *forward) Current(ctx context.Context, calls []redis.Call) {
-	c, err := f.client(ctx)
-	var readings []client.Reading
-	if err == nil {
-		keys := make([]client.Key, len(calls))
-		for i, k := range calls {
-			keys[i] = client.In(k.Space, k.Key)
-		}
-		readings, err = c.CurrentMany(ctx, keys)
-	}
-	for i := range calls {
-		switch {
-		case len(readings) != len(calls):
-			calls[i].Err = err
-		case readings[i].Err != nil:
-			calls[i].Err = readings[i].Err
-		default:
-			calls[i].Value = readings[i].Current
-		}
-	}
-}
-
-// Advance implements redis.Forward.
-func (f *forward) Advance(ctx context.Context, to []redis.Advance) {
-	c, err := f.client(ctx)
-	var results []client.Advanced
-	if err == nil {
-		targets := make([]client.Target, len(to))
-		for i, a := range to {
-			targets[i] = client.Target{Key: client.In(a.Space, a.Key), To: a.To, IfNone: a.IfNone}
-		}
-		results, err = c.AdvanceMany(ctx, targets)
-	}
-	for i := range to {
-		switch {
-		case len(results) != len(to):
-			to[i].Err = err
-		case results[i].Err != nil:
-			to[i].Err = results[i].Err
-		default:
-			to[i].Value, to[i].Raised = results[i].Current, results[i].Raised()
-		}
-	}
 }
 
 func (f *forward) close() {

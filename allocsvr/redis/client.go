@@ -91,6 +91,11 @@ const unsentMax = 64 << 10
 // carryOut carries out the commands of in, of which it used as many bytes. With
 // done, the rest is a part of a command.
 func (c *client) carryOut(in []byte) (used int, v verdict) {
+	defer func() {
+		if v != waiting {
+			c.t.endRequests()
+		}
+	}()
 	for {
 		if c.tx.runs {
 			n, v := c.commands(c.tx.text[c.tx.at:])
@@ -189,8 +194,7 @@ func (c *client) queue(args [][]byte, raw []byte) verdict {
 	}
 	if reason != "" {
 		tx.spoil()
-		c.t.w.error(reason)
-		return done
+		return c.refuse(reason)
 	}
 	if !tx.spoiled {
 		tx.commands++

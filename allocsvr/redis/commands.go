@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // command is one that clients may send; docs/reference/redis.md has them all.
@@ -17,6 +19,8 @@ type command struct {
 	kind        kind
 	// rule says who may have it carried out; of the table in package access.
 	rule access.Rule
+	// op is the pipeline operation that it counts as; nil for none.
+	op *dispatch.Operation
 	// refused says why the command is never carried out.
 	refused string
 }
@@ -106,7 +110,7 @@ func init() {
 		"SCRIPT":   {refused: noScripts},
 	}
 	for name, cmd := range commands {
-		cmd.rule = access.RuleOf(access.Redis, name)
+		cmd.rule, cmd.op = access.RuleOf(access.Redis, name), dispatch.OperationOf(access.Redis, name)
 	}
 }
 
@@ -132,6 +136,9 @@ func (c *client) find(args [][]byte) (cmd *command, reason string) {
 		name = upper[:len(name)]
 	}
 	cmd = commands[string(name)]
+	if c.t.op = nil; cmd != nil {
+		c.t.op = cmd.op
+	}
 	given := len(args) - 1
 	switch {
 	case cmd == nil:
@@ -146,7 +153,10 @@ func (c *client) find(args [][]byte) (cmd *command, reason string) {
 	return cmd, c.denied(cmd.rule)
 }
 
-const noAuth = "NOAUTH Authentication required."
+const (
+	noAuth = "NOAUTH Authentication required."
+	noPerm = "NOPERM "
+)
 
 // denied is why the client may not have a command carried out; "" if it may.
 func (c *client) denied(r access.Rule) string {
@@ -157,7 +167,7 @@ func (c *client) denied(r access.Rule) string {
 	if denied := (*access.DeniedError)(nil); errors.As(err, &denied) && denied.NeedsLogin {
 		return noAuth
 	}
-	return "NOPERM " + err.Error()
+	return noPerm + err.Error()
 }
 
 // do carries a command out, or as much as can be done now.
@@ -177,6 +187,11 @@ func (c *client) refuse(reason string) verdict {
 	if !c.settle() {
 		return redo
 	}
+	code := seqpb.Code_CODE_INVALID_ARGUMENT
+	if reason == noAuth || strings.HasPrefix(reason, noPerm) {
+		code = seqpb.Code_CODE_UNAUTHORIZED
+	}
+	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, code)
 	c.t.w.error(reason)
 	return done
 }

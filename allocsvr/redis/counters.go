@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -20,21 +20,7 @@ import (
 // uids, and never a name: so no growth of the limit of uids makes a name a uid.
 // Any other text is a name; database 0, which clients use if they are not told
 // otherwise, has those of the first space of names.
-func (c *client) key(text []byte) (terms.Key, error) {
-	space, k, err := c.keyIn(text)
-	if err == nil && c.who.Narrow() {
-		err = c.who.Keys(space.Name, nil, []string{string(text)})
-	}
-	return k, err
-}
-
-// away: the key comes from another Redis server, and may still count there.
-func (s *Server) away(k terms.Key, text []byte) bool {
-	from := s.cfg.Guard.Cutover()
-	return from != nil && from.Has(s.spaceOf(k), string(text))
-}
-
-func (c *client) keyIn(text []byte) (*terms.Space, terms.Key, error) {
+func (c *client) key(text []byte) (*terms.Space, terms.Key, error) {
 	spaces := c.s.cfg.Spaces()
 	if c.space >= len(spaces) {
 		return nil, terms.Key{}, status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster's spaces are not known yet")
@@ -78,16 +64,6 @@ func decimal(b []byte) (n uint64, ok bool) {
 	return n, true
 }
 
-// spaceOf is the name of a key's space.
-func (s *Server) spaceOf(k terms.Key) string {
-	for _, space := range s.cfg.Spaces() {
-		if space.ID == k.Space {
-			return space.Name
-		}
-	}
-	return ""
-}
-
 func incr(c *client, a [][]byte) verdict { return c.alloc(a[0], 1) }
 
 func incrBy(c *client, a [][]byte) verdict {
@@ -104,20 +80,20 @@ func incrBy(c *client, a [][]byte) verdict {
 }
 
 func (c *client) alloc(text []byte, n uint32) verdict {
-	key, err := c.key(text)
-	if err == nil {
-		err = c.who.Spend(uint64(n))
-	}
+	space, key, err := c.key(text)
 	if err != nil {
 		if !c.settle() {
 			return redo
 		}
-		c.fail(err)
-		return done
+		c.begin(dispatch.Alloc)
+		return c.failRequest(err)
 	}
-	c.t.run.add(key, n, text)
-	c.t.run.away = c.t.run.away || c.s.away(key, text)
-	if len(c.t.run.asks) == runMax {
+	t := c.t
+	if !t.batching {
+		c.begin(dispatch.Alloc).Independent, t.batching = true, true
+	}
+	t.req.Add(space, key, text).N = n
+	if len(t.req.Items) == batchMax {
 		return c.settled()
 	}
 	return done
@@ -125,53 +101,41 @@ func (c *client) alloc(text []byte, n uint32) verdict {
 
 // read is a command whose arguments are keys to be read. One of them that cannot be
 // read counts for all: a reply cannot hold both.
-func read(answer func(*client, []allocsvr.Read)) func(*client, [][]byte) verdict {
+func read(answer func(*client, []dispatch.Item)) func(*client, [][]byte) verdict {
+	finish := func(c *client) {
+		r := c.t.req
+		if err := r.Err(); err != nil {
+			c.failRequest(err)
+			return
+		}
+		answer(c, r.Items)
+		r.Record(nil)
+	}
+	await := func(c *client) {
+		_ = c.t.req.Run() // finish reports the error
+		finish(c)
+	}
 	return func(c *client, texts [][]byte) verdict {
-		if err := c.who.Spend(uint64(len(texts))); err != nil {
-			c.fail(err)
-			return done
-		}
-		l := &c.t.look
-		l.reads, l.answer, l.away = l.reads[:0], answer, false
+		r := c.begin(dispatch.Current)
 		for _, text := range texts {
-			key, err := c.key(text)
+			space, key, err := c.key(text)
 			if err != nil {
-				c.fail(err)
-				return done
+				return c.failRequest(err)
 			}
-			l.reads = append(l.reads, allocsvr.Read{Key: key})
-			l.away = l.away || c.s.away(key, text)
+			r.Add(space, key, text)
 		}
-		if !l.away {
-			c.s.cfg.Local.CurrentReady(l.reads)
-		}
-		if !l.settled() {
-			for _, text := range texts {
-				l.texts = append(l.texts, string(text))
-			}
-			c.t.waits = (*client).awaitLook
+		if !r.TryRun() {
+			c.t.waits = await
 			return waiting
 		}
-		c.answerLook()
+		finish(c)
 		return done
 	}
 }
 
-func (c *client) answerLook() {
-	l := &c.t.look
-	l.texts = nil
-	for i := range l.reads {
-		if err := l.reads[i].Err; err != nil {
-			c.fail(err)
-			return
-		}
-	}
-	l.answer(c, l.reads)
-}
+func answerValue(c *client, reads []dispatch.Item) { c.value(int64(reads[0].Value)) }
 
-func answerValue(c *client, reads []allocsvr.Read) { c.value(int64(reads[0].Value)) }
-
-func answerValues(c *client, reads []allocsvr.Read) {
+func answerValues(c *client, reads []dispatch.Item) {
 	c.t.w.array(len(reads))
 	for i := range reads {
 		c.value(int64(reads[i].Value))
@@ -179,7 +143,7 @@ func answerValues(c *client, reads []allocsvr.Read) {
 }
 
 // answerCount counts a key as often as it is asked for, as Redis does.
-func answerCount(c *client, reads []allocsvr.Read) {
+func answerCount(c *client, reads []dispatch.Item) {
 	n := int64(0)
 	for i := range reads {
 		if reads[i].Value != 0 {
@@ -189,7 +153,7 @@ func answerCount(c *client, reads []allocsvr.Read) {
 	c.t.w.int(n)
 }
 
-func answerType(c *client, reads []allocsvr.Read) {
+func answerType(c *client, reads []dispatch.Item) {
 	if reads[0].Value == 0 {
 		c.t.w.simple("none")
 		return
@@ -198,7 +162,7 @@ func answerType(c *client, reads []allocsvr.Read) {
 }
 
 // answerTTL: −1 is for ever, −2 for a key that does not exist.
-func answerTTL(c *client, reads []allocsvr.Read) {
+func answerTTL(c *client, reads []dispatch.Item) {
 	if reads[0].Value == 0 {
 		c.t.w.int(-2)
 		return
@@ -231,10 +195,10 @@ func (c *client) null() {
 // so it stands only for what allocated nothing.
 func (c *client) fail(err error) {
 	prefix := "ERR "
-	switch status.CodeOf(err) {
-	case seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
-		seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE:
+	if dispatch.Retryable(err) {
 		prefix = "TRYAGAIN "
+	} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
+		prefix = noPerm
 	}
 	if errors.Is(err, context.Canceled) {
 		err = errors.New("this node is stopping")
@@ -242,20 +206,17 @@ func (c *client) fail(err error) {
 	c.t.w.error(prefix + strings.NewReplacer("\r", " ", "\n", " ").Replace(err.Error()))
 }
 
-// elsewhere reports whether a failure of the node here may be none at the
-// key's owner. In all of these cases nothing was allocated here.
-func elsewhere(err error) bool {
-	switch status.CodeOf(err) {
-	case seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
-		seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE:
-		return true
-	}
-	return false
+// failRequest records the current request as failed, and writes its error.
+func (c *client) failRequest(err error) verdict {
+	c.t.req.Record(err)
+	c.fail(err)
+	return done
 }
 
 // setting is a SET or SETNX under way.
 type setting struct {
-	Advance
+	// ifNone: only where there is no number.
+	ifNone bool
 	// ifSome: only where there is a number. old: the reply is the counter as it was
 	// a moment before.
 	ifSome, old bool
@@ -265,7 +226,7 @@ type setting struct {
 
 // setNX is SETNX key n.
 func setNX(c *client, a [][]byte) verdict {
-	return c.raise(a[0], a[1], setting{Advance: Advance{IfNone: true}, number: true})
+	return c.raise(a[0], a[1], setting{ifNone: true, number: true})
 }
 
 // setTo is SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
@@ -275,7 +236,7 @@ func setTo(c *client, a [][]byte) verdict {
 	for options := a[2:]; len(options) > 0; options = options[1:] {
 		switch strings.ToUpper(string(options[0])) {
 		case "NX":
-			how.IfNone = true
+			how.ifNone = true
 		case "XX":
 			how.ifSome = true
 		case "GET":
@@ -293,7 +254,7 @@ func setTo(c *client, a [][]byte) verdict {
 			return c.refuse("ERR syntax error")
 		}
 	}
-	if how.IfNone && how.ifSome {
+	if how.ifNone && how.ifSome {
 		return c.refuse("ERR syntax error")
 	}
 	return c.raise(a[0], a[1], how)
@@ -301,66 +262,65 @@ func setTo(c *client, a [][]byte) verdict {
 
 // raise has a counter raised to n, on a goroutine that may wait: it has to become durable.
 func (c *client) raise(key, n []byte, how setting) verdict {
-	k, err := c.key(key)
-	if err == nil {
-		err = c.who.Spend(1)
-	}
-	if err != nil {
-		c.fail(err)
-		return done
-	}
 	to, ok := decimal(n)
 	if !ok || to > uint64(terms.MaxSeq) {
 		return c.refuse("ERR value is not an integer or out of range: a counter is set to a number from 0 on")
 	}
-	how.Space, how.Key, how.To = c.s.spaceOf(k), string(key), int64(to)
-	c.t.set = how
-	c.t.waits = (*client).awaitSet
+	r := c.begin(dispatch.Advance)
+	space, k, err := c.key(key)
+	if err != nil {
+		return c.failRequest(err)
+	}
+	it := r.Add(space, k, key)
+	it.To, it.IfNone = terms.Seq(to), how.ifNone
+	if err := r.Admit(); err != nil {
+		return c.failRequest(err)
+	}
+	c.t.waits = how.await
 	return waiting
 }
 
-func (c *client) awaitSet() {
-	set := &c.t.set
-	ctx, cancel := context.WithTimeout(c.s.ctx, c.s.cfg.CallTimeout)
-	defer cancel()
-	was := []Call{{Space: set.Space, Key: set.Key}}
-	if set.ifSome || set.old || set.To == 0 {
+func (set setting) await(c *client) {
+	r := c.t.req
+	defer r.Record(nil)
+	it := &r.Items[0]
+	if set.ifSome || set.old || it.To == 0 {
 		// A counter that has a number never loses it, so what is found here holds.
-		if c.s.cfg.Forward.Current(ctx, was); was[0].Err != nil {
-			c.fail(was[0].Err)
+		if err := r.Step(dispatch.Current); err != nil {
+			c.fail(err)
 			return
 		}
-		if set.ifSome && was[0].Value == 0 {
+		if set.ifSome && it.Value == 0 {
 			c.null()
 			return
 		}
 	}
-	one := []Advance{set.Advance}
-	if one[0].Value = was[0].Value; set.To > 0 {
-		c.s.cfg.Forward.Advance(ctx, one)
+	before := it.Value
+	if it.Before = before; it.To > 0 {
+		if err := r.Step(dispatch.Advance); err != nil {
+			c.fail(err)
+			return
+		}
 	}
-	c.answerSet(was[0].Value, &one[0])
+	set.answer(c, before, it)
 }
 
-// answerSet answers for a counter that was at before, if that was asked for.
-func (c *client) answerSet(before int64, a *Advance) {
-	set := &c.t.set
+// answer answers for a counter that was at before, if that was asked for.
+func (set setting) answer(c *client, before terms.Seq, it *dispatch.Item) {
 	switch {
-	case a.Err != nil:
-		c.fail(a.Err)
-	case set.IfNone && !a.Raised && a.Value > 0:
+	case set.ifNone && !it.Raised() && it.Value > 0:
 		switch {
 		case set.old:
-			c.value(a.Value)
+			c.value(int64(it.Value))
 		case set.number:
 			c.t.w.int(0)
 		default:
 			c.null()
 		}
-	case !a.Raised && a.Value > set.To:
-		c.t.w.error(fmt.Sprintf("ERR the counter is at %d already: %s", a.Value, neverBack))
+	case !it.Raised() && it.Value > it.To:
+		c.t.w.error(fmt.Sprintf("ERR the counter is at %d already: %s", it.Value, neverBack))
 	case set.old:
-		c.value(before)
+		c.value(int64(before))
 	case set.number:
 		c.t.w.int(1)
 	default:

@@ -42,11 +42,11 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 		"":                     {refused: "empty name"},
 	} {
 		c0 := &client{s: &Server{cfg: Config{Spaces: terms.DefaultSpaces}}}
-		k, err := c0.key([]byte(text))
+		_, k, err := c0.key([]byte(text))
 		if k != c.in0 || (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%q is %v, %v; want %v %s", text, k, err, c.in0, c.refused)
 		}
-		if k, err = (&client{s: c0.s, space: 1}).key([]byte(text)); text != "" && (k != name(text) || err != nil) {
+		if _, k, err = (&client{s: c0.s, space: 1}).key([]byte(text)); text != "" && (k != name(text) || err != nil) {
 			t.Errorf("%q on database 1 is %v, %v", text, k, err)
 		}
 	}
@@ -54,10 +54,10 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 
 func TestUIDsNeedNoSpaceOfNames(t *testing.T) {
 	s := &Server{cfg: Config{Spaces: func() []terms.Space { return terms.DefaultSpaces()[:1] }}}
-	if _, err := (&client{s: s}).key([]byte("042")); err == nil || !strings.Contains(err.Error(), `uid "042" is not an integer in [0, 4294967295]`) {
+	if _, _, err := (&client{s: s}).key([]byte("042")); err == nil || !strings.Contains(err.Error(), `uid "042" is not an integer in [0, 4294967295]`) {
 		t.Error(err)
 	}
-	if k, err := (&client{s: s}).key([]byte("42")); k.Hi != 42 || err != nil {
+	if _, k, err := (&client{s: s}).key([]byte("42")); k.Hi != 42 || err != nil {
 		t.Errorf("%v %v", k, err)
 	}
 }

@@ -38,6 +38,7 @@ func loopByHand(t *testing.T, local Local) *byHand {
 			Local: local, Forward: elsewhereForward{}, Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
 		},
 	}
+	s.cfg.Pipeline = pipelineOf(&s.cfg)
 	s.serving, s.refuse = context.WithCancel(t.Context())
 	s.ctx, s.kill = context.WithCancel(t.Context())
 	l, err := newLoop(s)

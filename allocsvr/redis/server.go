@@ -13,52 +13,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
-
-// Local is the AllocSvr of this process.
-type Local interface {
-	// AllocReady and CurrentReady answer what can be answered without a wait.
-	AllocReady(asks []allocsvr.Ask) (waiting int)
-	AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration)
-	CurrentReady(reads []allocsvr.Read) (waiting int)
-	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
-}
-
-// Forward reaches the owner of any key, wherever it is. It alone is asked for keys that come
-// from another Redis server (access.Cutover), and finds out where they count.
-type Forward interface {
-	// Alloc answers the last of N consecutive numbers of each key, those of one
-	// key in the order of the calls.
-	Alloc(ctx context.Context, calls []Call)
-	Current(ctx context.Context, calls []Call)
-	// Advance raises counters, durably. It never lowers one.
-	Advance(ctx context.Context, to []Advance)
-}
-
-// Call is one key of a forwarded command: Space, Key and N ask, Value and Err answer.
-type Call struct {
-	Space, Key string
-	N          uint32
-	Value      int64
-	Err        error
-}
-
-// Advance asks for a counter to be raised to To, which is above 0. With IfNone that is
-// done only if the counter has no number yet, which is decided together with the raise.
-type Advance struct {
-	Space, Key string
-	To         int64
-	IfNone     bool
-	// Value is the counter afterwards; not Raised: as it was already.
-	Value  int64
-	Raised bool
-	Err    error
-}
 
 // Node is a server like this one, as clients reach it.
 type Node struct {
@@ -67,8 +27,10 @@ type Node struct {
 
 // Config of a Server.
 type Config struct {
-	Local   Local
-	Forward Forward
+	// Pipeline serves the commands. If it is nil, one is built from Local and Forward.
+	Pipeline *dispatch.Pipeline
+	Local    Local
+	Forward  Forward
 	// Spaces are the cluster's, by id; none while they are not known yet.
 	Spaces func() []terms.Space
 	// Node is this one's ID; Nodes are all that serve, so that clients of a Redis
@@ -130,6 +92,9 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	cfg.MaxWait = cmp.Or(cfg.MaxWait, 30*time.Second)
 	cfg.linger = cmp.Or(cfg.linger, lingerMax)
 	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
+	if cfg.Pipeline == nil {
+		cfg.Pipeline = pipelineOf(&cfg)
+	}
 	if cfg.TLS != nil {
 		ln = tls.NewListener(ln, cfg.TLS)
 	}
@@ -143,6 +108,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 		ln.Close()
 		return nil, fmt.Errorf("redis port: %w", err)
 	}
+	cfg.Pipeline.Metrics().TrackConnections(dispatch.Redis, s.crowd.Len)
 	s.wg.Go(s.accept)
 	return s, nil
 }

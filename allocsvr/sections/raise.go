@@ -267,6 +267,9 @@ func (s *Spaces) Have(k terms.Key) bool {
 // of has the steps of the key's space, which exists.
 func (s *Spaces) of(k terms.Key) *spaceSteps { return s.steps[k.Space] }
 
+// All returns the spaces. The caller must not change them.
+func (s *Spaces) All() []terms.Space { return s.all }
+
 // Named finds a space by its name; empty for the default one.
 func (s *Spaces) Named(name string) (terms.Space, bool) {
 	name = cmp.Or(name, terms.DefaultSpace)

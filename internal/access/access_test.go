@@ -153,11 +153,11 @@ func TestRolesAndKeys(t *testing.T) {
 				t.Errorf("%s: all, %v: %v", c.who, r, err)
 			}
 		}
-		if err := l.Keys("conv", nil, []string{"im:1", "im:2"}); (err == nil) != c.imNames {
+		if err := l.Key("conv", []byte("im:1")); (err == nil) != c.imNames {
 			t.Errorf("%s: im:1: %v", c.who, err)
 		}
 		for name, err := range map[string]error{
-			"another name": l.Keys("conv", nil, []string{"im:1", "x"}), "another space": l.Keys("group", nil, []string{"im:1"}), "uids": l.Keys("uid", []uint64{1}, nil),
+			"another name": l.Key("conv", []byte("x")), "another space": l.Key("group", []byte("im:1")), "uids": l.Key("uid", nil),
 		} {
 			if (err == nil) != c.allNames {
 				t.Errorf("%s: %s: %v", c.who, name, err)
@@ -289,19 +289,19 @@ func TestKeysOfACutoverAreForNodesAlone(t *testing.T) {
 	g.Learn(u)
 	somebody := g.Login(Caller{}, "b")
 	for key, counts := range map[[2]string]bool{{"conv", "seq:7"}: false, {"conv", "other"}: true, {"rooms", "seq:7"}: true, {"", "7"}: true} {
-		if err := somebody.Counts(key[0], nil, []string{key[1]}); (err == nil) != counts {
-			t.Errorf("%v: %v", key, err)
+		if has := g.Cutover().Has(key[0], key[1]); has == counts {
+			t.Errorf("%v: %v", key, has)
 		}
 	}
-	if err := g.Login(Caller{}, "key").Counts("conv", nil, []string{"seq:7"}); err != nil {
-		t.Errorf("a node: %v", err)
+	if somebody.ProvenNode() || !g.Login(Caller{}, "key").ProvenNode() {
+		t.Error("the node key, and nothing else, must identify a node")
 	}
 	if u, err = u.End("1"); err != nil {
 		t.Fatal(err)
 	}
 	g.Learn(u)
-	if err := somebody.Counts("conv", nil, []string{"seq:7"}); err != nil {
-		t.Errorf("after the end: %v", err)
+	if c := g.Cutover(); c != nil {
+		t.Errorf("after the end: %v", c)
 	}
 }
 

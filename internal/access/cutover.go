@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Cutover is a Redis server whose counters are coming to this cluster: until its end only
@@ -122,37 +121,8 @@ func (g *Guard) Cutover() *Cutover {
 	return g.known.Load().users.Cutover
 }
 
-// Counts is nil if the caller may have numbers of these keys by this door. While they are
-// of a cut-over only nodes may, which ask first where the keys count.
-func (l *Login) Counts(space string, uids []uint64, keys []string) error {
-	if l == nil {
-		return nil
-	}
-	c := l.guard.Cutover()
-	if c == nil || l.provenNode() {
-		return nil
-	}
-	for _, uid := range uids {
-		if text := strconv.FormatUint(uid, 10); c.Has(space, text) {
-			return countsElsewhere(text)
-		}
-	}
-	for _, key := range keys {
-		if c.Has(space, key) {
-			return countsElsewhere(key)
-		}
-	}
-	return nil
-}
-
-func countsElsewhere(key string) error {
-	return &DeniedError{
-		Code: seqpb.Code_CODE_INVALID_ARGUMENT,
-		Text: fmt.Sprintf("key %q is of a cut-over from a Redis server: until its end use the Redis port for it (seqctl cutover says how far it is)", key),
-	}
-}
-
-// provenNode: also where there are no users, and everybody may do what a node may.
-func (l *Login) provenNode() bool {
-	return l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.known.Load().key
+// ProvenNode reports whether the caller is in this process or has shown a node's credentials.
+// Unlike IsNode, it is false for other callers even in a cluster without users.
+func (l *Login) ProvenNode() bool {
+	return l == nil || l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.known.Load().key
 }

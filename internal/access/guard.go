@@ -5,12 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -204,7 +202,7 @@ func (l *Login) User() string {
 	return ""
 }
 
-// Narrow tells whether Keys has anything to ask.
+// Narrow tells whether Key has anything to ask.
 func (l *Login) Narrow() bool {
 	if l == nil {
 		return false
@@ -238,28 +236,27 @@ func (l *Login) May(r Rule) error {
 	return denied("user %s has the role %v, and this needs %v", s.user.Name, s.role, r.Role)
 }
 
-// Keys is nil if the caller may have to do with these keys of a space.
-func (l *Login) Keys(space string, uids []uint64, names []string) error {
+// Key returns nil if the caller may use a key. The name is empty for a uid, which matches no prefix.
+func (l *Login) Key(space string, name []byte) error {
 	if l == nil {
 		return nil
 	}
 	u := l.standing().user
-	if u == nil || !u.narrow() {
+	if u == nil || !u.narrow() || space == u.Space && len(name) >= len(u.Prefix) && string(name[:len(u.Prefix)]) == u.Prefix {
 		return nil
 	}
-	if cmp.Or(space, terms.DefaultSpace) != u.Space || u.Prefix != "" && len(uids) > 0 {
-		return u.notYours()
-	}
-	for _, name := range names {
-		if !strings.HasPrefix(name, u.Prefix) {
-			return u.notYours()
-		}
-	}
-	return nil
+	return u.notYours()
 }
 
-// Spend is nil if the caller is not too fast; n is the numbers that are asked for, or 1 for
-// a call that only reads.
+// Spent returns the quota units that this node has charged to a user who has a rate.
+func (g *Guard) Spent(user string) uint64 {
+	if m := g.known.Load().byName[user]; m != nil {
+		return m.pace.spent.Load()
+	}
+	return 0
+}
+
+// Spend charges n quota units, or fails if the caller is over the rate.
 func (l *Login) Spend(n uint64) error {
 	if l == nil {
 		return nil
@@ -280,7 +277,10 @@ func (u *member) notYours() error {
 
 // pace is how far ahead of its rate a user is: until when what it had would have lasted,
 // in Unix nanoseconds.
-type pace struct{ until atomic.Int64 }
+type pace struct {
+	until atomic.Int64
+	spent atomic.Uint64
+}
 
 // paceAhead is how far ahead a user may be. One call may go beyond that, by paceMost at
 // most; the next waits for it.
@@ -294,6 +294,7 @@ func (p *pace) take(now time.Time, rate uint32, n uint64) bool {
 			return false
 		}
 		if p.until.CompareAndSwap(was, max(was, at)+lasts) {
+			p.spent.Add(n)
 			return true
 		}
 	}

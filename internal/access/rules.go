@@ -13,7 +13,7 @@ type Scope uint8
 const (
 	// Any: it tells nothing of keys, and changes nothing.
 	Any Scope = iota
-	// Keys: whoever carries it out asks for the keys too (Login.Keys).
+	// Keys: the request pipeline also checks each key (Login.Key).
 	Keys
 	// Whole: it concerns all keys, so it is not for users of some.
 	Whole
@@ -37,18 +37,7 @@ const (
 
 // rules is what every call, command and route needs. One that is not here is refused to
 // everybody, and fails the tests of its door.
-var rules = map[string]Rule{
-	"rpc Seq/Alloc":       {Allocate, Keys},
-	"rpc Seq/Current":     {Read, Keys},
-	"rpc Seq/Advance":     {Operate, Keys},
-	"rpc Seq/Gaps":        {Read, Keys},
-	"rpc Seq/WatchKeys":   {Read, Keys},
-	"rpc Seq/GetRoutes":   {Read, Any},
-	"rpc Seq/WatchRoutes": {Read, Any},
-
-	"rpc Ids/New":   {Allocate, Whole},
-	"rpc Ids/Parse": {Read, Any},
-
+var rules = withOperations(map[string]Rule{
 	"rpc Admin/Status":      {Read, Any},
 	"rpc Admin/Drain":       {Operate, Whole},
 	"rpc Admin/Undrain":     {Operate, Whole},
@@ -95,16 +84,6 @@ var rules = map[string]Rule{
 	"rpc Health/Check": {Open, Any},
 	"rpc Health/Watch": {Open, Any},
 
-	"redis INCR":      {Allocate, Keys},
-	"redis INCRBY":    {Allocate, Keys},
-	"redis GET":       {Read, Keys},
-	"redis MGET":      {Read, Keys},
-	"redis EXISTS":    {Read, Keys},
-	"redis TYPE":      {Read, Keys},
-	"redis TTL":       {Read, Keys},
-	"redis PTTL":      {Read, Keys},
-	"redis SET":       {Operate, Keys},
-	"redis SETNX":     {Operate, Keys},
 	"redis EXPIRE":    {Read, Any}, // does nothing, as the four after it
 	"redis PEXPIRE":   {Read, Any},
 	"redis EXPIREAT":  {Read, Any},
@@ -130,14 +109,6 @@ var rules = map[string]Rule{
 	"redis POST":      {Open, Any}, // hangs up, as the next
 	"redis HOST:":     {Open, Any},
 
-	"http POST /v1/alloc":           {Allocate, Keys},
-	"http GET /v1/current":          {Read, Keys},
-	"http GET /v1/diff":             {Read, Keys},
-	"http GET /v1/gaps":             {Read, Keys},
-	"http GET /v1/route":            {Read, Keys},
-	"http GET /v1/watch":            {Read, Keys},
-	"http POST /v1/ids/{kind}":      {Allocate, Whole},
-	"http GET /v1/ids/{kind}/{id}":  {Read, Any},
 	"http GET /v1/status":           {Read, Any},
 	"http GET /v1/events":           {Operate, Whole},
 	"http POST /v1/login":           {Open, Any},
@@ -159,7 +130,7 @@ var rules = map[string]Rule{
 	"http /debug/pprof/profile":     {Admin, Whole},
 	"http /debug/pprof/symbol":      {Admin, Whole},
 	"http /debug/pprof/trace":       {Admin, Whole},
-}
+})
 
 // RuleOf is the rule of a call, a command or a route.
 func RuleOf(door, name string) Rule {

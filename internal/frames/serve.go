@@ -20,8 +20,8 @@ import (
 // before anything that may take long, as many keys do; it gives the context to wait with, and the
 // same one each time.
 type InlineSeq interface {
-	AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
-	CurrentInline(req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
+	AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
+	CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
 }
 
 // Service serves Seq on connections that speak in frames.
@@ -38,7 +38,7 @@ type ServiceOptions struct {
 	// Slow bounds how long a peer may take over a frame that it has begun, and over
 	// taking replies.
 	Slow time.Duration
-	// Guard says what callers may do; nil: everything.
+	// Guard identifies callers; nil: nobody logs in. The Seq authorizes each call.
 	Guard *access.Guard
 	// Reserve asks for the room of a large message, and Release gives it back. nil: there is room.
 	Reserve func(bytes int) bool
@@ -53,14 +53,14 @@ func NewService(s seqpb.Seq, o ServiceOptions) *Service {
 	if !ok {
 		hot = waitingSeq{s}
 	}
-	return &Service{seq: Guarded{s}, hot: hot, ServiceOptions: o}
+	return &Service{seq: s, hot: hot, ServiceOptions: o}
 }
 
 // waitingSeq is a Seq of which nobody knows when it waits.
 type waitingSeq struct{ seqpb.Seq }
 
-func (s waitingSeq) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
-	r, err := s.Alloc(wait(), req)
+func (s waitingSeq) AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
+	r, err := s.Alloc(access.WithLogin(wait(), l), req)
 	if err == nil {
 		first := append(rep.First, r.First...) // the memory of rep stays its own
 		*rep = *r
@@ -69,8 +69,8 @@ func (s waitingSeq) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, 
 	return err
 }
 
-func (s waitingSeq) CurrentInline(req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error {
-	r, err := s.Current(wait(), req)
+func (s waitingSeq) CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error {
+	r, err := s.Current(access.WithLogin(wait(), l), req)
 	if err == nil {
 		current := append(rep.Current, r.Current...)
 		*rep = *r
@@ -155,6 +155,8 @@ func (c *ServerConn) Serve() {
 	c.wg.Go(c.read)
 	c.wg.Wait()
 }
+
+var getRoutesRule = access.RuleOf(access.RPC, "Seq/GetRoutes")
 
 // LetIn tells whether its client may do anything that needs a login. It is for whoever
 // reads from the connection.
@@ -397,27 +399,20 @@ func (k *hotCall) run(h Head, body []byte) {
 	c.reader.Done()
 	if err != nil {
 		err = malformedRequest(err)
-	} else if err = k.admits(); err == nil {
+	} else {
 		err = k.execute()
 	}
 	k.finish(err)
-}
-
-func (k *hotCall) admits() error {
-	if k.kind == Alloc {
-		return admitsAlloc(k.conn.login, &k.allocReq)
-	}
-	return admitsCurrent(k.conn.login, &k.currentReq)
 }
 
 func (k *hotCall) execute() (err error) {
 	defer k.conn.recoverTo(k.kind, &err)
 	if k.kind == Alloc {
 		k.allocRep = seqpb.AllocReply{First: k.allocRep.First[:0]}
-		return k.conn.hot.AllocInline(&k.allocReq, &k.allocRep, k.wait)
+		return k.conn.hot.AllocInline(k.conn.login, &k.allocReq, &k.allocRep, k.wait)
 	}
 	k.currentRep = seqpb.CurrentReply{Current: k.currentRep.Current[:0]}
-	return k.conn.hot.CurrentInline(&k.currentReq, &k.currentRep, k.wait)
+	return k.conn.hot.CurrentInline(k.conn.login, &k.currentReq, &k.currentRep, k.wait)
 }
 
 // recoverTo is deferred around a handler.

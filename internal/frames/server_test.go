@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -34,10 +35,10 @@ type fakeSeq struct {
 
 func (f *fakeSeq) Alloc(ctx context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
 	rep := &seqpb.AllocReply{}
-	return rep, f.AllocInline(q, rep, func() context.Context { return ctx })
+	return rep, f.AllocInline(nil, q, rep, func() context.Context { return ctx })
 }
 
-func (f *fakeSeq) AllocInline(q *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
+func (f *fakeSeq) AllocInline(_ *access.Login, q *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
 	f.executed.Add(1)
 	switch q.Space {
 	case "wait":
@@ -60,7 +61,7 @@ func (f *fakeSeq) Current(context.Context, *seqpb.CurrentRequest) (*seqpb.Curren
 	return nil, errors.New("it is asked inline")
 }
 
-func (f *fakeSeq) CurrentInline(q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, _ func() context.Context) error {
+func (f *fakeSeq) CurrentInline(_ *access.Login, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, _ func() context.Context) error {
 	rep.Current = append(rep.Current, q.Uids...)
 	return nil
 }

@@ -48,9 +48,10 @@ type Config struct {
 
 // Server serves until Stop.
 type Server struct {
-	addr net.Addr
-	http *http.Server
-	done chan struct{}
+	addr  net.Addr
+	http  *http.Server
+	done  chan struct{}
+	conns *crowd.Crowd
 }
 
 // ALPN is how HTTP/1.1 is named in TLS.
@@ -81,11 +82,12 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 		log = zap.NewNop()
 	}
 	// Below TLS: the HTTP server must see what it speaks.
-	ln = crowd.New(crowd.Limits{All: connsMax, Strangers: strangersMax}, log).Listener(ln)
+	conns := crowd.New(crowd.Limits{All: connsMax, Strangers: strangersMax}, log)
+	ln = conns.Listener(ln)
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
 	}
-	s := &Server{addr: ln.Addr(), done: make(chan struct{}), http: &http.Server{
+	s := &Server{addr: ln.Addr(), conns: conns, done: make(chan struct{}), http: &http.Server{
 		Handler: named(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, guestKey{}, crowd.GuestOf(c))
@@ -122,6 +124,9 @@ func named(h http.Handler) http.Handler {
 
 // Addr is where it listens.
 func (s *Server) Addr() net.Addr { return s.addr }
+
+// Connections returns the number of open connections.
+func (s *Server) Connections() int { return s.conns.Len() }
 
 // Stop waits for requests under way until ctx ends.
 func (s *Server) Stop(ctx context.Context) error {

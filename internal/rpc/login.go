@@ -64,12 +64,17 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 		return ctx, nil, nil
 	}
 	l := loginOf(ctx, g)
-	rule := access.RuleOf(access.RPC, ri.Invocation().ServiceName()+"/"+ri.Invocation().MethodName())
+	rule := access.RuleOf(access.RPC, endpointOf(ri))
 	allowed = func() error { return l.May(rule) }
 	if !g.HasUsers() { // others may know of the first ones already, and judge
 		ctx = access.WithToken(ctx, shownToken(ctx))
 	}
 	return access.WithLogin(ctx, l), allowed, allowed()
+}
+
+// endpointOf names a call as the access rules do.
+func endpointOf(ri rpcinfo.RPCInfo) string {
+	return ri.Invocation().ServiceName() + "/" + ri.Invocation().MethodName()
 }
 
 // endedFor is why a call's context ended, if the server did it; else err.

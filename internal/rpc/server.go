@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
@@ -64,6 +65,8 @@ type Options struct {
 	TLS *tls.Config
 	// Guard says what callers may do; nil: everything.
 	Guard *access.Guard
+	// Metrics receives the connection counts and the calls that Guard refuses; nil for none.
+	Metrics *dispatch.Metrics
 	// Ready is why the node serves nobody now, for grpc.health.v1; nil: it always serves.
 	Ready  func() error
 	Logger *zap.Logger
@@ -117,6 +120,8 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		exit:  make(chan error, 1), ran: make(chan struct{}),
 	}
 	s.trans.admin = o.Admin
+	o.Metrics.TrackConnections(dispatch.Frames, func() int { return int(s.trans.framesConns.Load()) })
+	o.Metrics.TrackConnections(dispatch.GRPC, func() int { return int(s.trans.grpcConns.Load()) })
 	s.streams, s.stopStreams = context.WithCancelCause(context.Background())
 	lim := &limits{maxMessage: o.MaxMessageBytes}
 	if svc.Seq != nil {
@@ -133,7 +138,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		kitex.WithTransServerFactory(s.trans),
 		kitex.WithExitSignal(func() <-chan error { return s.exit }),
 		kitex.WithExitWaitTime(time.Millisecond),
-		kitex.WithMiddleware(s.middleware(lim, o.Guard)),
+		kitex.WithMiddleware(s.middleware(lim, o.Guard, o.Metrics)),
 		kitex.WithGRPCUnknownServiceHandler(s.unregistered(newReflection(svc), o.Guard)),
 		kitex.WithGRPCMaxConcurrentStreams(maxStreamsPerConn),
 		kitex.WithGRPCInitialWindowSize(streamWindowBytes),
@@ -165,7 +170,7 @@ func (svc *Services) register(k kitex.Server) error {
 	}
 	var errs []error
 	if svc.Seq != nil {
-		errs = append(errs, seq.RegisterService(k, &frames.Guarded{Seq: cmp.Or(svc.GRPCSeq, svc.Seq)}))
+		errs = append(errs, seq.RegisterService(k, cmp.Or(svc.GRPCSeq, svc.Seq)))
 	}
 	if svc.Store != nil {
 		errs = append(errs, store.RegisterService(k, svc.Store))
@@ -226,7 +231,7 @@ func (s *Server) beginCall() bool {
 
 // middleware asks the guard, puts the limits around receiving, ends streams when the
 // server stops, and gives errors their form.
-func (s *Server) middleware(lim *limits, guard *access.Guard) endpoint.Middleware {
+func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
 			if !s.beginCall() {
@@ -254,6 +259,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard) endpoint.Middlewar
 			ctx, allowed, err := admit(ctx, guard, ri)
 			if err != nil {
 				notLetIn(ctx)
+				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqpb.Code_CODE_UNAUTHORIZED)
 				return encodeStatus(err).Err()
 			}
 			letIn(ctx)

@@ -51,6 +51,8 @@ type transport struct {
 	serving    sync.WaitGroup
 	activating sync.WaitGroup
 	count      atomic.Int64
+	// framesConns and grpcConns count the connections whose protocol is known.
+	framesConns, grpcConns atomic.Int64
 	// drains are the ends of connections of lean frames. One begins in stop, or
 	// while its connection is serving.
 	drains sync.WaitGroup
@@ -189,6 +191,8 @@ func (t *transport) serve(c *guestConn) {
 }
 
 func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer, activate func()) {
+	t.grpcConns.Add(1)
+	defer t.grpcConns.Add(-1)
 	ctx, err := t.grpc.OnActive(ctx, c)
 	if err != nil {
 		return
@@ -202,6 +206,8 @@ func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer,
 }
 
 func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
+	t.framesConns.Add(1)
+	defer t.framesConns.Add(-1)
 	fc := t.frames.Conn(ctx, c)
 	c.speaksFrames(fc)
 	t.mu.Lock()

@@ -4,18 +4,23 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"math"
 	"net/http"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Config of an API.
 type Config struct {
+	// Pipeline serves the operations on keys. If it is nil, all of them go through Client.
+	Pipeline *dispatch.Pipeline
 	// Guard says what callers may do; nil: everything.
 	Guard *access.Guard
 	// Addr is the node's own port for clients, which also takes administration.
@@ -65,14 +70,15 @@ type route struct {
 
 func (a *API) routes() []route {
 	return []route{
-		{"POST", "/v1/alloc", a.alloc},
-		{"GET", "/v1/current", a.current},
-		{"GET", "/v1/diff", a.diff},
-		{"GET", "/v1/gaps", a.gaps},
-		{"GET", "/v1/route", a.route},
-		{"GET", "/v1/watch", a.watch},
-		{"POST", "/v1/ids/{kind}", a.newIDs},
-		{"GET", "/v1/ids/{kind}/{id}", a.parseID},
+		a.operation("POST", "/v1/alloc", a.alloc),
+		a.operation("POST", "/v1/advance", a.advance),
+		a.operation("GET", "/v1/current", current),
+		a.operation("GET", "/v1/diff", diff),
+		a.operation("GET", "/v1/gaps", gaps),
+		a.operation("GET", "/v1/route", a.route),
+		a.operation("GET", "/v1/watch", a.watch),
+		a.operation("POST", "/v1/ids/{kind}", a.newIDs),
+		a.operation("GET", "/v1/ids/{kind}/{id}", a.parseID),
 		{"GET", "/v1/status", a.status},
 		{"GET", "/v1/events", a.events},
 		{"POST", "/v1/login", a.login},
@@ -86,6 +92,9 @@ func (a *API) routes() []route {
 
 // New makes an API.
 func New(cfg Config) *API {
+	if cfg.Pipeline == nil {
+		cfg.Pipeline = dispatch.New(dispatch.Config{Remote: remote.SDK(cfg.Client), Guard: cfg.Guard, MaxCount: math.MaxUint32, MaxWait: callTimeout})
+	}
 	a := &API{cfg: cfg, mux: http.NewServeMux(), watches: make(chan struct{}, watchesMax), lists: make(chan struct{}, listsMax)}
 	for _, r := range a.routes() {
 		a.handle(r.method+" "+r.path, func(w http.ResponseWriter, q *http.Request) {
@@ -113,19 +122,11 @@ func New(cfg Config) *API {
 // handle asks the guard before a route is served.
 func (a *API) handle(pattern string, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, pattern)
-	a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, pattern, serve, writeProblem))
-}
-
-// admits is why the caller may not have keys, or not so many numbers; nil if they may.
-func admits(r *http.Request, space string, keys []string, numbers uint64) error {
-	l := access.LoginOf(r.Context())
-	if err := l.Keys(space, nil, keys); err != nil {
-		return err
-	}
-	if err := l.Counts(space, nil, keys); err != nil {
-		return err
-	}
-	return l.Spend(numbers)
+	op := dispatch.OperationOf(access.HTTP, pattern)
+	a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, pattern, serve, func(w http.ResponseWriter, err error) {
+		a.cfg.Pipeline.Metrics().Reject(dispatch.HTTP, op, seqpb.Code_CODE_UNAUTHORIZED)
+		writeProblem(w, err)
+	}))
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -139,17 +140,6 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	// What is asked of nodes for this caller, this node asks.
 	a.mux.ServeHTTP(w, r.WithContext(access.WithToken(r.Context(), a.cfg.Guard.Key())))
-}
-
-// sdk is the client, and a context for one call with it.
-func (a *API) sdk(r *http.Request) (*client.Client, context.Context, context.CancelFunc, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	c, err := a.cfg.Client(ctx)
-	if err != nil {
-		cancel()
-		return nil, nil, nil, notAllocated(err)
-	}
-	return c, ctx, cancel, nil
 }
 
 func writeJSON(w http.ResponseWriter, v any) error {

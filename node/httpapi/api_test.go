@@ -81,6 +81,10 @@ func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
 		{"GET", "/v1/diff?key=42&last=1", "", 200, "missing", 3.0},
 		{"GET", "/v1/gaps?key=42", "", 200, "key", "42"},
 		{"GET", "/v1/route?space=conv&key=si_1_2", "", 200, "set", "s1"},
+		{"POST", "/v1/advance", `{"key":"50","to":7}`, 200, "raised", true},
+		{"POST", "/v1/advance", `{"key":"50","to":3}`, 200, "current", 7.0},
+		{"POST", "/v1/advance", `{"key":"50","to":9,"if_none":true}`, 200, "raised", false},
+		{"POST", "/v1/advance", `{"keys":["50","51"],"to":"9"}`, 200, "failed", 0.0},
 		{"GET", "/v1/status", "", 200, "cluster", "dev"},
 		{"POST", "/v1/admin/drain", `{"node":"a2"}`, 200, "lost", 0.0},
 		{"POST", "/v1/admin/undrain", `{"node":"a2"}`, 200, "draining", false},
@@ -91,6 +95,11 @@ func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
 		{"POST", "/v1/alloc", `{"key":"42","request-id":"x"}`, 400, "kind", "invalid_argument"},
 		{"POST", "/v1/alloc", `{"key":"` + strings.Repeat("1", 300<<10) + `"}`, 400, "kind", "invalid_argument"},
 		{"POST", "/v1/alloc", `{"space":"none","key":"1"}`, 400, "kind", "invalid_argument"},
+		{"POST", "/v1/advance", `{"key":"50"}`, 400, "kind", "invalid_argument"},
+		{"POST", "/v1/advance", `{"key":"50","to":-1}`, 400, "kind", "invalid_argument"},
+		{"POST", "/v1/advance", `{"key":"50","to":1.5e18}`, 400, "kind", "invalid_argument"},
+		{"POST", "/v1/alloc?numbers=text", `{"key":"42"}`, 400, "may_have_allocated", false},
+		{"POST", "/v1/alloc", `{"key":"42","request_id":"00000000-0000-0000-0000-000000000000"}`, 400, "kind", "invalid_argument"},
 		{"GET", "/v1/current", "", 400, "kind", "invalid_argument"},
 		{"GET", "/v1/current?key=abc", "", 400, "may_have_allocated", false},
 		{"GET", "/v1/diff?key=42&last=-1", "", 400, "kind", "invalid_argument"},
@@ -125,6 +134,9 @@ func TestAWatchTellsOfNewNumbers(t *testing.T) {
 	defer resp.Body.Close()
 	if got := resp.Header.Get("Content-Type"); got != "text/event-stream" {
 		t.Fatalf("a stream of type %q", got)
+	}
+	if got := resp.Header.Get("X-Accel-Buffering"); got != "no" {
+		t.Errorf("X-Accel-Buffering is %q, so nginx would hold the events back", got)
 	}
 	lines := bufio.NewScanner(resp.Body)
 	until := func(want string) {

@@ -1,10 +1,6 @@
 package httpapi
 
-import (
-	"net/http"
-
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-)
+import "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 
 // newIDsRequest is a seqpb.NewIdsRequest whose kind is in the path.
 type newIDsRequest struct {
@@ -14,24 +10,16 @@ type newIDsRequest struct {
 	Conversation string `json:"conversation"`
 }
 
-func (a *API) newIDs(w http.ResponseWriter, r *http.Request) error {
+func (a *API) newIDs(x *exchange) (any, error) {
 	q := newIDsRequest{Count: 1}
-	if err := readJSON(r, &q); err != nil {
-		return err
+	if err := readJSON(x.r, &q); err != nil {
+		return nil, err
 	}
-	made, err := a.cfg.Ids.New(r.Context(), &seqpb.NewIdsRequest{
-		Kind: r.PathValue("kind"), Count: q.Count, Space: q.Space, Time: q.Time, Conversation: q.Conversation,
+	return a.cfg.Ids.New(x.Context(), &seqpb.NewIdsRequest{
+		Kind: x.r.PathValue("kind"), Count: q.Count, Space: q.Space, Time: q.Time, Conversation: q.Conversation,
 	})
-	if err != nil {
-		return err
-	}
-	return writeJSON(w, made)
 }
 
-func (a *API) parseID(w http.ResponseWriter, r *http.Request) error {
-	id, err := a.cfg.Ids.Parse(r.Context(), &seqpb.ParseIdRequest{Kind: r.PathValue("kind"), Id: r.PathValue("id")})
-	if err != nil {
-		return err
-	}
-	return writeJSON(w, id)
+func (a *API) parseID(x *exchange) (any, error) {
+	return a.cfg.Ids.Parse(x.Context(), &seqpb.ParseIdRequest{Kind: x.r.PathValue("kind"), Id: x.r.PathValue("id")})
 }

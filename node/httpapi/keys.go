@@ -2,25 +2,43 @@ package httpapi
 
 import (
 	"context"
-	"errors"
-	"math"
-	"net/http"
+	"encoding/json"
 	"strconv"
+	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
+// keyList names the keys in a request body: either Key or Keys.
+type keyList struct {
+	Space string   `json:"space"`
+	Key   string   `json:"key"`
+	Keys  []string `json:"keys"`
+}
+
 type allocRequest struct {
-	Space string `json:"space"`
-	// Either Key or Keys.
-	Key  string   `json:"key"`
-	Keys []string `json:"keys"`
+	keyList
 	// N is how many numbers of each key, one by default.
-	N         *int64 `json:"n"`
-	RequestID string `json:"request_id"`
+	N         json.Number `json:"n"`
+	RequestID string      `json:"request_id"`
+}
+
+type advanceRequest struct {
+	keyList
+	To     json.Number `json:"to"`
+	IfNone bool        `json:"if_none"`
+}
+
+type advanced struct {
+	Key     string `json:"key"`
+	Before  int64  `json:"before"`
+	Current int64  `json:"current"`
+	Raised  bool   `json:"raised"`
 }
 
 type failedKey struct {
@@ -35,178 +53,171 @@ type results struct {
 	Failed  int   `json:"failed"`
 }
 
-func (r *results) add(key string, v any, err error) {
-	if err != nil {
-		r.Failed++
-		v = failedKey{key, problemOf(err)}
+// bodyKeys sets the request's keys from a body, and returns them as the caller wrote them.
+func (x *exchange) bodyKeys(l keyList) ([]string, error) {
+	if (l.Key != "") == (len(l.Keys) > 0) {
+		return nil, badRequest("want either key or keys")
 	}
-	r.Results = append(r.Results, v)
+	if l.Key != "" {
+		l.Keys = []string{l.Key}
+	}
+	return l.Keys, x.SetKeys(l.Space, l.Keys)
 }
 
-func (a *API) alloc(w http.ResponseWriter, r *http.Request) error {
-	q := allocRequest{Space: client.DefaultSpace}
-	if err := a.readList(r, &q); err != nil {
-		return err
-	}
-	if (q.Key != "") == (len(q.Keys) > 0) {
-		return badRequest("want either key or keys")
-	}
-	n := int64(1)
-	if q.N != nil {
-		n = *q.N
-	}
-	if n < 1 || n > math.MaxUint32 {
-		return badRequest("n is %d: want a whole number from 1", n)
-	}
-	var id uuid.UUID
-	if q.RequestID != "" {
-		var err error
-		if id, err = uuid.Parse(q.RequestID); err != nil || id == uuid.Nil {
-			return badRequest("request_id %q: want a UUID other than zero", q.RequestID)
-		}
-	}
-	c, ctx, cancel, err := a.sdk(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	keys := q.Keys
-	if q.Key != "" {
-		keys = []string{q.Key}
-	}
-	if err := admits(r, q.Space, keys, uint64(n)*uint64(len(keys))); err != nil {
-		return err
-	}
-	reqs := make([]client.Request, len(keys))
-	for i, k := range keys {
-		reqs[i] = client.Request{Key: client.In(q.Space, k), N: n, RequestID: id}
-	}
-	rs, err := c.AllocMany(ctx, reqs)
-	if len(rs) == 0 || q.Key != "" && err != nil {
-		return whole(err)
-	}
-	if q.Key != "" {
-		return writeJSON(w, answers.AllocatedOf(&rs[0]))
-	}
-	var all results
-	for i := range rs {
-		all.add(rs[i].Key.Text(), answers.AllocatedOf(&rs[i]), rs[i].Err)
-	}
-	return writeJSON(w, all)
-}
-
-// whole is the error of the only key, without the count of keys around it.
-func whole(err error) error {
-	if p, ok := errors.AsType[*client.PartialError](err); ok {
-		return p.First
-	}
-	return err
-}
-
-// keysOf reads space and key of a query, if the caller may have them.
-func keysOf(r *http.Request) ([]client.Key, error) {
-	q := r.URL.Query()
-	space := client.DefaultSpace
-	if s := q.Get("space"); s != "" {
-		space = s
-	}
-	var keys []client.Key
-	for _, text := range q["key"] {
-		keys = append(keys, client.In(space, text))
-	}
+// queryKeys is bodyKeys for the query string.
+func (x *exchange) queryKeys() ([]string, error) {
+	keys := x.query["key"]
 	if len(keys) == 0 {
 		return nil, badRequest("no key: want ?key=KEY")
 	}
-	if err := admits(r, space, q["key"], 1); err != nil {
-		return nil, err
-	}
-	return keys, nil
+	return keys, x.SetKeys(x.query.Get("space"), keys)
 }
 
-func keyOf(r *http.Request) (client.Key, error) {
-	keys, err := keysOf(r)
+// queryKey is queryKeys for exactly one key.
+func (x *exchange) queryKey() (string, error) {
+	keys, err := x.queryKeys()
 	if err != nil {
-		return client.Key{}, err
+		return "", err
 	}
 	if len(keys) != 1 {
-		return client.Key{}, badRequest("%d keys: want one", len(keys))
+		return "", badRequest("%d keys: want one", len(keys))
 	}
 	return keys[0], nil
 }
 
-func (a *API) current(w http.ResponseWriter, r *http.Request) error {
-	keys, err := keysOf(r)
-	if err != nil {
-		return err
+// run runs the request. It returns the only key's result or error if single is set, and else results.
+func (x *exchange) run(keys []string, single bool, result func(key string, it *dispatch.Item) any) (any, error) {
+	if err := x.Run(); err != nil {
+		return nil, err
 	}
-	c, ctx, cancel, err := a.sdk(r)
-	if err != nil {
-		return err
+	if single {
+		return result(keys[0], &x.Items[0]), x.Err()
 	}
-	defer cancel()
-	rs, err := c.CurrentMany(ctx, keys)
-	if len(rs) == 0 || len(keys) == 1 && err != nil {
-		return notAllocated(whole(err))
+	all := results{Results: make([]any, len(keys))}
+	for i, key := range keys {
+		if it := &x.Items[i]; it.Err != nil {
+			all.Results[i] = failedKey{key, problemOf(it.Err)}
+			all.Failed++
+		} else {
+			all.Results[i] = result(key, it)
+		}
 	}
-	if len(keys) == 1 {
-		return writeJSON(w, answers.CurrentOf(&rs[0]))
-	}
-	var all results
-	for i := range rs {
-		all.add(rs[i].Key.Text(), answers.CurrentOf(&rs[i]), rs[i].Err)
-	}
-	return writeJSON(w, all)
+	return all, nil
 }
 
-func (a *API) diff(w http.ResponseWriter, r *http.Request) error {
-	key, err := keyOf(r)
-	if err != nil {
-		return err
+func (a *API) alloc(x *exchange) (any, error) {
+	q := allocRequest{N: "1"}
+	if err := a.readList(x.r, &q); err != nil {
+		return nil, err
 	}
-	last, err := strconv.ParseInt(r.URL.Query().Get("last"), 10, 64)
+	n, err := strconv.ParseUint(q.N.String(), 10, 32)
+	if err != nil {
+		return nil, badRequest("n is %.40s: want an integer from 1 to the server's limit", q.N)
+	}
+	var id *dispatch.RequestID
+	if q.RequestID != "" {
+		parsed, err := uuid.Parse(q.RequestID)
+		if err != nil {
+			return nil, badRequest("request_id %.80q: want a UUID", q.RequestID)
+		}
+		id = (*dispatch.RequestID)(&parsed)
+	}
+	keys, err := x.bodyKeys(q.keyList)
+	if err != nil {
+		return nil, err
+	}
+	for i := range x.Items {
+		x.Items[i].N, x.Items[i].ID = uint32(n), id
+	}
+	return x.run(keys, q.Key != "", allocated)
+}
+
+func allocated(key string, it *dispatch.Item) any {
+	a := &answers.Allocated{Key: key, First: int64(it.Before + 1), Count: int64(it.N), Prev: int64(it.Before), Replayed: it.Replayed}
+	for _, g := range it.Gaps {
+		a.Discontinuity, a.Hole = true, &answers.Hole{From: int64(g.From), To: int64(g.To)}
+	}
+	if it.WindowSinceMs != 0 {
+		a.WindowSince = time.UnixMilli(int64(it.WindowSinceMs)).UTC().Format(time.RFC3339Nano)
+	}
+	return a
+}
+
+func (a *API) advance(x *exchange) (any, error) {
+	var q advanceRequest
+	if err := a.readList(x.r, &q); err != nil {
+		return nil, err
+	}
+	to, err := strconv.ParseUint(q.To.String(), 10, 64)
+	if err != nil {
+		return nil, badRequest("to is %.40q: want an integer from 0 to %d", q.To, terms.MaxSeq)
+	}
+	keys, err := x.bodyKeys(q.keyList)
+	if err != nil {
+		return nil, err
+	}
+	for i := range x.Items {
+		x.Items[i].To, x.Items[i].IfNone = terms.Seq(to), q.IfNone
+	}
+	return x.run(keys, q.Key != "", func(key string, it *dispatch.Item) any {
+		return advanced{key, int64(it.Before), int64(it.Value), it.Raised()}
+	})
+}
+
+func current(x *exchange) (any, error) {
+	keys, err := x.queryKeys()
+	if err != nil {
+		return nil, err
+	}
+	return x.run(keys, len(keys) == 1, func(key string, it *dispatch.Item) any {
+		return answers.Current{Key: key, Current: int64(it.Value)}
+	})
+}
+
+func diff(x *exchange) (any, error) {
+	key, err := x.queryKey()
+	if err != nil {
+		return nil, err
+	}
+	last, err := strconv.ParseInt(x.query.Get("last"), 10, 64)
 	if err != nil || last < 0 {
-		return badRequest("last %q: want the last number that the reader has, 0 for none", r.URL.Query().Get("last"))
+		return nil, badRequest("last %q: want the last number that the reader has, 0 for none", x.query.Get("last"))
 	}
-	c, ctx, cancel, err := a.sdk(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	ds, err := c.Diff(ctx, []client.Mark{{Key: key, Last: last}})
-	if err != nil {
-		return notAllocated(whole(err))
-	}
-	return writeJSON(w, answers.DifferenceOf(&ds[0]))
+	value, inGaps, err := x.Diff(terms.Seq(last))
+	now := int64(value)
+	return answers.Difference{Key: key, Last: last, Current: now, Missing: max(0, now-last), InHoles: inGaps, Ahead: max(0, last-now)}, err
 }
 
-// ofKey answers a question about one key.
-func (a *API) ofKey(w http.ResponseWriter, r *http.Request, ask func(context.Context, *client.Client, client.Key) (any, error)) error {
-	key, err := keyOf(r)
+func gaps(x *exchange) (any, error) {
+	key, err := x.queryKey()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	c, ctx, cancel, err := a.sdk(r)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	answer, err := ask(ctx, c, key)
-	if err != nil {
-		return notAllocated(err)
-	}
-	return writeJSON(w, answer)
-}
-
-func (a *API) gaps(w http.ResponseWriter, r *http.Request) error {
-	return a.ofKey(w, r, func(ctx context.Context, c *client.Client, key client.Key) (any, error) {
-		found, err := c.Gaps(ctx, key)
-		return answers.GapsOf(key, found), err
+	return x.run([]string{key}, true, func(key string, it *dispatch.Item) any {
+		found := make([]answers.Gap, len(it.Gaps))
+		for i, g := range it.Gaps {
+			found[i] = answers.Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause}
+		}
+		return answers.Gaps{Key: key, Gaps: found}
 	})
 }
 
-func (a *API) route(w http.ResponseWriter, r *http.Request) error {
-	return a.ofKey(w, r, func(ctx context.Context, c *client.Client, key client.Key) (any, error) {
-		o, err := c.Route(ctx, key)
-		return answers.OwnerOf(key, o), err
-	})
+// route answers from the SDK's routing table, which covers all Sets.
+func (a *API) route(x *exchange) (any, error) {
+	text, err := x.queryKey()
+	if err != nil {
+		return nil, err
+	}
+	if err := x.Admit(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(x.Context(), x.Timeout)
+	defer cancel()
+	c, err := a.cfg.Client(ctx)
+	if err != nil {
+		return nil, err
+	}
+	key := client.In(x.Items[0].Space.Name, text)
+	owner, err := c.Route(ctx, key)
+	return answers.OwnerOf(key, owner), err
 }

@@ -28,6 +28,11 @@ type problem struct {
 
 func (p *problem) Error() string { return p.Detail + ": " + p.Remedy }
 
+// SeqCode is the code under which the pipeline records the problem.
+func (p *problem) SeqCode() seqpb.Code {
+	return seqpb.Code(seqpb.Code_value["CODE_"+strings.ToUpper(p.Kind)])
+}
+
 func writeProblem(w http.ResponseWriter, err error) {
 	p := problemOf(err)
 	w.Header().Set("Content-Type", "application/problem+json")
@@ -56,7 +61,7 @@ func problemOf(err error) *problem {
 		p = &problem{Detail: status.FailureOf(err).Message}
 		var e *client.Error
 		if errors.As(err, &e) {
-			kind, p.Detail = e.Kind, e.Detail()
+			p.Detail = e.Detail()
 		}
 		p.Kind, p.Remedy, p.Status = kindText(kind), kind.Remedy(), httpStatus(kind)
 		if denied := (*access.DeniedError)(nil); errors.As(err, &denied) {

@@ -1,14 +1,14 @@
 package httpapi
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 const (
@@ -20,91 +20,61 @@ const (
 
 // watch streams server-sent events: one for each key that has moved on, and one of
 // the type "problem" for a key that cannot be watched for now.
-func (a *API) watch(w http.ResponseWriter, r *http.Request) error {
-	keys, err := keysOf(r)
+func (a *API) watch(x *exchange) (any, error) {
+	keys, err := x.queryKeys()
 	if err != nil {
-		return err
-	}
-	c, _, cancel, err := a.sdk(r)
-	if err != nil {
-		return err
-	}
-	cancel()
-	for _, k := range keys {
-		space, ok := c.Routes().Space(k.Space())
-		if !ok {
-			return badRequest("the cluster has no space %q", k.Space())
-		}
-		if _, err := space.Parse(k.Text()); err != nil {
-			return badRequest("%v", err)
-		}
+		return nil, err
 	}
 	select {
 	case a.watches <- struct{}{}:
 		defer func() { <-a.watches }()
 	default:
-		return &problem{
+		return nil, &problem{
 			Status: http.StatusTooManyRequests, Kind: kindText(client.KindBusy),
 			Detail: fmt.Sprintf("this node has %d watches, as many as it takes", watchesMax), Remedy: "watch several keys with one, or ask another node",
 		}
 	}
-	ctx, end := context.WithCancel(r.Context())
-	defer end()
-	news, done := make(chan client.KeyNews), make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = c.WatchKeys(ctx, keys, func(n client.KeyNews) {
-			select {
-			case news <- n:
-			case <-ctx.Done():
-			}
-		})
-	}()
-	defer func() { end(); <-done }()
-	w.Header().Set("Content-Type", "text/event-stream")
-	s := stream{w, http.NewResponseController(w)}
-	pulse := time.NewTicker(watchPulse)
-	defer pulse.Stop()
-	for text := ": watching\n\n"; s.send(text) == nil; {
-		select {
-		case n := <-news:
-			text = events(&n)
-		case <-pulse.C:
-			text = ":\n\n"
-		case <-done:
+	s := &eventStream{exchange: x, keys: keys}
+	if err := x.Watch(0, s.send); s.lastWrite.IsZero() {
+		return nil, err
+	}
+	return nil, nil // the status has been sent, so the stream can only end
+}
+
+// eventStream encodes a watch as server-sent events.
+type eventStream struct {
+	*exchange
+	keys      []string
+	lastWrite time.Time
+}
+
+func (s *eventStream) send(m *seqpb.KeyValues) error {
+	var text []byte
+	if s.lastWrite.IsZero() {
+		s.w.Header().Set("Content-Type", "text/event-stream")
+		s.w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
+		text = []byte(": watching\n\n")
+	}
+	for i, at := range m.Index {
+		text = fmt.Appendf(text, "data: %s\n\n", s.encode(answers.Current{Key: s.keys[at], Current: int64(m.Current[i])}))
+	}
+	for _, f := range m.Failures {
+		failed := failedKey{s.keys[f.Index], notAllocated(&status.Failure{Code: f.Code, Message: f.Message})}
+		text = fmt.Appendf(text, "event: problem\ndata: %s\n\n", s.encode(failed))
+	}
+	if len(text) == 0 {
+		if time.Since(s.lastWrite) < watchPulse {
 			return nil
 		}
+		text = []byte(":\n\n")
 	}
-	return nil
-}
-
-func events(n *client.KeyNews) string {
-	var text []byte
-	for _, r := range n.Readings {
-		text = fmt.Appendf(text, "data: %s\n\n", line(answers.CurrentOf(&r)))
-	}
-	for _, f := range n.Unwatched {
-		text = fmt.Appendf(text, "event: problem\ndata: %s\n\n", line(failedKey{f.Key.Text(), notAllocated(f.Err)}))
-	}
-	return string(text)
-}
-
-func line(v any) []byte {
-	b, _ := json.Marshal(v) // of text and numbers
-	return b
-}
-
-type stream struct {
-	w http.ResponseWriter
-	c *http.ResponseController
-}
-
-func (s stream) send(text string) error {
-	if err := s.c.SetWriteDeadline(time.Now().Add(watchWrite)); err != nil {
+	s.lastWrite = time.Now()
+	control := http.NewResponseController(s.w)
+	if err := control.SetWriteDeadline(s.lastWrite.Add(watchWrite)); err != nil {
 		return err
 	}
-	if _, err := s.w.Write([]byte(text)); err != nil {
+	if _, err := s.w.Write(text); err != nil {
 		return err
 	}
-	return s.c.Flush()
+	return control.Flush()
 }

@@ -1,0 +1,162 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Local is the AllocSvr of this process.
+type Local interface {
+	// AllocReady and CurrentReady answer what can be answered without a wait.
+	AllocReady(asks []allocsvr.Ask) (waiting int)
+	AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration)
+	CurrentReady(reads []allocsvr.Read) (waiting int)
+	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
+}
+
+// Forward reaches the owner of any key, wherever it is. It alone is asked for keys that come
+// from another Redis server (access.Cutover), and finds out where they count.
+type Forward interface {
+	// Alloc answers the last of N consecutive numbers of each key, those of one
+	// key in the order of the calls.
+	Alloc(ctx context.Context, calls []Call)
+	Current(ctx context.Context, calls []Call)
+	// Advance raises counters, durably. It never lowers one.
+	Advance(ctx context.Context, to []Advance)
+}
+
+// Call is one key of a forwarded command: Space, Key and N ask, Value and Err answer.
+type Call struct {
+	Space, Key string
+	N          uint32
+	Value      int64
+	Err        error
+}
+
+// Advance asks for a counter to be raised to To, which is above 0. With IfNone that is
+// done only if the counter has no number yet, which is decided together with the raise.
+type Advance struct {
+	Space, Key string
+	To         int64
+	IfNone     bool
+	// Value is the counter afterwards; not Raised: as it was already.
+	Value  int64
+	Raised bool
+	Err    error
+}
+
+// pipelineOf serves Config.Local and Config.Forward, which enforce their own limits.
+func pipelineOf(cfg *Config) *dispatch.Pipeline {
+	return dispatch.New(dispatch.Config{
+		Local: localAdapter{local: cfg.Local}, Cutover: forwardAdapter{forward: cfg.Forward}, Guard: cfg.Guard,
+		MaxKeys: math.MaxInt, MaxCount: math.MaxUint32, MaxWait: cfg.CallTimeout,
+	})
+}
+
+// localAdapter and forwardAdapter implement the operations that Redis commands use. The embedded
+// interfaces are nil.
+type (
+	localAdapter struct {
+		dispatch.Local
+		local Local
+	}
+	forwardAdapter struct {
+		dispatch.Remote
+		forward Forward
+	}
+)
+
+var askPool, readPool sync.Pool
+
+func (a localAdapter) Alloc(r *dispatch.Request) error {
+	runPending(r, &askPool, a.local.AllocReady, a.local.AllocEach,
+		func(it *dispatch.Item) allocsvr.Ask { return allocsvr.Ask{Key: it.Key, N: it.N} },
+		func(ask *allocsvr.Ask) (terms.Seq, error) { return ask.Prev() + terms.Seq(ask.Count), ask.Err })
+	return nil
+}
+
+func (a localAdapter) Current(r *dispatch.Request) error {
+	runPending(r, &readPool, a.local.CurrentReady, a.local.CurrentEach,
+		func(it *dispatch.Item) allocsvr.Read { return allocsvr.Read{Key: it.Key} },
+		func(read *allocsvr.Read) (terms.Seq, error) { return read.Value, read.Err })
+	return nil
+}
+
+// Advance leaves every item to Forward.
+func (localAdapter) Advance(*dispatch.Request) error { return nil }
+
+// runPending passes the pending items to each if the request can wait, and to ready if not.
+func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
+	convert func(*dispatch.Item) T, result func(*T) (terms.Seq, error),
+) {
+	buf, _ := pool.Get().(*[]T)
+	if buf == nil {
+		buf = new([]T)
+	}
+	defer pool.Put(buf)
+	list := (*buf)[:0]
+	for i := range r.Items {
+		if r.Items[i].Pending() {
+			list = append(list, convert(&r.Items[i]))
+		}
+	}
+	switch *buf = list; {
+	case len(list) == 0:
+	case r.CanWait():
+		each(r.Context(), list, r.Timeout)
+	default:
+		ready(list)
+	}
+	for i := range r.Items {
+		if it := &r.Items[i]; it.Pending() {
+			if value, err := result(&list[0]); !errors.Is(err, allocsvr.ErrWouldWait) {
+				it.Value = value
+				it.Finish(err)
+			}
+			list = list[1:]
+		}
+	}
+}
+
+func (a forwardAdapter) Alloc(ctx context.Context, items []*dispatch.Item) error {
+	forwardCalls(ctx, a.forward.Alloc, items)
+	return nil
+}
+
+func (a forwardAdapter) Current(ctx context.Context, items []*dispatch.Item) error {
+	forwardCalls(ctx, a.forward.Current, items)
+	return nil
+}
+
+func forwardCalls(ctx context.Context, to func(context.Context, []Call), items []*dispatch.Item) {
+	calls := make([]Call, len(items))
+	for i, it := range items {
+		calls[i] = Call{Space: it.Space.Name, Key: it.Text(), N: it.N}
+	}
+	to(ctx, calls)
+	for i, it := range items {
+		it.Value, it.Err = terms.Seq(calls[i].Value), calls[i].Err
+	}
+}
+
+func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
+	to := make([]Advance, len(items))
+	for i, it := range items {
+		to[i] = Advance{Space: it.Space.Name, Key: it.Text(), To: int64(it.To), IfNone: it.IfNone}
+	}
+	a.forward.Advance(ctx, to)
+	for i, it := range items {
+		// Forward does not report the previous value of a counter that it raised.
+		if it.Value, it.Err = terms.Seq(to[i].Value), to[i].Err; !to[i].Raised {
+			it.Before = it.Value
+		}
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package access
+
+import "slices"
+
+// operations has the rule of each operation of the request pipeline, and the RPCs, routes and
+// commands that expose it. They share the rule, so protocols cannot disagree.
+var operations = map[string]struct {
+	rule      Rule
+	endpoints []string
+}{
+	"alloc":        {Rule{Allocate, Keys}, []string{"rpc Seq/Alloc", "http POST /v1/alloc", "redis INCR", "redis INCRBY"}},
+	"current":      {Rule{Read, Keys}, []string{"rpc Seq/Current", "http GET /v1/current", "redis GET", "redis MGET", "redis EXISTS", "redis TYPE", "redis TTL", "redis PTTL"}},
+	"advance":      {Rule{Operate, Keys}, []string{"rpc Seq/Advance", "http POST /v1/advance", "redis SET", "redis SETNX"}},
+	"gaps":         {Rule{Read, Keys}, []string{"rpc Seq/Gaps", "http GET /v1/gaps"}},
+	"diff":         {Rule{Read, Keys}, []string{"http GET /v1/diff"}},
+	"route":        {Rule{Read, Keys}, []string{"http GET /v1/route"}},
+	"watch":        {Rule{Read, Keys}, []string{"rpc Seq/WatchKeys", "http GET /v1/watch"}},
+	"get_routes":   {Rule{Read, Any}, []string{"rpc Seq/GetRoutes"}},
+	"watch_routes": {Rule{Read, Any}, []string{"rpc Seq/WatchRoutes"}},
+	"new_ids":      {Rule{Allocate, Whole}, []string{"rpc Ids/New", "http POST /v1/ids/{kind}"}},
+	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
+}
+
+// withOperations adds the endpoints of all operations to rules.
+func withOperations(rules map[string]Rule) map[string]Rule {
+	for _, op := range operations {
+		for _, endpoint := range op.endpoints {
+			rules[endpoint] = op.rule
+		}
+	}
+	return rules
+}
+
+// OperationRule returns the rule of an operation.
+func OperationRule(name string) (Rule, bool) {
+	op, ok := operations[name]
+	return op.rule, ok
+}
+
+// OperationOf returns the operation behind an endpoint, named as for RuleOf; "" for none.
+func OperationOf(prefix, endpoint string) string {
+	for name, op := range operations {
+		if slices.Contains(op.endpoints, prefix+endpoint) {
+			return name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,115 @@
+package dispatch
+
+import (
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Admit validates and authorizes the request, charges its quota and applies the cutover policy.
+// It does so once. Every method that runs a request calls it.
+func (r *Request) Admit() error {
+	if r.admitted {
+		return r.err
+	}
+	r.admitted = true
+	if !r.Independent {
+		r.err = r.admit(r.Items)
+		return r.err
+	}
+	for i := range r.Items {
+		if err := r.admit(r.Items[i : i+1]); err != nil {
+			r.Items[i].Finish(err)
+		}
+	}
+	return r.err
+}
+
+func (r *Request) admit(items []Item) error {
+	if r.err != nil || r.op.check == nil {
+		return r.err
+	}
+	if err := r.checkSize(len(items)); err != nil {
+		return err
+	}
+	cost, err := r.op.check(&r.p.cfg, items)
+	if err != nil {
+		return err
+	}
+	if err := r.authorize(items); err != nil {
+		return err
+	}
+	if err := r.caller.Login.Spend(cost); err != nil {
+		return err
+	}
+	divert, err := r.cutoverPolicy(items)
+	r.diverted = r.diverted || divert
+	return err
+}
+
+func (r *Request) checkSize(keys int) error {
+	switch limit := r.p.cfg.MaxKeys; {
+	case keys == 0:
+		return invalid("no keys")
+	case keys > limit && !protocols[r.caller.Protocol].sizeLimited:
+		return invalid("%d keys in one request, at most %d are allowed: split it", keys, limit)
+	}
+	return nil
+}
+
+// authorize checks the keys of a user who is restricted to a space or a prefix.
+func (r *Request) authorize(items []Item) error {
+	login := r.caller.Login
+	if !login.Narrow() {
+		return nil
+	}
+	for i := range items {
+		it := &items[i]
+		if it.Hashed() { // a hash does not reveal the name's prefix
+			return login.May(access.Rule{Role: r.op.rule.Role, Scope: access.Whole})
+		}
+		if err := login.Key(it.Space.Name, it.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutoverPolicy handles keys that the old Redis server may still count. Only Config.Cutover
+// coordinates with that server, so only it, through the nodes it calls, may serve them.
+func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
+	cutover := r.p.cfg.Guard.Cutover()
+	if cutover == nil {
+		return false, nil
+	}
+	serves := protocols[r.caller.Protocol].servesCutover
+	if !serves && (r.op.duringCutover || r.caller.Login.ProvenNode()) {
+		return false, nil
+	}
+	for i := range items {
+		switch key := items[i].Text(); {
+		case !cutover.Has(items[i].Space.Name, key):
+		case serves:
+			return true, nil
+		default:
+			return false, &access.DeniedError{
+				Code: seqpb.Code_CODE_INVALID_ARGUMENT,
+				Text: fmt.Sprintf("key %q is part of a cutover from Redis: use the Redis port for it until the cutover ends (see seqctl cutover)", key),
+			}
+		}
+	}
+	return false, nil
+}
+
+// stillAllowed repeats the checks that a change of users or a new cutover can invalidate.
+func (r *Request) stillAllowed() error {
+	if err := r.caller.Login.May(r.op.rule); err != nil {
+		return err
+	}
+	if err := r.authorize(r.Items); err != nil {
+		return err
+	}
+	_, err := r.cutoverPolicy(r.Items)
+	return err
+}

@@ -1,0 +1,72 @@
+package dispatch
+
+import (
+	"errors"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func invalid(format string, args ...any) error {
+	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, format, args...)
+}
+
+// badKey is the error for key i of n.
+func badKey(i, n int, err error) error {
+	if n == 1 {
+		return invalid("%v", err)
+	}
+	return invalid("key %d: %v", i, err)
+}
+
+func codeOf(err error) seqpb.Code {
+	if coded, ok := err.(interface{ SeqCode() seqpb.Code }); ok { // unlike errors.As, this does not allocate
+		return coded.SeqCode()
+	}
+	if errors.Is(err, terms.ErrBadKey) {
+		return seqpb.Code_CODE_INVALID_ARGUMENT
+	}
+	return status.CodeOf(err)
+}
+
+// misrouted reports whether a code means that nothing was done and another node may succeed.
+func misrouted(c seqpb.Code) bool {
+	switch c {
+	case seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
+		seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE:
+		return true
+	}
+	return false
+}
+
+// Retryable reports whether err is temporary and nothing was allocated.
+func Retryable(err error) bool {
+	code := codeOf(err)
+	return code == seqpb.Code_CODE_BUSY || misrouted(code)
+}
+
+// forwardedError is a Remote's error. To a client that knows no owners, every routing failure
+// means the same: the key is unavailable for now.
+type forwardedError struct{ error }
+
+func (e forwardedError) Unwrap() error { return e.error }
+
+func (e forwardedError) SeqCode() seqpb.Code {
+	if code := codeOf(e.error); !misrouted(code) {
+		return code
+	}
+	return seqpb.Code_CODE_UNAVAILABLE
+}
+
+// ForwardedFailure converts a Remote's error into what the client is told.
+func ForwardedFailure(err error) *status.Failure { return failureOf(forwardedError{err}) }
+
+// failureOf does not unwrap: an unknown result may wrap the refusal of a later attempt, which
+// would wrongly say that nothing was allocated.
+func failureOf(err error) *status.Failure {
+	if f, ok := err.(*status.Failure); ok { //nolint:errorlint // see above
+		return f
+	}
+	return &status.Failure{Code: codeOf(err), Message: err.Error()}
+}

@@ -1,0 +1,33 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// IDs returns the gRPC service that authorizes and records calls to the ID generators. The
+// generators validate a request and charge for it themselves.
+func (p *Pipeline) IDs(generators seqpb.Ids) seqpb.Ids { return &ids{p, generators} }
+
+type ids struct {
+	p          *Pipeline
+	generators seqpb.Ids
+}
+
+func (s *ids) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewIdsReply, error) {
+	return serveKeyless(ctx, s.p, GRPC, NewIDs, s.generators.New, q)
+}
+
+func (s *ids) Parse(ctx context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, error) {
+	return serveKeyless(ctx, s.p, GRPC, ParseID, s.generators.Parse, q)
+}
+
+// serveKeyless serves an RPC that names no keys.
+func serveKeyless[Q, R any](ctx context.Context, p *Pipeline, protocol Protocol, op *Operation, call func(context.Context, Q) (R, error), q Q) (rep R, err error) {
+	err = p.Serve(op, CallerOf(ctx, protocol), func(*Request) error {
+		rep, err = call(ctx, q)
+		return err
+	})
+	return rep, err
+}

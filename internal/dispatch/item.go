@@ -1,0 +1,61 @@
+package dispatch
+
+import (
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// RequestID makes an allocation idempotent.
+type RequestID = [16]byte
+
+// Item is one key of a request, with its arguments and its result.
+type Item struct {
+	Space *terms.Space
+	Key   terms.Key
+	// Name is empty for a uid and for a key given by its hash. It is reused after the request.
+	Name []byte
+
+	// ID and N are the arguments of Alloc.
+	ID *RequestID
+	N  uint32
+	// IfNone and To are the arguments of Advance.
+	IfNone bool
+	To     terms.Seq
+
+	// Err is why the item failed. The results below are valid only without it.
+	Err error
+	// Value is the counter after the operation; for Alloc, the last number allocated.
+	Value terms.Seq
+	// Before is the counter before Alloc or Advance.
+	Before terms.Seq
+	// Gaps are all gaps of the key; for Alloc, the gap that ends at Before, if there is one.
+	Gaps []status.Gap
+	// WindowSinceMs is the Unix time since which request IDs are remembered.
+	WindowSinceMs uint64
+	// Replayed: the numbers are those of an earlier request with the same ID.
+	Replayed bool
+
+	done bool
+}
+
+// Pending reports whether the item still needs an answer from a Local.
+func (it *Item) Pending() bool { return !it.done }
+
+// Finish marks the item as answered, or as failed if err is not nil.
+func (it *Item) Finish(err error) { it.done, it.Err = true, err }
+
+// Raised reports whether Advance changed the counter.
+func (it *Item) Raised() bool { return it.Value > it.Before }
+
+// Hashed reports whether only the hash of the key's name is known.
+func (it *Item) Hashed() bool { return it.Space.Kind == terms.KindName && len(it.Name) == 0 }
+
+// Text returns the name, or the uid in decimal.
+func (it *Item) Text() string {
+	if it.Space.Kind == terms.KindUID {
+		return strconv.FormatUint(it.Key.UID(), 10)
+	}
+	return string(it.Name)
+}

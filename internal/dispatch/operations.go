@@ -1,0 +1,98 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Operation is something a client can ask for, over any protocol.
+type Operation struct {
+	// name is the metric label, and the key of the access rule.
+	name string
+	// check validates the arguments of the items and returns their cost in quota units.
+	check func(*Config, []Item) (cost uint64, err error)
+	// duringCutover allows the operation on keys under cutover over every protocol.
+	duringCutover bool
+	// local and remote are nil for an operation that does not use Request.Run.
+	local  func(Local, *Request) error
+	remote func(Remote, context.Context, []*Item) error
+
+	index int
+	rule  access.Rule
+}
+
+// The operations.
+var (
+	Alloc   = register(Operation{name: "alloc", check: checkAlloc, local: Local.Alloc, remote: Remote.Alloc})
+	Current = register(Operation{name: "current", check: checkRead, local: Local.Current, remote: Remote.Current})
+	Advance = register(Operation{name: "advance", check: checkAdvance, duringCutover: true, local: Local.Advance, remote: Remote.Advance})
+	Gaps    = register(Operation{name: "gaps", check: checkRead, local: Local.Gaps, remote: Remote.Gaps})
+	Diff    = register(Operation{name: "diff", check: checkRead})
+	Route   = register(Operation{name: "route", check: checkRead})
+	Watch   = register(Operation{name: "watch", check: checkRead})
+
+	GetRoutes   = register(Operation{name: "get_routes"})
+	WatchRoutes = register(Operation{name: "watch_routes"})
+	NewIDs      = register(Operation{name: "new_ids"})
+	ParseID     = register(Operation{name: "parse_id"})
+)
+
+var operations []*Operation
+
+// register panics if the operation has no access rule, or takes keys and has no cost.
+func register(op Operation) *Operation {
+	var ok bool
+	if op.rule, ok = access.OperationRule(op.name); !ok {
+		panic(fmt.Sprintf("operation %q has no access rule: add one to internal/access/operations.go", op.name))
+	}
+	if op.rule.Scope == access.Keys && op.check == nil {
+		panic(fmt.Sprintf("operation %q takes keys and has no check function", op.name))
+	}
+	op.index = len(operations)
+	operations = append(operations, &op)
+	return &op
+}
+
+// OperationOf returns the operation behind an RPC, command or route, named as for
+// access.RuleOf; nil if there is none.
+func OperationOf(prefix, endpoint string) *Operation {
+	name := access.OperationOf(prefix, endpoint)
+	for _, op := range operations {
+		if op.name == name {
+			return op
+		}
+	}
+	return nil
+}
+
+// checkAlloc charges one unit per number.
+func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
+	for i := range items {
+		it := &items[i]
+		if it.N == 0 || it.N > cfg.MaxCount {
+			return 0, invalid("count %d is outside [1, %d]", it.N, cfg.MaxCount)
+		}
+		// With a UUID that was never set, every message would get the number of the first.
+		if it.ID != nil && *it.ID == (RequestID{}) {
+			return 0, invalid("request id %d is zero: use the UUID of the message", i)
+		}
+		cost += uint64(it.N)
+	}
+	return cost, nil
+}
+
+// checkAdvance charges one unit per key.
+func checkAdvance(_ *Config, items []Item) (cost uint64, err error) {
+	for i := range items {
+		if to := items[i].To; to > terms.MaxSeq {
+			return 0, invalid("cannot advance to %d: the largest number is %d", to, terms.MaxSeq)
+		}
+	}
+	return uint64(len(items)), nil
+}
+
+// checkRead charges one unit per request.
+func checkRead(*Config, []Item) (cost uint64, err error) { return 1, nil }

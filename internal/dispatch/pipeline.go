@@ -1,0 +1,114 @@
+package dispatch
+
+import (
+	"context"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Protocol is how a request arrived.
+type Protocol uint8
+
+// The client protocols.
+const (
+	Frames Protocol = iota
+	GRPC
+	HTTP
+	Redis
+)
+
+// protocols lists every way in which the pipeline treats protocols differently.
+var protocols = [...]struct {
+	name string
+	// forwards: clients do not know which node owns a key.
+	forwards bool
+	// servesCutover: keys under cutover go to Config.Cutover instead of being refused.
+	servesCutover bool
+	// sizeLimited: the size of the request limits its keys, and Config.MaxKeys does not.
+	sizeLimited bool
+}{
+	Frames: {name: "frames"},
+	GRPC:   {name: "grpc", forwards: true},
+	HTTP:   {name: "http", forwards: true, sizeLimited: true},
+	Redis:  {name: "redis", forwards: true, servesCutover: true},
+}
+
+func (p Protocol) String() string { return protocols[p].name }
+
+// Local runs operations on this node. An operation answers the request's pending items, or
+// returns an error and changes none. Unless Request.CanWait, it leaves pending the items that
+// would block.
+type Local interface {
+	Spaces(*Request) ([]terms.Space, error)
+	Alloc(*Request) error
+	Current(*Request) error
+	Advance(*Request) error
+	Gaps(*Request) error
+	Watch(r *Request, intervalMs uint32, stream seqpb.Seq_WatchKeysServer) error
+}
+
+// Remote runs operations wherever the keys are served. An operation sets the result or Err of
+// every item, or returns an error that applies to all. Items of one key run in order.
+type Remote interface {
+	Spaces(context.Context) ([]terms.Space, error)
+	Alloc(context.Context, []*Item) error
+	Current(context.Context, []*Item) error
+	Advance(context.Context, []*Item) error
+	Gaps(context.Context, []*Item) error
+	// Watch reports changes until ctx ends. Changes coalesce while report runs.
+	Watch(ctx context.Context, items []Item, report func(*seqpb.KeyValues)) error
+}
+
+// Config of a Pipeline.
+type Config struct {
+	// Local is nil if every key is forwarded.
+	Local Local
+	// Routes is needed by Seq only.
+	Routes Routes
+	// Remote is needed for gRPC and HTTP.
+	Remote Remote
+	// Cutover takes the place of Remote for Redis, and also gets local keys under cutover.
+	Cutover Remote
+	// Guard knows the cutover in progress; nil for none.
+	Guard *access.Guard
+	// Metrics is nil to record nothing.
+	Metrics *Metrics
+	// MaxKeys limits the keys of a request, and MaxCount the numbers for one key.
+	MaxKeys  int
+	MaxCount uint32
+	// MaxWait is the default timeout of a request.
+	MaxWait time.Duration
+}
+
+// Pipeline serves the requests of one node.
+type Pipeline struct {
+	cfg Config
+	// slots has one place per processor for large requests. If all of them ran at once,
+	// heartbeats would wait for a processor until the lease expired.
+	slots chan struct{}
+	// watched counts the keys of all forwarded watches.
+	watched atomic.Int64
+}
+
+// New returns a Pipeline. It starts no goroutine.
+func New(cfg Config) *Pipeline {
+	return &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+}
+
+// Metrics returns Config.Metrics.
+func (p *Pipeline) Metrics() *Metrics { return p.cfg.Metrics }
+
+// Timeout is how long a request may wait if its caller waits callerMs (0: no limit). It is a
+// little shorter, so that the caller still receives the reason for a failure.
+func Timeout(callerMs uint32, limit time.Duration) time.Duration {
+	if callerMs == 0 {
+		return limit
+	}
+	d := time.Duration(callerMs) * time.Millisecond
+	return min(d-min(d/10, 50*time.Millisecond), limit)
+}

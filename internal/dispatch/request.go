@@ -1,0 +1,261 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Caller is the origin of a request.
+type Caller struct {
+	Protocol Protocol
+	// Login is nil for a caller who may do everything.
+	Login *access.Login
+	// Context bounds the request.
+	Context context.Context
+	// BeforeWait replaces Context for a caller who must know when the request is about to block.
+	BeforeWait func() context.Context
+}
+
+// CallerOf returns the caller whose login is in ctx.
+func CallerOf(ctx context.Context, p Protocol) Caller {
+	return Caller{Protocol: p, Login: access.LoginOf(ctx), Context: ctx}
+}
+
+// Request is one operation on a list of keys, for use by one goroutine at a time.
+type Request struct {
+	Items []Item
+	// Timeout limits the time that the request spends blocked.
+	Timeout time.Duration
+	// Independent makes each item a request of its own, as pipelined Redis commands are: the
+	// items run together, but are admitted and recorded separately.
+	Independent bool
+
+	p      *Pipeline
+	op     *Operation
+	caller Caller
+	names  []byte // backs Item.Name
+	tally  tally
+	progress
+}
+
+// progress is the state of a request in the pipeline.
+type progress struct {
+	// err fails the whole request.
+	err error
+	// deadline is set when the request first blocks.
+	deadline time.Time
+	// strict: the caller will not wait beyond the deadline.
+	strict bool
+	// diverted: all items go to Config.Cutover.
+	diverted bool
+
+	admitted, nonBlocking, hasSlot, recorded bool
+}
+
+const (
+	// largeKeys is the most keys that a request may have without taking one of Pipeline.slots.
+	largeKeys = 512
+	// pooledKeys is the capacity above which a request's memory is not reused.
+	pooledKeys = 16 << 10
+)
+
+var requests = sync.Pool{New: func() any { return new(Request) }}
+
+// Begin starts a request and checks the caller's role. End must follow. Once a request has
+// failed, its methods do nothing and return that error.
+func (p *Pipeline) Begin(op *Operation, c Caller) *Request {
+	r := requests.Get().(*Request)
+	r.p, r.caller = p, c
+	r.tally.start(p.cfg.Metrics)
+	r.Next(op, c.Login)
+	return r
+}
+
+// errPanicked is recorded for a request whose handler did not return.
+var errPanicked error = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the handler panicked")
+
+// Serve calls handle between Begin and End, unless the caller lacks the operation's role.
+func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (err error) {
+	r := p.Begin(op, c)
+	defer func() { r.End(err) }()
+	if r.err != nil {
+		return r.err
+	}
+	err = errPanicked
+	return handle(r)
+}
+
+// Next reuses r, after Record, for another request that arrived together with it. Such requests
+// are timed together, from Begin to End, which saves reading the clock for each.
+func (r *Request) Next(op *Operation, login *access.Login) {
+	clear(r.Items)
+	r.Items, r.names, r.Timeout, r.Independent = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false
+	r.op, r.caller.Login, r.progress = op, login, progress{}
+	r.err = login.May(op.rule)
+}
+
+// Record notes the outcome: err, or else the first failure of an item. Only the first call counts.
+func (r *Request) Record(err error) {
+	if r.recorded {
+		return
+	}
+	r.recorded = true
+	if r.Independent {
+		for i := range r.Items {
+			r.tally.add(r.op, r.Items[i].Err)
+		}
+		return
+	}
+	if err == nil {
+		err = r.Err()
+	}
+	r.tally.add(r.op, err)
+}
+
+// End records the request and releases it, along with its items.
+func (r *Request) End(err error) {
+	r.releaseSlot()
+	r.Record(err)
+	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)
+	if cap(r.Items) <= pooledKeys {
+		clear(r.Items)
+		r.Items, r.p, r.caller = r.Items[:0], nil, Caller{}
+		requests.Put(r)
+	}
+}
+
+// Err returns the error of the whole request, or else of the first item that failed.
+func (r *Request) Err() error {
+	if r.err != nil {
+		return r.err
+	}
+	for i := range r.Items {
+		if err := r.Items[i].Err; err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Pending reports whether any item is pending.
+func (r *Request) Pending() bool {
+	for i := range r.Items {
+		if r.Items[i].Pending() {
+			return true
+		}
+	}
+	return false
+}
+
+// CanWait reports whether a Local may block.
+func (r *Request) CanWait() bool { return !r.nonBlocking }
+
+// Context returns the context to block with. Call it before anything that may take long, and
+// never on the warm path.
+func (r *Request) Context() context.Context {
+	r.releaseSlot()
+	if r.deadline.IsZero() {
+		r.deadline = time.Now().Add(r.Timeout)
+	}
+	if r.caller.BeforeWait != nil {
+		return r.caller.BeforeWait()
+	}
+	return r.caller.Context
+}
+
+func (r *Request) releaseSlot() {
+	if r.hasSlot {
+		r.hasSlot = false
+		<-r.p.slots
+	}
+}
+
+// Add appends a key of a space. It copies name. The item is valid until the next Add.
+func (r *Request) Add(space *terms.Space, key terms.Key, name []byte) *Item {
+	return add(r, space, key, name)
+}
+
+func add[T string | []byte](r *Request, space *terms.Space, key terms.Key, name T) *Item {
+	n := len(r.Items)
+	r.Items = slices.Grow(r.Items, 1)[:n+1] // spare capacity is always zeroed
+	it := &r.Items[n]
+	it.Space, it.Key = space, key
+	if space.Kind == terms.KindName {
+		from := len(r.names)
+		r.names = append(r.names, name...)
+		it.Name = r.names[from:]
+	}
+	return it
+}
+
+// SetKeys sets the keys from text: decimal uids or names, depending on the space. It may block.
+func (r *Request) SetKeys(space string, keys []string) error {
+	sp, err := r.prepare(space, len(keys))
+	if err != nil {
+		return err
+	}
+	for i, text := range keys {
+		key, err := sp.Parse(text)
+		if err != nil {
+			return badKey(i, len(keys), err)
+		}
+		add(r, sp, key, text)
+	}
+	return nil
+}
+
+// prepare finds a space by name and gets ready for n keys of it. It may block.
+func (r *Request) prepare(name string, n int) (*terms.Space, error) {
+	if r.err != nil {
+		return nil, r.err
+	}
+	if err := r.checkSize(n); err != nil {
+		return nil, err
+	}
+	spaces, err := r.spaces()
+	if err != nil {
+		return nil, err
+	}
+	name = cmp.Or(name, terms.DefaultSpace)
+	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
+	if i < 0 {
+		var known []string
+		for _, s := range spaces {
+			known = append(known, s.Name)
+		}
+		return nil, invalid("there is no space %.80q: the cluster has %s", name, strings.Join(known, ", "))
+	}
+	if n > largeKeys {
+		r.p.slots <- struct{}{}
+		r.hasSlot = true
+		if r.caller.BeforeWait != nil {
+			r.caller.BeforeWait() // later requests on the connection need not wait for this one
+		}
+	}
+	r.Items = slices.Grow(r.Items, n)
+	return &spaces[i], nil
+}
+
+func (r *Request) spaces() ([]terms.Space, error) {
+	if local := r.p.cfg.Local; local != nil {
+		if spaces, err := local.Spaces(r); err == nil || !r.forwards() {
+			return spaces, err
+		}
+	}
+	ctx, cancel := r.forwardContext()
+	defer cancel()
+	spaces, err := r.remote().Spaces(ctx)
+	if err != nil {
+		return nil, ForwardedFailure(err)
+	}
+	return spaces, nil
+}

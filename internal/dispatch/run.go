@@ -1,0 +1,148 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+const (
+	// forwardGrace is the least time for forwarding, unless the caller set a deadline. Without it
+	// a local key that timed out would also fail the keys of healthy Sets in the same request.
+	forwardGrace = time.Second
+	// diffGapsTimeout limits Diff's wait for the stores; its main result does not need them.
+	diffGapsTimeout = time.Second
+)
+
+// Run admits the request and answers every item. An error means that the whole request was
+// refused; failures of single keys are in Item.Err.
+func (r *Request) Run() error { return r.run(r.op) }
+
+// TryRun is Run without blocking. If it returns false, Run must follow to answer the remaining items.
+func (r *Request) TryRun() (done bool) {
+	if r.Admit() != nil {
+		return true
+	}
+	r.nonBlocking = true
+	r.runLocal(r.op)
+	r.nonBlocking = false
+	for i := range r.Items {
+		if r.Items[i].unserved() {
+			return false
+		}
+	}
+	return true
+}
+
+// Step runs op as one part of a compound request, which is admitted and recorded once, as the
+// operation it began with. Step returns Err, and does nothing after a failure.
+func (r *Request) Step(op *Operation) error {
+	if op.rule.Role > r.op.rule.Role {
+		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))
+	}
+	if err := r.Err(); err != nil {
+		return err
+	}
+	for i := range r.Items {
+		r.Items[i].done = false
+	}
+	if err := r.run(op); err != nil {
+		return err
+	}
+	return r.Err()
+}
+
+// Diff reads the request's only key. It also returns how many of the numbers after last lie in
+// gaps, or -1 if the stores did not answer in time.
+func (r *Request) Diff(last terms.Seq) (current terms.Seq, inGaps int64, err error) {
+	if err := r.Step(Current); err != nil {
+		return 0, 0, err
+	}
+	r.Record(nil)
+	if current = r.Items[0].Value; current <= last {
+		return current, 0, nil
+	}
+	r.Timeout, r.deadline, r.strict = diffGapsTimeout, time.Time{}, true
+	if known := r.Step(Gaps) == nil; !known {
+		return current, -1, nil
+	}
+	for _, g := range r.Items[0].Gaps {
+		inGaps += max(0, int64(min(g.To, current))-int64(max(g.From, last+1))+1)
+	}
+	return current, inGaps, nil
+}
+
+func (r *Request) run(op *Operation) error {
+	if r.Admit() == nil {
+		r.runLocal(op)
+		if r.forwards() {
+			r.forward(op)
+		}
+	}
+	r.releaseSlot()
+	return r.err
+}
+
+func (r *Request) runLocal(op *Operation) {
+	if r.diverted || r.p.cfg.Local == nil {
+		return
+	}
+	switch err := op.local(r.p.cfg.Local, r); {
+	case err == nil:
+	case r.forwards():
+		for i := range r.Items {
+			if it := &r.Items[i]; it.Pending() {
+				it.Finish(err)
+			}
+		}
+	default:
+		r.err = err
+	}
+}
+
+// unserved reports whether nothing was done for the item, and another node may be able to do it.
+func (it *Item) unserved() bool { return !it.done || it.Err != nil && misrouted(codeOf(it.Err)) }
+
+// forward sends all unserved items to their owners in one call.
+func (r *Request) forward(op *Operation) {
+	var items []*Item
+	for i := range r.Items {
+		if it := &r.Items[i]; it.unserved() {
+			it.Finish(nil)
+			items = append(items, it)
+		}
+	}
+	if len(items) == 0 {
+		return
+	}
+	ctx, cancel := r.forwardContext()
+	defer cancel()
+	err := op.remote(r.remote(), ctx, items)
+	for _, it := range items {
+		if err != nil {
+			it.Err = err
+		}
+		if it.Err != nil {
+			it.Err = forwardedError{it.Err}
+		}
+	}
+}
+
+func (r *Request) forwards() bool { return protocols[r.caller.Protocol].forwards }
+
+func (r *Request) remote() Remote {
+	if protocols[r.caller.Protocol].servesCutover {
+		return r.p.cfg.Cutover
+	}
+	return r.p.cfg.Remote
+}
+
+func (r *Request) forwardContext() (context.Context, context.CancelFunc) {
+	ctx := r.Context()
+	if grace := min(forwardGrace, r.Timeout); !r.strict && time.Until(r.deadline) < grace {
+		return context.WithTimeout(ctx, grace)
+	}
+	return context.WithDeadline(ctx, r.deadline)
+}

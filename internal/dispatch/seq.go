@@ -1,0 +1,202 @@
+package dispatch
+
+import (
+	"context"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Routes is a node's routing table.
+type Routes interface {
+	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
+	WatchRoutes(*seqpb.RoutesRequest, seqpb.Seq_WatchRoutesServer) error
+	// Versions returns the table's versions, and the changes since the caller's.
+	Versions(callerMap, callerSet uint64) (mapVersion, setVersion uint64, changes *seqpb.RouteTable)
+}
+
+// Seq decodes and encodes the messages of seqpb.Seq, which frames and gRPC share. It embeds no
+// implementation, so a new RPC does not compile until it goes through the pipeline.
+type Seq struct {
+	p        *Pipeline
+	protocol Protocol
+}
+
+var _ seqpb.Seq = (*Seq)(nil)
+
+// Seq returns the service for Frames or GRPC.
+func (p *Pipeline) Seq(protocol Protocol) *Seq { return &Seq{p, protocol} }
+
+func reply[R any](rep *R, err error) (*R, error) {
+	if err != nil {
+		return nil, err
+	}
+	return rep, nil
+}
+
+// Alloc implements seqpb.Seq.
+func (s *Seq) Alloc(ctx context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
+	rep := &seqpb.AllocReply{}
+	return reply(rep, s.alloc(CallerOf(ctx, s.protocol), q, rep))
+}
+
+// AllocInline implements frames.InlineSeq.
+func (s *Seq) AllocInline(l *access.Login, q *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
+	return s.alloc(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep)
+}
+
+func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) error {
+	return s.p.Serve(Alloc, c, func(r *Request) (err error) {
+		if err := r.decodeAlloc(q); err != nil {
+			return err
+		}
+		if err := r.runBatch(); err != nil {
+			return err
+		}
+		rep.First = zeros(rep.First, len(r.Items))
+		for i := range r.Items {
+			it := &r.Items[i]
+			rep.WindowSinceMs = max(rep.WindowSinceMs, it.WindowSinceMs)
+			if it.Err != nil {
+				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
+				continue
+			}
+			rep.First[i] = uint64(it.Before + 1)
+			if it.Replayed {
+				rep.Replayed = append(rep.Replayed, uint32(i))
+			}
+			for _, g := range it.Gaps {
+				rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: uint32(i), From: uint64(g.From), To: uint64(g.To)})
+			}
+		}
+		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
+		return nil
+	})
+}
+
+// Current implements seqpb.Seq.
+func (s *Seq) Current(ctx context.Context, q *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
+	rep := &seqpb.CurrentReply{}
+	return reply(rep, s.current(CallerOf(ctx, s.protocol), q, rep))
+}
+
+// CurrentInline implements frames.InlineSeq.
+func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error {
+	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep)
+}
+
+func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply) error {
+	return s.p.Serve(Current, c, func(r *Request) error {
+		r.decodeTimeout(q.TimeoutMs)
+		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
+			return err
+		}
+		if err := r.runBatch(); err != nil {
+			return err
+		}
+		rep.Current = zeros(rep.Current, len(r.Items))
+		for i := range r.Items {
+			if it := &r.Items[i]; it.Err != nil {
+				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
+			} else {
+				rep.Current[i] = uint64(it.Value)
+			}
+		}
+		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
+		return nil
+	})
+}
+
+// Advance implements seqpb.Seq.
+func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+	rep := &seqpb.AdvanceReply{}
+	return reply(rep, s.p.Serve(Advance, CallerOf(ctx, s.protocol), func(r *Request) error {
+		if err := r.decodeAdvance(q); err != nil {
+			return err
+		}
+		if err := r.runBatch(); err != nil {
+			return err
+		}
+		rep.Current, rep.Before = make([]uint64, len(r.Items)), make([]uint64, len(r.Items))
+		for i := range r.Items {
+			it := &r.Items[i]
+			if it.Err != nil {
+				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
+				continue
+			}
+			rep.Current[i], rep.Before[i] = uint64(it.Value), uint64(it.Before)
+			if it.Raised() {
+				rep.Raised = append(rep.Raised, uint32(i))
+			}
+		}
+		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
+		return nil
+	}))
+}
+
+// Gaps implements seqpb.Seq. Its reply cannot list failures, so one key fails the whole call.
+func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
+	rep := &seqpb.GapsReply{}
+	return reply(rep, s.p.Serve(Gaps, CallerOf(ctx, s.protocol), func(r *Request) error {
+		r.decodeTimeout(0)
+		uids, names := status.KeysOfGaps(q)
+		if err := r.decodeKeys(q.Space, uids, names); err != nil {
+			return err
+		}
+		if err := r.Step(Gaps); err != nil {
+			return failureOf(err)
+		}
+		for i := range r.Items {
+			for _, g := range r.Items[i].Gaps {
+				rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(i), From: uint64(g.From), To: uint64(g.To), Cause: g.Cause})
+			}
+		}
+		return nil
+	}))
+}
+
+// WatchKeys implements seqpb.Seq.
+func (s *Seq) WatchKeys(q *seqpb.WatchKeysRequest, out seqpb.Seq_WatchKeysServer) error {
+	return s.p.Serve(Watch, CallerOf(out.Context(), s.protocol), func(r *Request) error {
+		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
+			return err
+		}
+		return r.Watch(q.IntervalMs, out.Send)
+	})
+}
+
+// GetRoutes implements seqpb.Seq.
+func (s *Seq) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
+	return serveKeyless(ctx, s.p, s.protocol, GetRoutes, s.p.cfg.Routes.GetRoutes, q)
+}
+
+// WatchRoutes implements seqpb.Seq.
+func (s *Seq) WatchRoutes(q *seqpb.RoutesRequest, out seqpb.Seq_WatchRoutesServer) error {
+	return s.p.Serve(WatchRoutes, CallerOf(out.Context(), s.protocol), func(r *Request) error {
+		return serveStream(r, out.Send, func(out stream[*seqpb.RouteTable]) error { return s.p.cfg.Routes.WatchRoutes(q, out) })
+	})
+}
+
+// CheckKeys validates keys without running anything.
+func (s *Seq) CheckKeys(ctx context.Context, space string, uids []uint64, names []string) error {
+	return s.p.Serve(Route, CallerOf(ctx, s.protocol), func(r *Request) error { return r.decodeKeys(space, uids, names) })
+}
+
+// runBatch is Run, except that over gRPC the failure of a request's only key fails the call, so
+// that the client's standard error handling and retries apply.
+func (r *Request) runBatch() error {
+	err := r.Run()
+	if err == nil && r.caller.Protocol == GRPC && len(r.Items) == 1 && r.Items[0].Err != nil {
+		return failureOf(r.Items[0].Err)
+	}
+	return err
+}
+
+// zeros returns n zeros, reusing b.
+func zeros(b []uint64, n int) []uint64 {
+	b = slices.Grow(b[:0], n)[:n]
+	clear(b)
+	return b
+}

@@ -1,0 +1,108 @@
+package dispatch
+
+import (
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func (r *Request) decodeTimeout(ms uint32) {
+	if ms == 0 && r.caller.Protocol == GRPC {
+		if at, ok := r.caller.Context.Deadline(); ok {
+			ms = uint32(min(max(time.Until(at).Milliseconds(), 1), 1<<31))
+		}
+	}
+	limit := r.p.cfg.MaxWait
+	r.Timeout, r.strict = Timeout(ms, limit), Timeout(ms, limit+forwardGrace) < limit+forwardGrace
+}
+
+func (r *Request) decodeKeys(space string, uids []uint64, names []string) error {
+	sp, err := r.prepare(space, len(uids)+len(names))
+	if err != nil {
+		return err
+	}
+	if len(uids) > 0 && len(names) > 0 {
+		return invalid("both uids and names: space %q has %ss", sp.Name, sp.Kind)
+	}
+	r.Items = r.Items[:len(uids)]
+	for i, uid := range uids {
+		it := &r.Items[i]
+		it.Space = sp
+		if it.Key, err = sp.UID(uid); err != nil {
+			return badKey(i, len(uids), err)
+		}
+	}
+	for i, name := range names {
+		key, err := sp.NameKey(name)
+		if err != nil {
+			return badKey(i, len(names), err)
+		}
+		add(r, sp, key, name)
+	}
+	return nil
+}
+
+func (r *Request) decodeAlloc(q *seqpb.AllocRequest) error {
+	r.decodeTimeout(q.TimeoutMs)
+	if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
+		return err
+	}
+	switch n := len(r.Items); {
+	case len(q.Counts) != 0 && len(q.Counts) != n:
+		return invalid("%d counts for %d keys: give one each, or none", len(q.Counts), n)
+	case len(q.RequestIds) != 0 && len(q.RequestIds) != n:
+		return invalid("%d request ids for %d keys: give one each, or none", len(q.RequestIds), n)
+	}
+	for i := range r.Items {
+		if r.Items[i].N = 1; len(q.Counts) != 0 {
+			r.Items[i].N = q.Counts[i]
+		}
+	}
+	for i, id := range q.RequestIds {
+		switch len(id) {
+		case 0:
+		case len(RequestID{}):
+			r.Items[i].ID = (*RequestID)(id)
+		default:
+			return invalid("request id %d has %d bytes, want 0 or %d", i, len(id), len(RequestID{}))
+		}
+	}
+	return nil
+}
+
+func (r *Request) decodeAdvance(q *seqpb.AdvanceRequest) (err error) {
+	r.decodeTimeout(q.TimeoutMs)
+	if len(q.Hashes) == 0 {
+		err = r.decodeKeys(q.Space, q.Uids, q.Names)
+	} else {
+		err = r.decodeHashes(q)
+	}
+	if err != nil {
+		return err
+	}
+	if len(q.To) != len(r.Items) {
+		return invalid("%d numbers for %d keys: give one each", len(q.To), len(r.Items))
+	}
+	for i, to := range q.To {
+		r.Items[i].To, r.Items[i].IfNone = terms.Seq(to), q.IfNone
+	}
+	return nil
+}
+
+func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
+	sp, err := r.prepare(q.Space, len(q.Hashes))
+	if err != nil {
+		return err
+	}
+	if sp.Kind != terms.KindName || len(q.Uids)+len(q.Names) > 0 {
+		return invalid("hashes need a space of names, and cannot be combined with uids or names: space %q has %ss", sp.Name, sp.Kind)
+	}
+	for i, h := range q.Hashes {
+		if len(h) != 16 {
+			return invalid("hash %d has %d bytes, want 16", i, len(h))
+		}
+		r.Add(sp, sp.KeyOfHash([16]byte(h)), nil)
+	}
+	return nil
+}

@@ -1,0 +1,39 @@
+package httpapi_test
+
+import (
+	"bufio"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+func TestNumbersAsStrings(t *testing.T) {
+	_, at := start(t)
+	// The key looks like a field, and must stay as it is.
+	expand := strings.NewReplacer("KEY", `"key":"\"first\":1"`, "BIG", "154181560360603648").Replace
+	query := "?numbers=string&last=1&space=conv&key=" + url.QueryEscape(`"first":1`)
+	for _, c := range []struct{ method, path, body, want string }{
+		{"POST", "advance", `{"space":"conv",KEY,"to":"BIG1"}`, `{KEY,"before":"0","current":"BIG1","raised":true}`},
+		{"POST", "alloc", `{"space":"conv",KEY,"n":"2"}`, `{KEY,"first":"BIG2","count":"2","prev":"BIG1","discontinuity":true,"replayed":false,"hole":{"from":"1","to":"BIG1"}}`},
+		{"POST", "advance", `{"space":"conv","keys":["b"],"to":BIG1}`, `{"results":[{"key":"b","before":"0","current":"BIG1","raised":true}],"failed":0}`},
+		{"GET", "current", "", `{KEY,"current":"BIG3"}`},
+		{"GET", "diff", "", `{KEY,"last":"1","current":"BIG3","missing":"BIG2","in_holes":"BIG0"}`},
+		{"GET", "gaps", "", `{KEY,"gaps":[{"from":"1","to":"BIG1",`},
+		{"GET", "watch", "", `data: {KEY,"current":"BIG3"}`},
+	} {
+		r, _ := http.NewRequest(c.method, at+"/v1/"+c.path+query, strings.NewReader(expand(c.body)))
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for lines := bufio.NewScanner(resp.Body); !strings.Contains(got, "{") && lines.Scan(); {
+			got = lines.Text()
+		}
+		resp.Body.Close()
+		if !strings.HasPrefix(got, expand(c.want)) {
+			t.Errorf("%s:\n got %s\nwant %s", c.path, got, expand(c.want))
+		}
+	}
+}

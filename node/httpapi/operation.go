@@ -1,0 +1,64 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"regexp"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+)
+
+// exchange is an HTTP request for an operation of the pipeline.
+type exchange struct {
+	*dispatch.Request
+	w     http.ResponseWriter
+	r     *http.Request
+	query url.Values
+	// quoted: the caller asked for sequence numbers as strings.
+	quoted bool
+}
+
+// operation routes a path to the pipeline operation that the access rules assign to it. The
+// handler returns the response body, or nil if it has written the response itself.
+func (a *API) operation(method, path string, handle func(*exchange) (any, error)) route {
+	op := dispatch.OperationOf(access.HTTP, method+" "+path)
+	if op == nil {
+		panic(method + " " + path + " has no operation: add it to internal/access/operations.go")
+	}
+	return route{method, path, func(w http.ResponseWriter, r *http.Request) error {
+		x := &exchange{w: w, r: r, query: r.URL.Query()}
+		var body any
+		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) (err error) {
+			format := x.query.Get("numbers")
+			if format != "" && format != "number" && format != "string" {
+				return badRequest("numbers=%.40q: want number or string", format)
+			}
+			x.Request, x.quoted = req, format == "string"
+			body, err = handle(x)
+			return err
+		})
+		switch {
+		case err != nil && method == http.MethodGet:
+			return notAllocated(err)
+		case err == nil && body != nil:
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write(append(x.encode(body), '\n')) // only the connection can fail
+		}
+		return err
+	}}
+}
+
+// sequenceField matches the JSON fields that hold sequence numbers or counts of them. It cannot
+// match inside a string, where quotes are escaped.
+var sequenceField = regexp.MustCompile(`("(?:first|count|prev|from|to|before|current|last|missing|in_holes|ahead)":)(-?\d+)`)
+
+// encode returns v as one line of JSON. Quoted numbers survive JavaScript, which rounds above 2^53.
+func (x *exchange) encode(v any) []byte {
+	b, _ := json.Marshal(v) // responses hold only text and integers
+	if x.quoted {
+		b = sequenceField.ReplaceAll(b, []byte(`$1"$2"`))
+	}
+	return b
+}

@@ -1,0 +1,253 @@
+// Package conformance checks that every protocol gives the same results, error kinds and quota costs.
+package conformance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const (
+	ok           = seqpb.Code_CODE_OK
+	busy         = seqpb.Code_CODE_BUSY
+	exhausted    = seqpb.Code_CODE_EXHAUSTED
+	invalid      = seqpb.Code_CODE_INVALID_ARGUMENT
+	unauthorized = seqpb.Code_CODE_UNAUTHORIZED
+)
+
+// operation is the expected behavior, written out here rather than read from the server's tables.
+type operation struct {
+	name string
+	role access.Role
+	arg  uint64
+	// after is the counter after the operation, which is also its result.
+	after func(before uint64) uint64
+	// costPerKey is 0 for one unit per request.
+	costPerKey uint64
+}
+
+func unchanged(v uint64) uint64 { return v }
+
+var operations = []operation{
+	{"alloc", access.Allocate, 5, func(v uint64) uint64 { return v + 5 }, 5},
+	{"advance", access.Operate, 900, func(uint64) uint64 { return 900 }, 1},
+	{"current", access.Read, 0, unchanged, 0},
+	{"gaps", access.Read, 0, unchanged, 0},
+	{"watch", access.Read, 0, unchanged, 0},
+}
+
+// outcome has values only if its code is ok.
+type outcome struct {
+	code   seqpb.Code
+	values []uint64
+	cost   uint64
+}
+
+func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	before := f.spent(c.user)
+	values, err := p.do(ctx, f, c)
+	if ctx.Err() != nil {
+		t.Fatalf("%s %+v timed out: %v", p.name, c, err)
+	}
+	got := outcome{ok, values, f.spent(c.user) - before}
+	if err != nil {
+		got.code, got.values = status.CodeOf(err), nil
+	}
+	if got.code != want.code || got.cost != want.cost || !slices.Equal(got.values, want.values) {
+		t.Errorf("%s %+v:\n got %+v (%v)\nwant %+v", p.name, c, got, err, want)
+	}
+}
+
+// seed advances key i to first+i, which also gives it a gap that ends there.
+func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (values []uint64) {
+	t.Helper()
+	var targets []client.Target
+	for i, key := range keys {
+		targets = append(targets, client.Target{Key: client.In(space, key), To: first + int64(i)})
+		values = append(values, uint64(targets[i].To))
+	}
+	_, err := f.sdk.AdvanceMany(t.Context(), targets)
+	must(t, err)
+	return values
+}
+
+// check makes a call on counters that stand at values, which it updates. It then reads the
+// counters back, so that a refused call is shown to have changed nothing.
+func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values []uint64) {
+	t.Helper()
+	c.op, c.arg = op.name, op.arg
+	want := outcome{code: unauthorized}
+	if u := c.user; u.role >= op.role && cmp.Or(u.space, c.space) == c.space && strings.HasPrefix(c.keys[0], u.prefix) {
+		for i := range values {
+			values[i] = op.after(values[i])
+		}
+		want = outcome{ok, values, max(1, op.costPerKey*uint64(len(c.keys)))}
+	}
+	f.expect(t, p, c, want)
+	for i, key := range c.keys {
+		if got, err := f.sdk.Current(t.Context(), client.In(c.space, key)); err != nil || uint64(got) != values[i] {
+			t.Errorf("after %s %+v: %s is at %d (%v), want %d", p.name, c, key, got, err, values[i])
+		}
+	}
+}
+
+// each runs a subtest for every operation over every protocol that offers it for so many keys.
+func each(t *testing.T, keys int, test func(*testing.T, protocol, operation)) {
+	for _, op := range operations {
+		for _, p := range protocols {
+			if p.offers(op.name, keys) {
+				t.Run(op.name+"/"+p.name, func(t *testing.T) { test(t, p, op) })
+			}
+		}
+	}
+}
+
+func TestConformance(t *testing.T) {
+	f := start(t)
+	for _, at := range places {
+		t.Run(string(at)+"/one uid", func(t *testing.T) { f.testRoles(t, at, "uid", 1) })
+		t.Run(string(at)+"/three names", func(t *testing.T) { f.testRoles(t, at, "conv", 3) })
+		t.Run(string(at)+"/errors", func(t *testing.T) { f.testErrors(t, at) })
+	}
+	t.Run("mixed batch", f.testMixedBatch)
+	t.Run("frames never forward", f.testFramesNeverForward)
+	t.Run("over the rate", f.testOverTheRate)
+	t.Run("metrics", f.testMetrics)
+	t.Run("cutover", f.testCutover)
+}
+
+func (f *fixture) testRoles(t *testing.T, at place, space string, n int) {
+	each(t, n, func(t *testing.T, p protocol, op operation) {
+		keys, owner := f.keys(t, space, at, n*len(users))
+		values := f.seed(t, space, keys, 100)
+		for i, u := range users {
+			f.check(t, p, op, call{user: u, space: space, keys: keys[i*n:][:n], owner: owner}, values[i*n:][:n])
+		}
+	})
+}
+
+func (f *fixture) testErrors(t *testing.T, at place) {
+	keys, owner := f.keys(t, "uid", at, 1)
+	f.seed(t, "uid", keys, math.MaxInt64)
+	each(t, 1, func(t *testing.T, p protocol, op operation) {
+		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
+		f.expect(t, p, call{admin, op.name, "conv", []string{strings.Repeat("x", terms.NameBytesMax+1)}, op.arg, owner}, outcome{code: invalid})
+	})
+	for _, p := range protocols {
+		f.expect(t, p, call{admin, "alloc", "uid", keys, allocsvr.DefaultMaxN + 1, owner}, outcome{code: invalid})
+		f.expect(t, p, call{admin, "advance", "uid", keys, math.MaxInt64 + 1, owner}, outcome{code: invalid})
+		f.expect(t, p, call{admin, "alloc", "uid", keys, 1, owner}, outcome{code: exhausted, cost: 1})
+	}
+}
+
+func (f *fixture) testMixedBatch(t *testing.T) {
+	each(t, 2*len(places), func(t *testing.T, p protocol, op operation) {
+		if p.name == "frames" {
+			return // its clients split batches by owner
+		}
+		var keys []string
+		for _, at := range slices.Repeat(places, 2) {
+			one, _ := f.keys(t, "uid", at, 1)
+			keys = append(keys, one...)
+		}
+		f.check(t, p, op, call{user: admin, space: "uid", keys: keys}, f.seed(t, "uid", keys, 100))
+	})
+}
+
+func (f *fixture) testFramesNeverForward(t *testing.T) {
+	keys, _ := f.keys(t, "uid", otherSet, 1)
+	for _, op := range operations {
+		f.expect(t, protocols[0], call{admin, op.name, "uid", keys, op.arg, f.Endpoints().RPC}, outcome{code: seqpb.Code_CODE_NOT_OWNER, cost: max(1, op.costPerKey)})
+	}
+}
+
+func (f *fixture) testOverTheRate(t *testing.T) {
+	slow := user{name: "slow", role: access.Operate}
+	f.addUser(t, slow, 1)
+	keys, owner := f.keys(t, "uid", local, 1)
+	// One call may exceed the rate; the following ones are refused for a minute.
+	f.expect(t, protocols[0], call{slow, "alloc", "uid", keys, 1000, owner}, outcome{ok, []uint64{1000}, 1000})
+	each(t, 1, func(t *testing.T, p protocol, op operation) {
+		f.expect(t, p, call{slow, op.name, "uid", keys, op.arg, owner}, outcome{code: busy})
+	})
+}
+
+func (f *fixture) testMetrics(t *testing.T) {
+	each(t, 1, func(t *testing.T, p protocol, op operation) {
+		keys, owner := f.keys(t, "uid", local, 1)
+		value := op.after(f.seed(t, "uid", keys, 100)[0])
+		before := f.metrics(t)
+		f.expect(t, p, call{admin, op.name, "uid", keys, op.arg, owner}, outcome{ok, []uint64{value}, max(1, op.costPerKey)})
+		f.expect(t, p, call{user{}, op.name, "uid", keys, op.arg, owner}, outcome{code: unauthorized})
+		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
+		after := f.metrics(t)
+		labels := fmt.Sprintf("operation=%q,protocol=%q}", op.name, p.name)
+		for _, code := range []string{"ok", "unauthorized", "invalid_argument"} {
+			if name := fmt.Sprintf("seqsvr_requests_total{code=%q,%s", code, labels); after[name] != before[name]+1 {
+				t.Errorf("%s went from %v to %v, want one more", name, before[name], after[name])
+			}
+		}
+		if name := "seqsvr_request_duration_seconds_count{" + labels; after[name] < before[name]+2 {
+			t.Errorf("%s went from %v to %v, want at least two more", name, before[name], after[name])
+		}
+	})
+	connections := func(protocol string) float64 {
+		return f.metrics(t)[fmt.Sprintf("seqsvr_connections{protocol=%q}", protocol)]
+	}
+	if connections("frames") == 0 || connections("http") == 0 {
+		t.Error("the connections of the SDK and of the scraper are not counted")
+	}
+	await(t, "closed connections to leave the gauge", func() bool { return connections("redis")+connections("grpc") == 0 })
+	raw, err := net.Dial("tcp", f.Endpoints().Redis)
+	must(t, err)
+	defer raw.Close()
+	conn, err := rpc.Dialer{Token: admin.token}.Seq(f.Endpoints().RPC)
+	must(t, err)
+	defer conn.Close()
+	_, err = conn.GetRoutes(t.Context(), &seqpb.RoutesRequest{})
+	must(t, err)
+	await(t, "new connections to be counted", func() bool { return connections("redis") == 1 && connections("grpc") == 1 })
+}
+
+// testCutover covers the protocols that refuse keys under cutover. Package cluster tests Redis
+// against a real old server.
+func (f *fixture) testCutover(t *testing.T) {
+	old, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer old.Close()
+	for i := range nodes {
+		a := f.Alloc(i)
+		list, err := a.Guard().Users().Begin(access.Cutover{ID: "1", Addr: old.Addr().String(), Pattern: "*", Names: "conv"}, "")
+		must(t, err)
+		a.Guard().Learn(list)
+	}
+	for _, at := range places {
+		keys, owner := f.keys(t, "uid", at, 1)
+		keys[0] = "0" + keys[0] // another spelling of the same uid
+		each(t, 1, func(t *testing.T, p protocol, op operation) {
+			want := outcome{code: invalid, cost: max(1, op.costPerKey)}
+			if op.name == "advance" {
+				want = outcome{ok, []uint64{op.arg}, 1}
+			}
+			if p.name != "redis" {
+				f.expect(t, p, call{admin, op.name, "uid", keys, op.arg, owner}, want)
+			}
+		})
+	}
+}
