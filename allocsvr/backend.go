@@ -124,7 +124,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	}
 	for j, i := range sc.index {
 		if i >= 0 {
-			r.Items[i].Value = sc.reads[j].Value
+			r.Items[i].Value, r.Items[i].Presence = sc.reads[j].Value, sc.reads[j].Presence
 			r.Items[i].Finish(sc.reads[j].Err)
 		}
 	}
@@ -143,11 +143,11 @@ func (b backend) Advance(r *dispatch.Request) error {
 	asks := make([]Advance, len(sc.index))
 	for j, i := range sc.index {
 		it := &r.Items[i]
-		asks[j] = Advance{Key: it.Key, To: it.To, IfNone: it.IfNone}
+		asks[j] = Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued}
 	}
 	sv.issuer.Advance(r.Context(), asks, b.timeout(r))
 	for j, i := range sc.index {
-		r.Items[i].Before, r.Items[i].Value = asks[j].Before, asks[j].Now
+		r.Items[i].Before, r.Items[i].Value, r.Items[i].Presence = asks[j].Before, asks[j].Now, asks[j].Presence
 		r.Items[i].Finish(asks[j].Err)
 	}
 	return nil

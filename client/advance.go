@@ -18,10 +18,14 @@ type Target struct {
 	// To counts as the last number issued.
 	To int64
 	// IfNone: only if the key has no number yet. That is decided together with the raise.
+	// The seeded numbers are not a gap.
 	IfNone bool
 	// Hash stands for the name of a Key in a space of names, as backups have it; then
 	// only the space of Key counts. Zero for none.
 	Hash [16]byte
+	// Issued says that another system issued the numbers up to To, so they are not a gap. It
+	// creates a missing key, also at 0. With IfNone, a key that exists at 0 is left alone too.
+	Issued bool
 }
 
 // Advanced is what came of a Target.
@@ -32,7 +36,12 @@ type Advanced struct {
 	Before, Current int64
 	// Err is set in results of AdvanceMany only.
 	Err error
+
+	presence terms.Presence
 }
+
+// Existed reports whether the key existed before a Target with Issued.
+func (a *Advanced) Existed() bool { return a.presence.Exists(terms.Seq(a.Before)) }
 
 // Raised tells whether this call has raised the key.
 func (a *Advanced) Raised() bool { return a.Current > a.Before }
@@ -67,7 +76,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 		if err != nil {
 			return nil, err
 		}
-		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [2]bool{t.IfNone, t.hashed()}}
+		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [3]bool{t.IfNone, t.Issued, t.hashed()}}
 	}
 	c.retry(ctx, retrier{batchMax: raiseBatch, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
 		return c.sendAdvance(ctx, conn, batch, targets, out)
@@ -114,7 +123,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot raise counters")
 	}
 	first := batch[0]
-	req := &seqpb.AdvanceRequest{Space: first.space.Name, IfNone: targets[first.index].IfNone, To: make([]uint64, len(batch))}
+	req := &seqpb.AdvanceRequest{Space: first.space.Name, IfNone: targets[first.index].IfNone, Issued: targets[first.index].Issued, To: make([]uint64, len(batch))}
 	if at, ok := ctx.Deadline(); ok {
 		req.TimeoutMs = timeoutMillis(min(time.Until(at), c.opts.budget))
 	}
@@ -143,6 +152,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 	for i, k := range batch {
 		if k.cause == nil {
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])
+			out[k.index].presence = terms.PresenceAt(rep.Presence, i)
 		}
 	}
 	return nil

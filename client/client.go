@@ -162,7 +162,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error)
 	failed, err := c.many(ctx, methodCurrent, reqs, func(o *op, err error) {
 		out[o.index] = Reading{Key: o.key, Err: err}
 		if err == nil {
-			out[o.index].Current = int64(o.reply.value)
+			out[o.index].Current, out[o.index].presence = int64(o.reply.value), o.reply.presence
 		}
 	})
 	if err != nil {

@@ -147,7 +147,13 @@ type Reading struct {
 	Current int64
 	// Err is set in readings of CurrentMany only.
 	Err error
+
+	presence terms.Presence
 }
+
+// Exists reports whether the key was ever used or seeded. In readings of CurrentMany that differs from
+// Current > 0 for a key seeded with 0, and after a restore for keys that the backup did not contain.
+func (r Reading) Exists() bool { return r.presence.Exists(terms.Seq(r.Current)) }
 
 // Gap is a declared hole in the past of a key: numbers From … To (inclusive)
 // may never have been issued.

@@ -178,6 +178,7 @@ type reply struct {
 	value       terms.Seq // first number, or current
 	hole        *Hole
 	replayed    bool
+	presence    terms.Presence // of a read
 	windowSince uint64
 }
 
@@ -254,7 +255,7 @@ func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
 	}
 	for i, o := range batch {
 		if v := terms.Seq(rep.Current[i]); v <= terms.MaxSeq {
-			o.reply.value = v
+			o.reply.value, o.reply.presence = v, terms.PresenceAt(rep.Presence, i)
 		} else {
 			return fmt.Errorf("%w: current number %d is above %d", errMalformed, v, terms.MaxSeq)
 		}

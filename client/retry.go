@@ -21,7 +21,7 @@ type retryKey struct {
 	id    terms.Key
 	space *terms.Space
 	// variant separates keys that cannot share a request.
-	variant [2]bool
+	variant [3]bool
 	// set, addr and cause describe the last attempt. cause is nil after a success.
 	set, addr string
 	code      seqpb.Code
@@ -90,7 +90,7 @@ func (c *Client) sendGroup(ctx context.Context, r retrier, group []*retryKey) {
 // retryGroup identifies keys that can share a request.
 type retryGroup struct {
 	addr, set, space string
-	variant          [2]bool
+	variant          [3]bool
 }
 
 // groupByNode routes the keys, and fails those that have no node.

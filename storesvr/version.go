@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A new cluster is ready within the first few attempts; an upgrade can take days.
+// A cluster that was upgraded while stopped is ready within a few attempts; a rolling upgrade can take days.
 const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
 
 // raiseVersion is the leader's duty to enable this binary's cluster version once every node supports it.

@@ -16,9 +16,13 @@ type Advance struct {
 	To  terms.Seq
 	// IfNone: only if the key has no number yet; that is decided together with the raise.
 	IfNone bool
+	// Issued is as in seqpb.AdvanceRequest.
+	Issued bool
 	// Before is what the key was at, and Now what it is at; equal if it was not raised.
 	Before, Now terms.Seq
 	Err         error
+	// Presence tells, with Before, whether the key existed.
+	Presence terms.Presence
 
 	begun *sections.Advance // under way
 }
@@ -74,8 +78,9 @@ func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
 	case begun != nil && begun.Settled && !s.cfg.Store.Alive():
 		a.Err = errLeaseExpired
 	case begun != nil && begun.Settled:
-		a.Before, a.Now = begun.Before, begun.Now
+		a.take(begun)
 	case begun != nil:
+		begun.Issued = a.Issued
 		a.begun, wait.End = begun, begun.End()
 		return false
 	default:
@@ -83,6 +88,11 @@ func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
 		return false
 	}
 	return true
+}
+
+func (a *Advance) take(done *sections.Advance) {
+	a.Before, a.Now = done.Before, done.Now
+	a.Presence = terms.PresenceOf(done.Existed || done.Before > 0, done.Before)
 }
 
 // settle takes the answer over, if there is one. What was begun and came to nothing is to
@@ -101,7 +111,7 @@ func (a *Advance) settle() bool {
 	if b.Fail != nil {
 		a.Err = b.Fail
 	} else if b.Settled {
-		a.Before, a.Now = b.Before, b.Now
+		a.take(b)
 	}
 	return b.Fail != nil || b.Settled
 }

@@ -18,6 +18,8 @@ type Read struct {
 	Key   terms.Key
 	Value terms.Seq
 	Err   error
+	// Presence tells, with Value, whether the key exists.
+	Presence terms.Presence
 
 	epoch terms.Epoch // of the section when the store was asked
 }
@@ -66,7 +68,7 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
 		// Also of a closed one: it stands at exactly its last number.
 		if cur, bound, _ := cell.Load(); bound != 0 {
-			r.Value = cur
+			r.Value, r.Presence = cur, terms.PresenceOf(true, cur)
 			return true, true
 		}
 	}
@@ -75,11 +77,20 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 
 // ReadCold answers the reads listed in cold.
 func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most time.Duration) {
-	s.readCold(ctx, reads, cold, most, s.cfg.Store.Read)
+	s.readCold(ctx, reads, cold, most, s.lookup)
 }
 
-// readFunc is Store.Read.
-type readFunc = func(ctx context.Context, keys []terms.Key) (last []terms.Seq, away []int, err error)
+// lookup is Store.Read with the presence of the keys, if the Store reports it.
+func (s *Issuer) lookup(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error) {
+	if session, ok := s.cfg.Store.(*storelink.Session); ok {
+		return session.Lookup(ctx, keys)
+	}
+	last, away, err = s.cfg.Store.Read(ctx, keys)
+	return last, nil, away, err
+}
+
+// readFunc is lookup.
+type readFunc = func(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error)
 
 // readCold answers the keys listed in cold, which are not held here, by what read says of them.
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most time.Duration, read readFunc) {
@@ -134,12 +145,12 @@ func readStore(ctx context.Context, reads []Read, asked []pending, read readFunc
 		for j, p := range part {
 			keys[j] = p.key
 		}
-		last, away, err := read(ctx, keys)
+		last, presence, away, err := read(ctx, keys)
 		if err != nil {
 			return err
 		}
 		for j, p := range part {
-			reads[p.at].Value = last[j]
+			reads[p.at].Value, reads[p.at].Presence = last[j], terms.PresenceAt(presence, j)
 		}
 		for _, j := range away {
 			reads[part[j].at].epoch = 0

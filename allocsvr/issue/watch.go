@@ -302,13 +302,13 @@ func (kw *keyWatch) ask(ctx context.Context, doubtful []int) {
 }
 
 // readInTurn reads for one subscription at a time.
-func (s *Issuer) readInTurn(ctx context.Context, keys []terms.Key) (last []terms.Seq, away []int, err error) {
+func (s *Issuer) readInTurn(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error) {
 	select {
 	case s.WatchReads <- struct{}{}:
 		defer func() { <-s.WatchReads }()
-		return s.cfg.Store.Read(ctx, keys)
+		return s.lookup(ctx, keys)
 	case <-ctx.Done():
-		return nil, nil, ctx.Err()
+		return nil, nil, nil, ctx.Err()
 	}
 }
 

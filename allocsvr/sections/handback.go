@@ -172,9 +172,13 @@ type Advance struct {
 	ifNone bool
 	// sent more than once: an earlier operation may have been carried out.
 	sent int
+	// Issued is as in seqpb.AdvanceRequest. It may be set until SendAdvances.
+	Issued bool
 
 	// What came of it, once End is closed.
 	Before, Now terms.Seq
+	// Existed is known to be true of the key; it also existed if Before is above 0.
+	Existed bool
 	// Fail says why the key was not looked at. Without it and with Settled false it is
 	// to be begun again: the section or the range moved.
 	Fail    *status.Failure
@@ -212,7 +216,7 @@ func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait,
 			delete(sec.holes, k)
 			sec.forgetKey(k)
 		case !closed && (to <= cur || ifNone && cur > 0):
-			a.Before, a.Now, a.Settled = cur, cur, true
+			a.Before, a.Now, a.Existed, a.Settled = cur, cur, true, true
 			return a, Wait{}, nil
 		default:
 			a.back = sec.closeKey(k, cell)
@@ -253,6 +257,7 @@ func (a *advanceItem) Fill(op *state.Op) bool {
 		return false
 	}
 	op.Kind, op.To, op.IfNone = state.OpAdvance, a.to, a.ifNone
+	op.Issued, op.IfAbsent = a.Issued || a.ifNone, a.Issued && a.ifNone
 	a.sent++
 	return true
 }
@@ -267,13 +272,14 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 
 // answer notes what came of it, and says what that means for the hand-back.
 func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
+	a.Existed = res.Existed
 	switch res.Refusal {
 	case state.OK:
-		a.Before, a.Now, a.Settled = res.HoleFrom-1, res.Floor, true
+		a.Before, a.Now, a.Settled = max(res.HoleFrom, 1)-1, res.Floor, true
 	case state.RefusedLower:
 		a.Before, a.Now, a.Settled = res.Floor, res.Floor, true
 		if a.ifNone && a.sent > 1 && res.Floor == a.to {
-			a.Before = 0 // an earlier attempt did it, and its answer was lost
+			a.Before, a.Existed = 0, false // an earlier attempt did it, and its answer was lost
 		}
 		res.Refusal = state.OK
 	case state.RefusedInvalid:

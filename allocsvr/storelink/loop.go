@@ -110,6 +110,9 @@ func (l *loop) take(e event) []action {
 		return l.m.opened(e.gen)
 	}
 	defer func() { l.s.heartbeat.Store(int64(l.m.answered)) }()
+	if d := e.down; e.gen == l.m.gen && (d.GetWelcome() != nil || d.GetClusterVersion() != 0) {
+		l.s.clusterVersion.Store(d.ClusterVersion)
+	}
 	return l.m.down(now, e.gen, e.down)
 }
 

@@ -108,6 +108,8 @@ type Session struct {
 	lease atomic.Pointer[lease.Holder]
 	// heartbeat is how long the last one that was answered took.
 	heartbeat atomic.Int64
+	// clusterVersion is the Set's, as the leader reported it; 0 means 1.
+	clusterVersion atomic.Uint32
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
@@ -283,6 +285,12 @@ func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult
 	}
 	ctx, done := l.call(ctx)
 	defer done()
+	if s.clusterVersion.Load() < 2 {
+		// Until a rolling upgrade is complete, seeding works as before: the numbers are a gap.
+		for i := range ops {
+			ops[i].Issued, ops[i].IfAbsent = false, false
+		}
+	}
 	rep, err := l.conn.Execute(ctx, &seqpb.ExecuteRequest{
 		ClusterId: l.id.ClusterID, Founding: l.id.Founding, Pass: []byte(l.id.Pass),
 		Batch: codec.EncodeCommand(nil, state.Batch{
@@ -316,9 +324,15 @@ func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult
 // Read asks what the durable tier knows of keys. away are the indices of those
 // that the Set may not speak for now. It does not wait for a leader.
 func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
+	vals, _, away, err = s.Lookup(ctx, keys)
+	return vals, away, err
+}
+
+// Lookup is Read, and also returns a list for terms.PresenceAt.
+func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	l, _ := s.linkNow()
 	if l == nil {
-		return nil, nil, ErrNoLeader
+		return nil, nil, nil, ErrNoLeader
 	}
 	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, Keys: make([]*seqpb.KeyRef, len(keys))}
 	for i, k := range keys {
@@ -328,13 +342,13 @@ func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq,
 	defer done()
 	rep, err := l.conn.Read(ctx, req)
 	if err != nil {
-		return nil, nil, fmt.Errorf("store %s: read: %w", l.addr, err)
+		return nil, nil, nil, fmt.Errorf("store %s: read: %w", l.addr, err)
 	}
 	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
 	if len(rep.Value) != len(keys) {
-		return nil, nil, fmt.Errorf("store %s: read: %d values for %d keys", l.addr, len(rep.Value), len(keys))
+		return nil, nil, nil, fmt.Errorf("store %s: read: %d values for %d keys", l.addr, len(rep.Value), len(keys))
 	}
 	vals = make([]terms.Seq, len(keys))
 	for i, v := range rep.Value {
@@ -342,11 +356,11 @@ func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq,
 	}
 	for _, i := range rep.Elsewhere {
 		if int(i) >= len(keys) {
-			return nil, nil, fmt.Errorf("store %s: read: key %d of %d is elsewhere", l.addr, i, len(keys))
+			return nil, nil, nil, fmt.Errorf("store %s: read: key %d of %d is elsewhere", l.addr, i, len(keys))
 		}
 		away = append(away, int(i))
 	}
-	return vals, away, nil
+	return vals, rep.Presence, away, nil
 }
 
 // ErrElsewhere: the Set may not speak for the key now.

@@ -99,7 +99,7 @@ func (l *leader) hello(st *clientStream, h *seqpb.Hello) (terms.SessionID, bool)
 	w.Session, w.Incarnation, w.BatchSeq = uint64(id), uint32(rep.Session.Incarnation), uint64(rep.Session.LastBatch)
 	l.heard[id] = l.clock.Now()
 	l.streams[id] = st
-	st.push(&seqpb.SessionDown{Welcome: w})
+	st.push(&seqpb.SessionDown{Welcome: w, ClusterVersion: state.MaxVersion})
 	l.changed()
 	return id, true
 }

@@ -145,7 +145,9 @@ func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 	rep := &seqpb.ReadReply{}
 	for i, k := range req.Keys {
 		if key := keyOf(k); l.state.MaySpeak(key) {
-			rep.Value = append(rep.Value, uint64(l.state.Value(key)))
+			value, presence := l.state.Lookup(key)
+			presence.Record(&rep.Presence, i, len(req.Keys))
+			rep.Value = append(rep.Value, uint64(value))
 		} else {
 			rep.Value, rep.Elsewhere = append(rep.Value, 0), append(rep.Elsewhere, uint32(i))
 		}

@@ -20,9 +20,9 @@ type Item struct {
 	// ID and N are the arguments of Alloc.
 	ID *RequestID
 	N  uint32
-	// IfNone and To are the arguments of Advance.
-	IfNone bool
-	To     terms.Seq
+	// IfNone, Issued and To are the arguments of Advance.
+	IfNone, Issued bool
+	To             terms.Seq
 
 	// Err is why the item failed. The results below are valid only without it.
 	Err error
@@ -36,6 +36,8 @@ type Item struct {
 	WindowSinceMs uint64
 	// Replayed: the numbers are those of an earlier request with the same ID.
 	Replayed bool
+	// Presence goes with Value after Current, and with Before after Advance.
+	Presence terms.Presence
 
 	done bool
 }
@@ -48,6 +50,12 @@ func (it *Item) Finish(err error) { it.done, it.Err = true, err }
 
 // Raised reports whether Advance changed the counter.
 func (it *Item) Raised() bool { return it.Value > it.Before }
+
+// Exists reports whether Current found the key.
+func (it *Item) Exists() bool { return it.Presence.Exists(it.Value) }
+
+// Existed reports whether the key existed before an Advance with Issued.
+func (it *Item) Existed() bool { return it.Presence.Exists(it.Before) }
 
 // Hashed reports whether only the hash of the key's name is known.
 func (it *Item) Hashed() bool { return it.Space.Kind == terms.KindName && len(it.Name) == 0 }

@@ -102,6 +102,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
 			} else {
 				rep.Current[i] = uint64(it.Value)
+				it.Presence.Record(&rep.Presence, i, len(r.Items))
 			}
 		}
 		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
@@ -127,6 +128,7 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 				continue
 			}
 			rep.Current[i], rep.Before[i] = uint64(it.Value), uint64(it.Before)
+			it.Presence.Record(&rep.Presence, i, len(r.Items))
 			if it.Raised() {
 				rep.Raised = append(rep.Raised, uint32(i))
 			}

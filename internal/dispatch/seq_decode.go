@@ -85,7 +85,7 @@ func (r *Request) decodeAdvance(q *seqpb.AdvanceRequest) (err error) {
 		return invalid("%d numbers for %d keys: give one each", len(q.To), len(r.Items))
 	}
 	for i, to := range q.To {
-		r.Items[i].To, r.Items[i].IfNone = terms.Seq(to), q.IfNone
+		r.Items[i].To, r.Items[i].IfNone, r.Items[i].Issued = terms.Seq(to), q.IfNone, q.Issued
 	}
 	return nil
 }

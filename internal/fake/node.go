@@ -145,7 +145,9 @@ func (n *Node) Current(_ context.Context, q *seqpb.CurrentRequest) (*seqpb.Curre
 	defer c.mu.Unlock()
 	rep := &seqpb.CurrentReply{Current: make([]uint64, len(keys)), MapVersion: c.Map.Version, SetVersion: c.Version}
 	rep.Failures = n.serve(keys, n.refusesRead, func(i int, key string) *seqpb.Failure {
-		rep.Current[i] = c.Counters[key]
+		last, exists := c.Counters[key]
+		rep.Current[i] = last
+		terms.PresenceOf(exists, terms.Seq(last)).Record(&rep.Presence, i, len(keys))
 		return nil
 	})
 	rep.Routes = n.behind(q.MapVersion, q.SetVersion)
@@ -165,10 +167,17 @@ func (n *Node) Advance(_ context.Context, q *seqpb.AdvanceRequest) (*seqpb.Advan
 	defer c.mu.Unlock()
 	rep := &seqpb.AdvanceReply{Before: make([]uint64, len(keys)), Current: make([]uint64, len(keys)), MapVersion: c.Map.Version, SetVersion: c.Version}
 	rep.Failures = n.serve(keys, n.refusesRead, func(i int, key string) *seqpb.Failure {
-		last, to := c.Counters[key], q.To[i]
+		last, exists := c.Counters[key]
+		to, issued := q.To[i], q.Issued || q.IfNone
+		if issued {
+			c.Counters[key] = last
+			terms.PresenceOf(exists, terms.Seq(last)).Record(&rep.Presence, i, len(keys))
+		}
 		rep.Before[i], rep.Current[i] = last, last
-		if to > last && (last == 0 || !q.IfNone) {
-			c.Gaps[key] = append(c.Gaps[key], &seqpb.Gap{From: last + 1, To: to, Cause: "advance"})
+		if to > last && (!q.IfNone || !exists || last == 0 && !q.Issued) {
+			if !issued {
+				c.Gaps[key] = append(c.Gaps[key], &seqpb.Gap{From: last + 1, To: to, Cause: "advance"})
+			}
 			c.Counters[key], rep.Current[i] = to, to
 			rep.Raised = append(rep.Raised, uint32(i))
 		}

@@ -23,6 +23,9 @@ func (st *stream) tell(ctx context.Context, s seqpb.Store_SessionServer) error {
 		for {
 			m, over := st.next()
 			if m == nil && !over {
+				m = st.versionNews()
+			}
+			if m == nil && !over {
 				m = st.news(&sent, &known, &users)
 			}
 			if m != nil {

@@ -46,7 +46,9 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 					rep.Value = append(rep.Value, 0)
 					continue
 				}
-				rep.Value = append(rep.Value, uint64(st.Value(k)))
+				value, presence := st.Lookup(k)
+				presence.Record(&rep.Presence, len(rep.Value), len(q.Keys))
+				rep.Value = append(rep.Value, uint64(value))
 			}
 		})
 		if err = errors.Join(err, bad, ctx.Err()); err != nil {

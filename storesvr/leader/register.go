@@ -45,6 +45,7 @@ func (l *Store) checkHello(h *seqpb.Hello) error {
 
 // attach registers or resumes, and makes the stream the session's.
 func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*stream, *seqpb.Welcome, error) {
+	t.enableForFirstSession(ctx, h)
 	t.mu.Lock()
 	if t.greeting[h.Node] {
 		t.mu.Unlock()

@@ -34,6 +34,8 @@ type stream struct {
 	incarnation terms.Incarnation
 	// maxVersion is the highest cluster version that the AllocSvr announced.
 	maxVersion uint32
+	// toldVersion is the cluster version that it was sent last. Only the sender uses it.
+	toldVersion uint32
 	// ttl is the length of leases that it was welcomed with, beaten that a heartbeat has
 	// come since. term.mu guards it.
 	ttl    time.Duration
@@ -119,7 +121,8 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 		return l.refuse(s, err)
 	}
 	defer st.detach()
-	if err := s.Send(&seqpb.SessionDown{Welcome: w}); err != nil {
+	st.toldVersion = l.group.ClusterVersion()
+	if err := s.Send(&seqpb.SessionDown{Welcome: w, ClusterVersion: st.toldVersion}); err != nil {
 		return err
 	}
 	attached <- func(r received) { st.hear(ctx, r) }

@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -19,22 +20,27 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	if t == nil {
 		return raftnode.ErrNotLeader
 	}
-	if err := l.group.CheckMembersSupport(ctx, version); err != nil {
+	return t.enableVersion(ctx, version, false)
+}
+
+// enableVersion takes arriving for an AllocSvr that supports the version but has no session yet.
+func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
+	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
 	}
-	if err := t.requireVersion(version); err != nil {
+	if err := t.requireVersion(version, arriving); err != nil {
 		return err
 	}
-	_, err := l.group.Propose(ctx, state.SetVersion{Version: version})
+	_, err := t.l.group.Propose(ctx, state.SetVersion{Version: version})
 	return err
 }
 
 // requireVersion checks the AllocSvrs and, under the same lock, starts refusing older ones.
-func (t *term) requireVersion(version uint32) error {
+func (t *term) requireVersion(version uint32, arriving bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var blocked error
-	if err := t.l.group.Read(func(st *state.State) { blocked = t.checkSessionsSupport(&st.Meta, version) }); err != nil {
+	if err := t.l.group.Read(func(st *state.State) { blocked = t.checkSessionsSupport(&st.Meta, version, arriving) }); err != nil {
 		return err
 	}
 	if blocked == nil {
@@ -43,11 +49,11 @@ func (t *term) requireVersion(version uint32) error {
 	return blocked
 }
 
-func (t *term) checkSessionsSupport(m *state.Meta, version uint32) error {
+func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool) error {
 	switch {
 	case len(t.greeting) > 0:
 		return errors.New("an AllocSvr is connecting")
-	case len(m.Sessions) == 0 && len(m.Ranges) > 0:
+	case len(m.Sessions) == 0 && len(m.Ranges) > 0 && !arriving:
 		// All of them may be stopped and still run the previous release.
 		return errors.New("no AllocSvr is connected")
 	}
@@ -61,6 +67,27 @@ func (t *term) checkSessionsSupport(m *state.Meta, version uint32) error {
 		}
 	}
 	return nil
+}
+
+// enableForFirstSession gives a new cluster its version before anything is served.
+// If that fails, the version is raised later, as after an upgrade.
+func (t *term) enableForFirstSession(ctx context.Context, h *seqpb.Hello) {
+	first := false
+	_ = t.l.group.Read(func(st *state.State) {
+		first = st.NextSession == 0 && st.ClusterVersion() < state.MaxVersion && len(st.Published.Sets) <= 1
+	})
+	if first && h.MaxVersion >= state.MaxVersion {
+		_ = t.enableVersion(ctx, state.MaxVersion, true)
+	}
+}
+
+func (st *stream) versionNews() *seqpb.SessionDown {
+	version := st.term.l.group.ClusterVersion()
+	if version == st.toldVersion {
+		return nil
+	}
+	st.toldVersion = version
+	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
 // completeFormat1 supplies what a Set converted from store format 1 lacks. Only

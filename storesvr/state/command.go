@@ -189,6 +189,11 @@ type Op struct {
 	Kind OpKind
 	// IfNone of an advance: only if no number may have been issued (else RefusedLower).
 	IfNone bool
+	// Issued of an advance: another system issued the numbers up to To, so they are not a gap.
+	// It creates a key that does not exist, also with To 0.
+	Issued bool `since:"2"`
+	// IfAbsent of such an advance: only if the key does not exist (else RefusedLower).
+	IfAbsent bool `since:"2"`
 	// Section of a release.
 	Section terms.Section
 	Epoch   terms.Epoch

@@ -125,6 +125,9 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
+	if _, exists := s.Keys.Get(op.Key); op.Issued && !exists && op.Cur == 0 {
+		return s.create(op)
+	}
 	rec := s.touch(op.Key)
 	if rec.Epoch == op.Epoch || op.Cur != 0 {
 		back := *op
@@ -137,15 +140,19 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 		rec, _ = s.record(op.Key)
 	}
 	now := s.Value(op.Key)
-	if op.To <= now && !s.Bugs.AdvanceLowers || op.IfNone && now > 0 {
-		return OpResult{Refusal: RefusedLower, Floor: now, Bound: now}
+	if op.To <= now && !s.Bugs.AdvanceLowers || op.IfNone && now > 0 || op.IfAbsent {
+		return OpResult{Refusal: RefusedLower, Floor: now, Bound: now, Existed: op.Issued}
 	}
 	if now > rec.Floor {
 		rec = s.declareLost(sec, op.Key, rec)
 	}
-	declare(s.Keys, op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
-	s.put(op.Key, Record{Floor: op.To, Bound: op.To, HoleAtFloor: true, Moved: rec.Moved})
-	return OpResult{Floor: op.To, Bound: op.To, HoleFrom: now + 1, HoleTo: op.To, HoleCause: CauseAdvance}
+	if !op.Issued {
+		declare(s.Keys, op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
+	}
+	s.put(op.Key, Record{Floor: op.To, Bound: op.To, HoleAtFloor: !op.Issued, Moved: rec.Moved || op.Issued})
+	res := advanced(now, op.To)
+	res.Existed = op.Issued
+	return res
 }
 
 // Value is the highest number that may have been issued for a key, as far as

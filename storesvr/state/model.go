@@ -166,6 +166,7 @@ type Record struct {
 	// Moved: the record came here with its range and nobody has acquired it since
 	// (then Epoch is 0). An owner that still wants to hand the key back held it
 	// before the range had left, and left with it what it had to say.
+	// An advance with Issued sets it for the same reason: a return below the floor is a retry.
 	Moved bool
 }
 

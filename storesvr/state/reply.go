@@ -102,6 +102,8 @@ type OpResult struct {
 	// sender that lost a reply. After a release to nobody it is still the
 	// sender's, and the refusal is RefusedNotOwner.
 	SectionEpoch terms.Epoch
+	// Existed: the key of an advance with Issued existed before it.
+	Existed bool `since:"2"`
 }
 
 var refusalNames = [...]string{

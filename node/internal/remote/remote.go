@@ -82,18 +82,20 @@ func (dial SDK) Alloc(ctx context.Context, items []*dispatch.Item) error {
 func (dial SDK) Current(ctx context.Context, items []*dispatch.Item) error {
 	return forward(ctx, dial, items, (*client.Client).CurrentMany, keyOf, func(it *dispatch.Item, r *client.Reading) {
 		it.Value, it.Err = terms.Seq(r.Current), r.Err
+		it.Presence = terms.PresenceOf(r.Exists(), it.Value)
 	})
 }
 
 func (dial SDK) Advance(ctx context.Context, items []*dispatch.Item) error {
 	return forward(ctx, dial, items, (*client.Client).AdvanceMany, func(it *dispatch.Item) client.Target {
-		t := client.Target{Key: keyOf(it), To: int64(it.To), IfNone: it.IfNone}
+		t := client.Target{Key: keyOf(it), To: int64(it.To), IfNone: it.IfNone, Issued: it.Issued}
 		if it.Hashed() {
 			t.Hash = it.Key.Hash()
 		}
 		return t
 	}, func(it *dispatch.Item, r *client.Advanced) {
 		it.Before, it.Value, it.Err = terms.Seq(r.Before), terms.Seq(r.Current), r.Err
+		it.Presence = terms.PresenceOf(r.Existed(), it.Before)
 	})
 }
 

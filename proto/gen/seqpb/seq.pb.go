@@ -397,6 +397,10 @@ type CurrentReply struct {
 	MapVersion uint64      `protobuf:"varint,3,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion uint64      `protobuf:"varint,4,opt,name=set_version" json:"set_version,omitempty"`
 	Routes     *RouteTable `protobuf:"bytes,5,opt,name=routes" json:"routes,omitempty"`
+
+	// Empty, or for each key: 0 if it exists exactly when its number is above 0; 1 if it was
+	// seeded with 0; 2 if it does not exist, and its number is the floor of a restore.
+	Presence []uint32 `protobuf:"varint,6,rep,packed,name=presence" json:"presence,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -440,6 +444,13 @@ func (x *CurrentReply) GetRoutes() *RouteTable {
 	return nil
 }
 
+func (x *CurrentReply) GetPresence() []uint32 {
+	if x != nil {
+		return x.Presence
+	}
+	return nil
+}
+
 // AdvanceRequest names keys of one space, as AllocRequest does.
 type AdvanceRequest struct {
 	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
@@ -449,7 +460,7 @@ type AdvanceRequest struct {
 	// One entry a key: the number that is to count as the last one issued.
 	To []uint64 `protobuf:"varint,4,rep,packed,name=to" json:"to,omitempty"`
 
-	// Leave keys alone that have a number already.
+	// Seed only keys that have no number yet. The seeded numbers are not a gap.
 	IfNone     bool   `protobuf:"varint,5,opt,name=if_none" json:"if_none,omitempty"`
 	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
@@ -457,6 +468,10 @@ type AdvanceRequest struct {
 
 	// Instead of names: the hash of each, 16 bytes, as backups have it.
 	Hashes [][]byte `protobuf:"bytes,9,rep,name=hashes" json:"hashes,omitempty"`
+
+	// Another system issued the numbers, so they are not a gap. Creates missing keys, also
+	// at 0. With if_none, a key that exists at 0 is left alone too.
+	Issued bool `protobuf:"varint,10,opt,name=issued" json:"issued,omitempty"`
 }
 
 func (x *AdvanceRequest) Reset() { *x = AdvanceRequest{} }
@@ -528,6 +543,13 @@ func (x *AdvanceRequest) GetHashes() [][]byte {
 	return nil
 }
 
+func (x *AdvanceRequest) GetIssued() bool {
+	if x != nil {
+		return x.Issued
+	}
+	return false
+}
+
 type AdvanceReply struct {
 	// What each key is at now, raised or not; 0 where the key is listed in failures.
 	Current []uint64 `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
@@ -541,6 +563,9 @@ type AdvanceReply struct {
 
 	// What each key was at before this call; 0 for no number.
 	Before []uint64 `protobuf:"varint,7,rep,packed,name=before" json:"before,omitempty"`
+
+	// As in CurrentReply, for before.
+	Presence []uint32 `protobuf:"varint,8,rep,packed,name=presence" json:"presence,omitempty"`
 }
 
 func (x *AdvanceReply) Reset() { *x = AdvanceReply{} }
@@ -594,6 +619,13 @@ func (x *AdvanceReply) GetRoutes() *RouteTable {
 func (x *AdvanceReply) GetBefore() []uint64 {
 	if x != nil {
 		return x.Before
+	}
+	return nil
+}
+
+func (x *AdvanceReply) GetPresence() []uint32 {
+	if x != nil {
+		return x.Presence
 	}
 	return nil
 }

@@ -475,6 +475,9 @@ type SessionDown struct {
 	// Keys of the session's sections that an owner held whose lease ran out: a hint
 	// which ones to raise ahead of their callers.
 	Held []*KeyRef `protobuf:"bytes,8,rep,name=held" json:"held,omitempty"`
+
+	// The Set's cluster version, with the Welcome and when it changes.
+	ClusterVersion uint32 `protobuf:"varint,9,opt,name=cluster_version" json:"cluster_version,omitempty"`
 }
 
 func (x *SessionDown) Reset() { *x = SessionDown{} }
@@ -537,6 +540,13 @@ func (x *SessionDown) GetHeld() []*KeyRef {
 		return x.Held
 	}
 	return nil
+}
+
+func (x *SessionDown) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
 }
 
 type Welcome struct {
@@ -1058,6 +1068,9 @@ type ReadReply struct {
 	// Indices of keys that this Set may not speak for now: not in its ranges, or
 	// sealed for a move. Their value is 0.
 	Elsewhere []uint32 `protobuf:"varint,3,rep,packed,name=elsewhere" json:"elsewhere,omitempty"`
+
+	// As in CurrentReply.
+	Presence []uint32 `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
 }
 
 func (x *ReadReply) Reset() { *x = ReadReply{} }
@@ -1083,6 +1096,13 @@ func (x *ReadReply) GetValue() []uint64 {
 func (x *ReadReply) GetElsewhere() []uint32 {
 	if x != nil {
 		return x.Elsewhere
+	}
+	return nil
+}
+
+func (x *ReadReply) GetPresence() []uint32 {
+	if x != nil {
+		return x.Presence
 	}
 	return nil
 }

@@ -13,6 +13,9 @@ const (
 	opKindMask    = 0x0f
 	opFingerprint = 0x10
 	opIfNone      = 0x20
+	// opIssued and opIfAbsent exist from version 2 on.
+	opIssued   = 0x40
+	opIfAbsent = 0x80
 	// opBytesMin and resultBytesMin are the fewest that one takes.
 	opBytesMin     = 4
 	resultBytesMin = 4
@@ -51,6 +54,12 @@ func putOp(dst []byte, op *state.Op) []byte {
 	if op.IfNone && op.Kind == state.OpAdvance {
 		head |= opIfNone
 	}
+	if op.Issued {
+		head |= opIssued
+	}
+	if op.IfAbsent {
+		head |= opIfAbsent
+	}
 	dst = pack.Uvarint(append(dst, head), op.Epoch)
 	switch op.Kind {
 	case state.OpExtend:
@@ -71,6 +80,10 @@ func (r reader) op(op *state.Op) {
 	head := r.Byte("op kind")
 	op.Kind = state.OpKind(head & opKindMask)
 	op.Epoch = r.epoch()
+	if op.Kind == state.OpAdvance && r.version >= 2 {
+		op.Issued, op.IfAbsent = head&opIssued != 0, head&opIfAbsent != 0
+		head &^= opIssued | opIfAbsent
+	}
 	switch {
 	case op.Kind == state.OpExtend && head&^opFingerprint == byte(state.OpExtend):
 		op.Key = r.key(head&opFingerprint != 0)
@@ -95,6 +108,8 @@ func (r reader) op(op *state.Op) {
 const (
 	resultRefusalMask = 0x1f
 	resultHole        = 0x20
+	// resultExisted exists from version 2 on.
+	resultExisted = 0x40
 )
 
 func putResults(dst []byte, results []state.OpResult) []byte {
@@ -124,6 +139,9 @@ func putResult(dst []byte, res *state.OpResult) []byte {
 	if res.HoleTo != 0 {
 		head |= resultHole
 	}
+	if res.Existed {
+		head |= resultExisted
+	}
 	dst = pack.Uvarint(pack.Uvarint(append(dst, head), res.Floor), res.Bound)
 	dst = pack.Uvarint(dst, res.SectionEpoch)
 	if res.HoleTo != 0 {
@@ -136,6 +154,9 @@ func putResult(dst []byte, res *state.OpResult) []byte {
 func (r reader) result(res *state.OpResult) {
 	at := r.Offset()
 	head := r.Byte("result")
+	if r.version >= 2 {
+		res.Existed, head = head&resultExisted != 0, head&^resultExisted
+	}
 	if head&^(resultHole|resultRefusalMask) != 0 {
 		r.FailAt(at, "unknown flags in result head %#x", head)
 		return

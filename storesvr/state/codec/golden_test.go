@@ -27,6 +27,13 @@ var (
 		{Key: uid(42), Floor: 57, Bound: 57},
 		{Key: sampleName, Floor: 600, Bound: 10600, Epoch: 7, Gaps: sampleGaps},
 	}
+	samplesSince2 = map[reflect.Type]any{
+		resultsType: []state.OpResult{{Refusal: state.RefusedLower, Existed: true}},
+		reflect.TypeFor[[]state.Op](): []state.Op{
+			{Kind: state.OpAdvance, Epoch: 18, Key: uid(19), To: 20, Issued: true},
+			{Kind: state.OpAdvance, Epoch: 21, Key: sampleName, IfNone: true, Issued: true, IfAbsent: true},
+		},
+	}
 	samples = map[reflect.Type]any{
 		recordsType: sampleRecords,
 		resultsType: []state.OpResult{
@@ -79,6 +86,9 @@ func (s *sampler) fill(v reflect.Value, path string) {
 		s.fill(v.Index(0), path)
 		if sample, ok := samples[t]; ok {
 			v.Set(reflect.ValueOf(sample))
+		}
+		if more, ok := samplesSince2[t]; ok && s.version >= 2 {
+			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
 		}
 	case reflect.Map:
 		key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()

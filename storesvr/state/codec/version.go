@@ -2,6 +2,7 @@ package codec
 
 import (
 	"reflect"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -81,11 +82,31 @@ func versionOf(v reflect.Value) byte {
 			}
 		}
 	default:
+		if listed, ok := batchVersion(v.Interface()); ok {
+			return listed
+		}
 		for _, item := range v.Seq2() {
 			version = max(version, versionOf(item))
 		}
 	}
 	return version
+}
+
+// batchVersion is versionOf without reflection, for the long lists of every reservation.
+func batchVersion(list any) (version byte, ok bool) {
+	switch list := list.(type) {
+	case []state.Op:
+		if slices.ContainsFunc(list, func(op state.Op) bool { return op.Issued || op.IfAbsent }) {
+			return 2, true
+		}
+	case []state.OpResult:
+		if slices.ContainsFunc(list, func(res state.OpResult) bool { return res.Existed }) {
+			return 2, true
+		}
+	default:
+		return 0, false
+	}
+	return 1, true
 }
 
 // unused treats nil and empty alike, because equal states must have equal bytes.

@@ -1,0 +1,29 @@
+package state
+
+import "github.com/seqsvr/seqsvr/internal/terms"
+
+// Lookup is Value, and also tells whether the key exists.
+func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
+	_, exists := s.Keys.Get(k)
+	value := s.Value(k)
+	return value, terms.PresenceOf(exists, value)
+}
+
+// create seeds a key that does not exist. After a restore the key may have been used
+// beyond the seed, so it starts no lower than other unknown keys, above a gap.
+func (s *State) create(op *Op) OpResult {
+	floor := max(op.To, s.Untouched)
+	if floor > op.To {
+		declare(s.Keys, op.Key, Gap{From: op.To + 1, To: floor, Cause: CauseRestore, Epoch: op.Epoch})
+	}
+	s.put(op.Key, Record{Floor: floor, Bound: floor, HoleAtFloor: floor > op.To, Moved: true})
+	return advanced(0, floor)
+}
+
+// advanced is the result of an advance; its hole reports the jump, declared or not.
+func advanced(from, to terms.Seq) OpResult {
+	if to == from {
+		return OpResult{Floor: to, Bound: to}
+	}
+	return OpResult{Floor: to, Bound: to, HoleFrom: from + 1, HoleTo: to, HoleCause: CauseAdvance}
+}
