@@ -10,12 +10,20 @@ import (
 // RequestID makes an allocation idempotent.
 type RequestID = [16]byte
 
+// RedisKey is a key that is not a valid name, or the key of a hash.
+type RedisKey struct {
+	Key  string
+	Hash bool
+}
+
 // Item is one key of a request, with its arguments and its result.
 type Item struct {
 	Space *terms.Space
 	Key   terms.Key
 	// Name is empty for a uid and for a key given by its hash. It is reused after the request.
 	Name []byte
+	// Derived is set by the Redis port where Name is not the Redis key itself.
+	Derived *RedisKey
 
 	// ID and N are the arguments of Alloc.
 	ID *RequestID

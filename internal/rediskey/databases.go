@@ -1,0 +1,85 @@
+package rediskey
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Database is the spaces behind one Redis database number. At least one is set.
+type Database struct{ UIDs, Names *terms.Space }
+
+// Databases is the redis_databases setting: the names of the spaces for each listed number.
+type Databases map[int][]string
+
+// ConfigName is the parameter for which the Redis port's CONFIG GET returns Databases.String.
+const ConfigName = "seqsvr-databases"
+
+// ParseDatabases reads entries such as "3=uid+conv" and "4=orders".
+func ParseDatabases(entries []string) (Databases, error) {
+	dbs := Databases{}
+	for _, entry := range entries {
+		number, list, _ := strings.Cut(strings.ReplaceAll(entry, " ", ""), "=")
+		n, err := strconv.ParseUint(number, 10, 16)
+		spaces := strings.Split(list, "+")
+		if err != nil || len(spaces) > 2 || slices.Contains(spaces, "") {
+			return nil, fmt.Errorf("%q: want NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE, with a number up to 65535", entry)
+		}
+		if dbs[int(n)] != nil {
+			return nil, fmt.Errorf("database %d is listed twice", n)
+		}
+		dbs[int(n)] = spaces
+	}
+	return dbs, nil
+}
+
+// String lists the entries, separated by spaces.
+func (dbs Databases) String() string {
+	var entries []string
+	for _, n := range slices.Sorted(maps.Keys(dbs)) {
+		entries = append(entries, fmt.Sprintf("%d=%s", n, strings.Join(dbs[n], "+")))
+	}
+	return strings.Join(entries, " ")
+}
+
+// Select resolves a database number. One that is not listed is the space at that position,
+// and database 0 also has the first space of names.
+func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
+	if names := dbs[n]; names != nil {
+		for _, name := range names {
+			i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
+			if i < 0 {
+				return Database{}, fmt.Errorf("redis_databases maps database %d to the unknown space %q", n, name)
+			}
+			if !db.add(&spaces[i]) {
+				return Database{}, fmt.Errorf("redis_databases maps database %d to two spaces of %ss", n, spaces[i].Kind)
+			}
+		}
+		return db, nil
+	}
+	if n < 0 || n >= len(spaces) {
+		return db, fmt.Errorf("DB index is out of range: map database %d to a space with the redis_databases setting", n)
+	}
+	db.add(&spaces[n])
+	for i := 1; n == 0 && db.Names == nil && i < len(spaces); i++ {
+		db.add(&spaces[i])
+	}
+	return db, nil
+}
+
+// add reports false if the database already has a space of that kind.
+func (db *Database) add(s *terms.Space) bool {
+	slot := &db.Names
+	if s.Kind == terms.KindUID {
+		slot = &db.UIDs
+	}
+	if *slot != nil {
+		return false
+	}
+	*slot = s
+	return true
+}
