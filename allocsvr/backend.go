@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -23,13 +23,18 @@ const hurried = 2 * time.Millisecond
 
 // scratch is reusable memory for the pending items of a request.
 type scratch struct {
-	// index has the position in Request.Items of each ask or read.
-	index []int
 	asks  []Ask
 	reads []Read
 }
 
-var scratches = sync.Pool{New: func() any { return new(scratch) }}
+func scratchOf(r *dispatch.Request) *scratch {
+	sc, ok := r.Scratch.(*scratch)
+	if !ok {
+		sc = new(scratch)
+		r.Scratch = sc
+	}
+	return sc
+}
 
 func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 	sv, err := b.s.arrived(r.Context, r.Timeout)
@@ -42,113 +47,110 @@ func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 // errNewSpace is for a key whose space is in the routing table but has not reached the session yet.
 var errNewSpace = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node does not serve the key's space yet")
 
-// pending lists the request's pending items. The caller returns the scratch to its pool.
-func (b backend) pending(r *dispatch.Request) (*serving, *scratch, error) {
-	sv, err := b.s.present()
-	if err != nil {
-		return nil, nil, err
+// runnable reports whether an item is pending, after failing it if its space is unknown.
+func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
+	if it.Pending() && !spaces.Have(it.Key) {
+		it.Finish(errNewSpace)
 	}
-	sc, spaces := scratches.Get().(*scratch), sv.Spaces()
-	index := sc.index[:0]
-	for i := range r.Items {
-		switch it := &r.Items[i]; {
-		case !it.Pending():
-		case spaces.Have(it.Key):
-			index = append(index, i)
-		default:
-			it.Finish(errNewSpace)
-		}
-	}
-	sc.index = index
-	return sv, sc, nil
+	return it.Pending()
 }
 
+// errSkipped marks an ask or read whose item is to stay as it is. The issuer ignores an ask that has an error.
+var errSkipped = errors.New("skipped")
+
 func (b backend) Alloc(r *dispatch.Request) error {
-	sv, sc, err := b.pending(r)
+	sv, err := b.s.present()
 	if err != nil {
 		return err
 	}
-	defer scratches.Put(sc)
-	sc.asks = slices.Grow(sc.asks[:0], len(sc.index))
-	asks := sc.asks[:len(sc.index)]
-	defer clear(asks)
-	for j, i := range sc.index {
-		a, it := &asks[j], &r.Items[i]
-		a.Key, a.N, a.ID = it.Key, it.N, it.ID
+	sc, spaces, items := scratchOf(r), sv.Spaces(), r.Items
+	sc.asks = slices.Grow(sc.asks[:0], len(items))
+	asks := sc.asks[:len(items)]
+	clear(asks)
+	for i := range items {
+		if a, it := &asks[i], &items[i]; runnable(it, spaces) {
+			a.Key, a.N, a.ID = it.Key, it.N, it.ID
+		} else {
+			a.Err = errSkipped
+		}
 	}
 	switch cold := sv.issuer.AllocReady(asks, nil); {
 	case len(cold) == 0:
 	case !r.CanWait():
-		for _, j := range cold {
-			asks[j].Fail(ErrWouldWait)
-			sc.index[j] = -1
+		for _, i := range cold {
+			asks[i].Fail(errSkipped)
 		}
 	case r.Timeout < hurried && len(cold) < len(asks):
 		sv.issuer.AllocCold(context.Background(), asks, cold, 0)
 	default:
 		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r))
 	}
-	for j, i := range sc.index {
-		if i < 0 {
-			continue
-		}
-		a, it := &asks[j], &r.Items[i]
-		it.Finish(a.Err)
-		if it.WindowSinceMs = a.Since; a.Err != nil {
-			continue
-		}
-		it.Before, it.Value, it.Replayed = a.First-1, a.First-1+terms.Seq(a.N), a.Replayed
-		if a.HoleTo != 0 {
-			it.Gaps = []status.Gap{{From: a.HoleFrom, To: a.HoleTo}}
+	for i := range items {
+		switch a, it := &asks[i], &items[i]; {
+		case a.Err == nil:
+			it.Finish(nil)
+			it.Before, it.Value, it.Replayed, it.WindowSinceMs = a.First-1, a.First-1+terms.Seq(a.N), a.Replayed, a.Since
+			if a.HoleTo != 0 {
+				it.Gaps = []status.Gap{{From: a.HoleFrom, To: a.HoleTo}}
+			}
+		case !errors.Is(a.Err, errSkipped):
+			it.Finish(a.Err)
+			it.WindowSinceMs = a.Since
 		}
 	}
 	return nil
 }
 
 func (b backend) Current(r *dispatch.Request) error {
-	sv, sc, err := b.pending(r)
+	sv, err := b.s.present()
 	if err != nil {
 		return err
 	}
-	defer scratches.Put(sc)
-	sc.reads = sc.reads[:0]
-	for _, i := range sc.index {
-		sc.reads = append(sc.reads, Read{Key: r.Items[i].Key})
-	}
-	if cold := sv.issuer.ReadReady(sc.reads); len(cold) > 0 && r.CanWait() {
-		sv.issuer.ReadCold(r.Context(), sc.reads, cold, b.timeout(r))
-	} else {
-		for _, j := range cold {
-			sc.index[j] = -1
+	sc, spaces := scratchOf(r), sv.Spaces()
+	reads := sc.reads[:0]
+	for i := range r.Items {
+		if it := &r.Items[i]; runnable(it, spaces) {
+			reads = append(reads, Read{Key: it.Key})
 		}
 	}
-	for j, i := range sc.index {
-		if i >= 0 {
-			r.Items[i].Value, r.Items[i].Presence = sc.reads[j].Value, sc.reads[j].Presence
-			r.Items[i].Finish(sc.reads[j].Err)
+	sc.reads = reads
+	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 && r.CanWait() {
+		sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
+	} else {
+		for _, i := range cold {
+			reads[i].Err = errSkipped
+		}
+	}
+	for i := range r.Items {
+		if it := &r.Items[i]; it.Pending() {
+			if err := reads[0].Err; err == nil || !errors.Is(err, errSkipped) {
+				it.Value, it.Presence = reads[0].Value, reads[0].Presence
+				it.Finish(err)
+			}
+			reads = reads[1:]
 		}
 	}
 	return nil
 }
 
 func (b backend) Advance(r *dispatch.Request) error {
-	if !r.CanWait() {
-		return nil
-	}
-	sv, sc, err := b.pending(r)
-	if err != nil {
+	sv, err := b.s.present()
+	if err != nil || !r.CanWait() {
 		return err
 	}
-	defer scratches.Put(sc)
-	asks := make([]Advance, len(sc.index))
-	for j, i := range sc.index {
-		it := &r.Items[i]
-		asks[j] = Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued}
+	asks := make([]Advance, 0, len(r.Items))
+	for i := range r.Items {
+		if it := &r.Items[i]; runnable(it, sv.Spaces()) {
+			asks = append(asks, Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued})
+		}
 	}
 	sv.issuer.Advance(r.Context(), asks, b.timeout(r))
-	for j, i := range sc.index {
-		r.Items[i].Before, r.Items[i].Value, r.Items[i].Presence = asks[j].Before, asks[j].Now, asks[j].Presence
-		r.Items[i].Finish(asks[j].Err)
+	for i := range r.Items {
+		if it := &r.Items[i]; it.Pending() {
+			it.Before, it.Value, it.Presence = asks[0].Before, asks[0].Now, asks[0].Presence
+			it.Finish(asks[0].Err)
+			asks = asks[1:]
+		}
 	}
 	return nil
 }

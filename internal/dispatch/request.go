@@ -38,6 +38,8 @@ type Request struct {
 	// Independent makes each item a request of its own, as pipelined Redis commands are: the
 	// items run together, but are admitted and recorded separately.
 	Independent bool
+	// Scratch is memory that the Local keeps from one request to the next.
+	Scratch any
 
 	p      *Pipeline
 	op     *Operation

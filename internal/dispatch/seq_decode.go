@@ -14,9 +14,11 @@ func (r *Request) decodeTimeout(ms uint32) {
 		}
 	}
 	limit := r.p.cfg.MaxWait
-	r.Timeout, r.strict = Timeout(ms, limit), Timeout(ms, limit+forwardGrace) < limit+forwardGrace
+	patience := Timeout(ms, limit+forwardGrace)
+	r.Timeout, r.strict = min(patience, limit), patience < limit+forwardGrace
 }
 
+// decodeKeys sets the keys, each with the default count of 1.
 func (r *Request) decodeKeys(space string, uids []uint64, names []string) error {
 	sp, err := r.prepare(space, len(uids)+len(names))
 	if err != nil {
@@ -25,11 +27,14 @@ func (r *Request) decodeKeys(space string, uids []uint64, names []string) error 
 	if len(uids) > 0 && len(names) > 0 {
 		return invalid("both uids and names: space %q has %ss", sp.Name, sp.Kind)
 	}
-	r.Items = r.Items[:len(uids)]
+	items := r.Items[:len(uids)]
+	r.Items = items
 	for i, uid := range uids {
-		it := &r.Items[i]
-		it.Space = sp
-		if it.Key, err = sp.UID(uid); err != nil {
+		it := &items[i]
+		it.Space, it.N = sp, 1
+		if sp.Kind == terms.KindUID && uid <= min(sp.MaxUID, terms.DenseUIDMax) { // the common case of UID, inlined
+			it.Key.Space, it.Key.Hi = sp.ID, uid
+		} else if it.Key, err = sp.UID(uid); err != nil {
 			return badKey(i, len(uids), err)
 		}
 	}
@@ -38,7 +43,7 @@ func (r *Request) decodeKeys(space string, uids []uint64, names []string) error 
 		if err != nil {
 			return badKey(i, len(names), err)
 		}
-		add(r, sp, key, name)
+		add(r, sp, key, name).N = 1
 	}
 	return nil
 }
@@ -54,10 +59,8 @@ func (r *Request) decodeAlloc(q *seqpb.AllocRequest) error {
 	case len(q.RequestIds) != 0 && len(q.RequestIds) != n:
 		return invalid("%d request ids for %d keys: give one each, or none", len(q.RequestIds), n)
 	}
-	for i := range r.Items {
-		if r.Items[i].N = 1; len(q.Counts) != 0 {
-			r.Items[i].N = q.Counts[i]
-		}
+	for i, n := range q.Counts {
+		r.Items[i].N = n
 	}
 	for i, id := range q.RequestIds {
 		switch len(id) {

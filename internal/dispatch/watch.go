@@ -53,7 +53,7 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 		return err
 	}
 	// A stream must not pin the buffers of an earlier, larger request.
-	r.Items, r.names = append([]Item(nil), r.Items...), nil
+	r.Items, r.names, r.Scratch = append([]Item(nil), r.Items...), nil, nil
 	for i := range r.Items {
 		r.Items[i].Name = append([]byte(nil), r.Items[i].Name...)
 	}
