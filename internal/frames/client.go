@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // connectTimeout is for a server to accept a connection, and again to greet.
@@ -45,7 +47,7 @@ func Dial(addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (
 		return nil, err
 	}
 	return &Client{dial: func() (net.Conn, *under, error) {
-		c, err := net.DialTimeout("tcp", addr, connectTimeout)
+		c, err := tcp.Dial("tcp", addr, connectTimeout)
 		if err != nil || secure == nil {
 			return c, nil, err
 		}

@@ -12,9 +12,6 @@ import (
 	kitex "github.com/cloudwego/kitex/client"
 	"github.com/cloudwego/kitex/pkg/discovery"
 	"github.com/cloudwego/kitex/pkg/proxy"
-	"github.com/cloudwego/kitex/pkg/remote"
-	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2"
-	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/grpc"
 	"github.com/cloudwego/kitex/pkg/rpcinfo"
 	"github.com/cloudwego/kitex/pkg/rpcinfo/remoteinfo"
 	"github.com/cloudwego/kitex/pkg/serviceinfo"
@@ -23,18 +20,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-const (
-	connectTimeout = time.Second
-	// clientKeepalive notices a peer that vanished without a word; Kitex allows no less.
-	clientKeepalive        = 10 * time.Second
-	clientKeepaliveTimeout = 3 * time.Second
-)
+const connectTimeout = time.Second
 
-// link is one address with one connection, opened by the first call and
-// reopened by later ones; all services' clients are built on it.
+// link is one address with its connections, which Kitex pools, opens on demand and
+// reopens; all services' clients are built on it.
 type link struct {
 	addr  string
-	pool  remote.LongConnPool
 	conns conns
 	opts  []kitex.Option
 	token func() string // see Dialer
@@ -80,17 +71,11 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 	}
 	l := &link{addr: addr, conns: conns{tls: d.TLS, admin: admin}, token: d.Token}
 	l.base, l.cancel = context.WithCancel(context.Background())
-	l.pool = nphttp2.NewConnPool("seqsvr", 1, grpc.ConnectOptions{
-		InitialWindowSize:     streamWindowBytes,
-		InitialConnWindowSize: connWindowBytes,
-		KeepaliveParams:       grpc.ClientKeepalive{Time: clientKeepalive, Timeout: clientKeepaliveTimeout},
-	})
 	l.opts = []kitex.Option{
 		kitex.WithDestService("seqsvr"),
 		// By itself Kitex chooses gRPC only for a service with streams.
 		kitex.WithTransportProtocol(kitextransport.GRPC),
 		kitex.WithProxy(fixedAddr{discovery.NewInstance("tcp", addr, discovery.DefaultWeight, nil)}),
-		kitex.WithConnPool(l.pool),
 		kitex.WithDialer(&l.conns),
 		kitex.WithConnectTimeout(connectTimeout),
 		kitex.WithErrorHandler(func(_ context.Context, err error) error { return err }),
@@ -114,7 +99,7 @@ func (l *link) Close() error {
 	l.mu.Lock()
 	l.clients = nil
 	l.mu.Unlock()
-	return l.pool.Close()
+	return nil
 }
 
 func (l *link) begin(method string) error {

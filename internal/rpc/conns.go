@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // conns are the open connections of a link. Kitex closes one that it was told to
@@ -53,7 +54,7 @@ func (s *conns) DialTimeout(network, address string, timeout time.Duration) (net
 }
 
 func (s *conns) connect(network, address string, timeout time.Duration) (net.Conn, error) {
-	c, err := net.DialTimeout(network, address, timeout)
+	c, err := tcp.Dial(network, address, timeout)
 	if err != nil || s.tls == nil {
 		return c, err
 	}

@@ -144,6 +144,8 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		kitex.WithGRPCInitialWindowSize(streamWindowBytes),
 		kitex.WithGRPCInitialConnWindowSize(connWindowBytes),
 		kitex.WithGRPCMaxHeaderListSize(maxHeaderBytes),
+		// Clients may ping at any interval, even between calls. flood.go limits abuse.
+		kitex.WithGRPCKeepaliveEnforcementPolicy(grpc.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
 		// An idle connection keeps no buffers.
 		kitex.WithGRPCReuseWriteBuffer(grpc.ReuseWriteBufferConfig{Enable: true, EnableReuseHTTP2FramerBuffer: true}),
 	)
