@@ -22,9 +22,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A call that is let in may take long; one that is not is refused at once, on a machine
-// that is not too busy.
-const letInAfter, refusedWithin = 700 * time.Millisecond, 20 * time.Second
+// refusedWithin bounds every call, allowed or not. A timeout fails the test.
+const refusedWithin = 20 * time.Second
 
 // logins are nobody, and a user of each role, with their tokens.
 type login struct {
@@ -41,13 +40,6 @@ func (l login) String() string {
 
 // allowed is what the table says.
 func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.role >= r.Role }
-
-func (l login) within(r access.Rule) (context.Context, context.CancelFunc) {
-	if l.allowed(r) {
-		return context.WithTimeout(context.Background(), letInAfter)
-	}
-	return context.WithTimeout(context.Background(), refusedWithin)
-}
 
 // Every call, command and route against every role and nobody, on running processes.
 func TestEveryDoorKeepsTheRules(t *testing.T) {
@@ -87,7 +79,7 @@ func (l login) tryCalls(t *testing.T, p *Processes) {
 			t.Errorf("no node is said to serve %s", name)
 		}
 		for _, addr := range at[service] {
-			ctx, cancel := l.within(rule)
+			ctx, cancel := context.WithTimeout(t.Context(), refusedWithin)
 			refused, err := call(ctx, transport, addr, name, l.token)
 			cancel()
 			if err != nil || refused == l.allowed(rule) {
@@ -127,7 +119,7 @@ var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0,
 // packages are of the services that are not ours.
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
 
-// call answers whether the server refuses the caller, for any other answer, or none in time, lets it in.
+// call reports whether the server refuses the caller. Any other answer means that it let the caller in.
 func call(ctx context.Context, transport http.RoundTripper, addr, name, token string) (refused bool, err error) {
 	body := append([]byte{0, 0, 0, 0, 0}, requests[name]...)
 	binary.BigEndian.PutUint32(body[1:], uint32(len(body)-5))
@@ -142,15 +134,15 @@ func call(ctx context.Context, transport http.RoundTripper, addr, name, token st
 		r.Header.Set("Authorization", "Bearer "+token)
 	}
 	rep, err := transport.RoundTrip(r)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return false, nil
-	}
 	if err != nil {
 		return false, err
 	}
 	defer rep.Body.Close()
 	if rep.Header.Get("Grpc-Status") == "" {
-		_, _ = io.Copy(io.Discard, rep.Body) // until the end, or the time is up
+		// The start of a message, or else the trailers.
+		if _, err := rep.Body.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
+			return false, err
+		}
 	}
 	code := rep.Header.Get("Grpc-Status") + rep.Trailer.Get("Grpc-Status")
 	return code == "16", nil
@@ -187,10 +179,10 @@ func (l login) tryFrames(t *testing.T, addr string) {
 		},
 	} {
 		rule := access.RuleOf(access.RPC, "Seq/"+name)
-		ctx, cancel := l.within(rule)
+		ctx, cancel := context.WithTimeout(t.Context(), refusedWithin)
 		err := call(ctx)
 		cancel()
-		if refused := err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED; refused == l.allowed(rule) {
+		if refused := err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED; refused == l.allowed(rule) || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: %v; the rule is %v", name, err, rule.Role)
 		}
 	}
