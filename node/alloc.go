@@ -45,6 +45,8 @@ type AllocConfig struct {
 	Neighbours      *Neighbours
 	MaxMessageBytes int
 	Pprof           bool
+	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
+	HTTPAllowedHosts []string
 	// Faults lets the console lose AllocSvrs; nil, as everywhere but in `seqsvr dev`: it cannot.
 	Faults httpapi.Faults
 }
@@ -129,12 +131,13 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	}
 	if cfg.HTTP != nil {
 		api := httpapi.New(httpapi.Config{
-			Pipeline: pipeline,
-			Guard:    a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
+			Pipeline: pipeline, AllowedHosts: cfg.HTTPAllowedHosts, Certs: cfg.Certs,
+			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
 		})
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
-			Ready: a.Ready, Collectors: []prometheus.Collector{a.Collector(), pipeline.Metrics()}, Pprof: cfg.Pprof, Addr: cfg.HTTPAddr, Guard: a.Guard(), API: api,
-			TLS: portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
+			Ready: a.Ready, Collectors: []prometheus.Collector{a.Collector(), pipeline.Metrics()}, Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
+			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
+			TLS:   portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
 		}

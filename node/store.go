@@ -32,6 +32,8 @@ type StoreConfig struct {
 	OnRaft          func(net.Addr)
 	MaxMessageBytes int
 	Pprof           bool
+	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
+	HTTPAllowedHosts []string
 	// LogDelay is for tests of slow disks: see raftnode.DelayWrites. Empty: none.
 	LogDelay string
 }
@@ -92,8 +94,9 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	if cfg.HTTP != nil {
 		undo.add(func() { stopNow(s.rpc.Stop) })
 		if s.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
-			Ready: s.Ready, Collectors: []prometheus.Collector{s.Collector()}, Pprof: cfg.Pprof, Addr: cfg.HTTPAddr, Guard: cfg.Guard,
-			TLS: portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
+			Ready: s.Ready, Collectors: []prometheus.Collector{s.Collector()}, Pprof: cfg.Pprof, Guard: cfg.Guard,
+			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
+			TLS:   portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
 		}

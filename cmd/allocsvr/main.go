@@ -71,7 +71,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Restart: restarts.Ask, Logger: log,
 		},
 		RPC: lns[0], Redis: lns[1], HTTP: lns[2], Admin: lns[3], AdminAddr: daemon.Advertised(lns[3], c.AdminAdvertise), Certs: own,
-		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof,
+		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
 	}
 	n, err := node.StartAlloc(cfg)
 	if err != nil {

@@ -46,7 +46,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 			Certs: own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		},
 		Dir: c.Data, RaftListen: c.RaftListen, RPC: lns[0], HTTP: lns[1],
-		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, LogDelay: c.TestLogDelay,
+		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,
 	}
 	for _, p := range c.PeerList {
 		cfg.Peers = append(cfg.Peers, state.StoreNode{ID: p.ID, RaftAddr: p.RaftAddr, RPCAddr: p.RPCAddr, HTTPAddr: p.HTTPAddr})

@@ -171,6 +171,12 @@ func (o *Own) admit(l *loaded, chain []*x509.Certificate, use x509.ExtKeyUsage, 
 	return nil
 }
 
+// Covers reports whether the current certificate is valid for a host name.
+func (o *Own) Covers(host string) bool {
+	leaf := o.current().cert.Leaf
+	return leaf != nil && leaf.VerifyHostname(host) == nil
+}
+
 // ForClients is for ports that anybody may come to. Who shows a certificate must be
 // of this cluster. protocols are those of ALPN.
 func (o *Own) ForClients(protocols ...string) *tls.Config { return o.server(false, protocols) }

@@ -34,9 +34,8 @@ type Config struct {
 	// Collectors are the node's metrics; the process's and Go's are added.
 	Collectors []prometheus.Collector
 	Pprof      bool
-	// Addr is the address that others are told to use; a name in it is one that browsers may call
-	// the node by.
-	Addr string
+	// Hosts are the names under which metrics and profiles are served.
+	Hosts Hosts
 	// Guard says what callers may do; nil: everything.
 	Guard *access.Guard
 	// API serves all other paths, and asks the guard itself; nil for none.
@@ -184,7 +183,7 @@ func routes(cfg Config, reg *prometheus.Registry) []route {
 			}
 			fmt.Fprintln(w, "ok")
 		}},
-		{"GET /metrics", byItsName(cfg.Addr, promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4}).ServeHTTP)},
+		{"GET /metrics", cfg.Hosts.guard(promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4}).ServeHTTP)},
 		{"GET /version", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			_ = json.NewEncoder(w).Encode(buildinfo.Get())
@@ -195,7 +194,7 @@ func routes(cfg Config, reg *prometheus.Registry) []route {
 			{"/debug/pprof/", pprof.Index}, {"/debug/pprof/cmdline", pprof.Cmdline}, {"/debug/pprof/profile", pprof.Profile},
 			{"/debug/pprof/symbol", pprof.Symbol}, {"/debug/pprof/trace", pprof.Trace},
 		} {
-			all = append(all, route{r.pattern, byItsName(cfg.Addr, r.serve)})
+			all = append(all, route{r.pattern, cfg.Hosts.guard(r.serve)})
 		}
 	}
 	return all

@@ -101,7 +101,7 @@ func TestAMetricTwiceIsRefused(t *testing.T) {
 
 // A page whose name resolves to the node would read them.
 func TestStrangersWebPagesReadNoMetrics(t *testing.T) {
-	h, err := Handler(Config{Pprof: true, Addr: "seq1.example.com:7180"})
+	h, err := Handler(Config{Pprof: true, Hosts: Hosts{Advertised: "seq1.example.com:7180"}})
 	if err != nil {
 		t.Fatal(err)
 	}

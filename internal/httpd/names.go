@@ -6,23 +6,44 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
 // reserved are ends of names that nobody can register in the public DNS.
 var reserved = []string{"localhost", "local", "internal", "svc"}
 
-// StrangeName is the name that a request calls the node by, if that may be a stranger's; else "".
-//
-// A web page can have its own name resolve to a node's address. Then a browser takes the node for
-// the page's own server, and lets the page read all answers. So a name counts only if
-// it is the node's, or one that no stranger can own.
-func StrangeName(r *http.Request, advertised string) string {
+// Hosts are the names by which clients may call a node, besides IP addresses and names that
+// cannot be registered. Refusing all others prevents DNS rebinding, in which a web page points
+// its own name at the node in order to read the responses.
+type Hosts struct {
+	// Advertised is the node's HOST:PORT.
+	Advertised string
+	// Allowed has names, and patterns such as *.example.com for all subdomains.
+	Allowed []string
+	// Certs allows the names in the node's current certificate; nil for none.
+	Certs *certs.Own
+}
+
+// HostRemedy says what to do when Check fails.
+const HostRemedy = "add it to http_allowed_hosts or to the node's certificate, or use an IP address"
+
+// Check returns an error unless the request's Host is allowed.
+func (h Hosts) Check(r *http.Request) error {
 	host := hostname(r.Host)
-	labels := strings.Split(host, ".")
-	if host == hostname(advertised) || net.ParseIP(host) != nil || len(labels) == 1 || slices.Contains(reserved, labels[len(labels)-1]) {
-		return ""
+	dot := strings.LastIndexByte(host, '.')
+	if dot < 0 || host == hostname(h.Advertised) || net.ParseIP(host) != nil || slices.Contains(reserved, host[dot+1:]) {
+		return nil
 	}
-	return host
+	for _, allowed := range h.Allowed {
+		if allowed = hostname(allowed); host == allowed || strings.HasPrefix(allowed, "*.") && strings.HasSuffix(host, allowed[1:]) {
+			return nil
+		}
+	}
+	if h.Certs != nil && h.Certs.Covers(host) {
+		return nil
+	}
+	return fmt.Errorf("host name %q is not allowed", host)
 }
 
 func hostname(addr string) string {
@@ -33,13 +54,13 @@ func hostname(addr string) string {
 	return strings.TrimSuffix(strings.ToLower(host), ".")
 }
 
-// byItsName serves h only to whoever calls the node by a name of its own.
-func byItsName(advertised string, h http.HandlerFunc) http.HandlerFunc {
+// guard serves only requests that pass Check.
+func (h Hosts) guard(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if name := StrangeName(r, advertised); name != "" {
-			http.Error(w, fmt.Sprintf("this node does not go by the name %s: call it by its address, or give it the name with http_advertise", name), http.StatusForbidden)
+		if err := h.Check(r); err != nil {
+			http.Error(w, err.Error()+": "+HostRemedy, http.StatusForbidden)
 			return
 		}
-		h(w, r)
+		serve(w, r)
 	}
 }

@@ -34,6 +34,7 @@ type AllocSvr struct {
 	StopLinger, StopTimeout     time.Duration
 	MaxMessageBytes             int
 	Pprof                       bool
+	HTTPAllowedHosts            []string
 	Steps                       Steps
 	Requests                    Requests
 	Spaces                      []string
@@ -74,6 +75,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.StopLinger, "stop-linger", 200*time.Millisecond, "how long a stop goes on telling callers where to go")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 25*time.Second, "how long handing everything back may take in a stop")
 	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "largest message that is accepted")
+	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	c.Security.declare(fs)
 	c.Log.declare(fs)
@@ -97,6 +99,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }
 	add(checkName(k, "cluster", c.Cluster)...)
+	add(checkAllowedHosts(k, c.HTTPAllowedHosts)...)
 	add(checkName(k, "node", c.Node)...)
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)

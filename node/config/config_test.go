@@ -72,6 +72,8 @@ func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
 	}{
 		"unknown key":     {&AllocSvr{}, goodAlloc + "stpe: 5\n", nil, nil, []string{`FILE:3: unknown key "stpe": did you mean "step"?`}},
 		"key like a flag": {&AllocSvr{}, goodAlloc + "max-n: 5\n", nil, nil, []string{`FILE:3: unknown key "max-n"`, `"max_n"`}},
+		"URL as host":     {&AllocSvr{}, goodAlloc + "http_allowed_hosts: [seq.chat, 'http://a.b']\n", nil, nil, []string{"FILE:3", `"http://a.b"`, "without scheme"}},
+		"every host":      {&StoreSvr{}, goodStore, nil, []string{"--http-allowed-hosts=*"}, []string{`"*"`, "*.example.com"}},
 		"twice":           {&AllocSvr{}, goodAlloc + "step: 5\nstep: 6\n", nil, nil, []string{"step", "FILE:4", "line 3"}},
 		"bad duration":    {&AllocSvr{}, goodAlloc + "stop_linger: 5\n", nil, nil, []string{`FILE:3: stop_linger: "5" is no duration`}},
 		"bad duration in env": {&AllocSvr{}, goodAlloc, map[string]string{"SEQ_STOP_LINGER": "soon"}, nil,

@@ -33,6 +33,7 @@ type StoreSvr struct {
 	BackupKeep                         int
 	MaxMessageBytes                    int
 	Pprof                              bool
+	HTTPAllowedHosts                   []string
 	TestLogDelay                       string
 	Security                           Security
 	Log                                Log
@@ -77,6 +78,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.BackupEvery, "backup-every", time.Hour, "how often a backup is made")
 	fs.IntVar(&c.BackupKeep, "backup-keep", 5, "how many of this node's backups are kept")
 	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "largest message that is accepted")
+	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	fs.StringVar(&c.TestLogDelay, "test-log-delay", "", "for tests of slow disks only, never in production: each write to the Raft log takes longer by the duration in this file, e.g. 2s")
 	c.Security.declare(fs)
@@ -99,6 +101,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }
 	add(checkName(k, "cluster", c.Cluster)...)
+	add(checkAllowedHosts(k, c.HTTPAllowedHosts)...)
 	add(checkName(k, "set", c.Set)...)
 	add(checkName(k, "node", c.Node)...)
 	if c.Data == "" {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -32,6 +33,9 @@ type Config struct {
 	// HTTPAddr is the address that others are told to use; a name in it is one that
 	// browsers may call the node by.
 	HTTPAddr string
+	// AllowedHosts and the names in Certs, which may be nil, are accepted too.
+	AllowedHosts []string
+	Certs        *certs.Own
 	// Dialer reaches the nodes that administration asks.
 	Dialer rpc.Dialer
 	// Faults lets the console lose nodes, and opens it with the view to try that in; nil: it cannot.
@@ -130,7 +134,7 @@ func (a *API) handle(pattern string, serve http.HandlerFunc) {
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if p := foreign(r, a.cfg.HTTPAddr); p != nil {
+	if p := foreign(r, httpd.Hosts{Advertised: a.cfg.HTTPAddr, Allowed: a.cfg.AllowedHosts, Certs: a.cfg.Certs}); p != nil {
 		writeProblem(w, p)
 		return
 	}

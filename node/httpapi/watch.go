@@ -31,7 +31,7 @@ func (a *API) watch(x *exchange) (any, error) {
 	default:
 		return nil, &problem{
 			Status: http.StatusTooManyRequests, Kind: kindText(client.KindBusy),
-			Detail: fmt.Sprintf("this node has %d watches, as many as it takes", watchesMax), Remedy: "watch several keys with one, or ask another node",
+			Detail: fmt.Sprintf("this node has reached its limit of %d watch streams", watchesMax), Remedy: "watch several keys in one stream, or use another node",
 		}
 	}
 	s := &eventStream{exchange: x, keys: keys}
