@@ -39,6 +39,8 @@ type AllocConfig struct {
 	// If nil, it does so when all listeners are on loopback.
 	AdminOnRPC    *bool
 	RedisPassword string
+	// RedisDatabases maps Redis database numbers to the names of their spaces.
+	RedisDatabases map[int][]string
 	// Certs secure all ports and connections; nil: they are plain.
 	Certs *certs.Own
 	// Neighbours are the AllocSvrs of this process; nil for none.
@@ -122,7 +124,7 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	if cfg.Redis != nil {
 		if a.redis, err = redis.Serve(cfg.Redis, redis.Config{
 			TLS: portTLS(cfg.Certs), Guard: a.Guard(),
-			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword,
+			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword, Databases: cfg.RedisDatabases,
 			Version: cfg.Version, Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err

@@ -78,14 +78,16 @@ var askPool, readPool sync.Pool
 func (a localAdapter) Alloc(r *dispatch.Request) error {
 	runPending(r, &askPool, a.local.AllocReady, a.local.AllocEach,
 		func(it *dispatch.Item) allocsvr.Ask { return allocsvr.Ask{Key: it.Key, N: it.N} },
-		func(ask *allocsvr.Ask) (terms.Seq, error) { return ask.Prev() + terms.Seq(ask.Count), ask.Err })
+		func(ask *allocsvr.Ask) allocsvr.Read {
+			return allocsvr.Read{Value: ask.Prev() + terms.Seq(ask.Count), Err: ask.Err}
+		})
 	return nil
 }
 
 func (a localAdapter) Current(r *dispatch.Request) error {
 	runPending(r, &readPool, a.local.CurrentReady, a.local.CurrentEach,
 		func(it *dispatch.Item) allocsvr.Read { return allocsvr.Read{Key: it.Key} },
-		func(read *allocsvr.Read) (terms.Seq, error) { return read.Value, read.Err })
+		func(read *allocsvr.Read) allocsvr.Read { return *read })
 	return nil
 }
 
@@ -94,7 +96,7 @@ func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
 // runPending passes the pending items to each if the request can wait, and to ready if not.
 func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
-	convert func(*dispatch.Item) T, result func(*T) (terms.Seq, error),
+	convert func(*dispatch.Item) T, result func(*T) allocsvr.Read,
 ) {
 	buf, _ := pool.Get().(*[]T)
 	if buf == nil {
@@ -116,9 +118,9 @@ func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int
 	}
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() {
-			if value, err := result(&list[0]); !errors.Is(err, allocsvr.ErrWouldWait) {
-				it.Value = value
-				it.Finish(err)
+			if res := result(&list[0]); !errors.Is(res.Err, allocsvr.ErrWouldWait) {
+				it.Value, it.Presence = res.Value, res.Presence
+				it.Finish(res.Err)
 			}
 			list = list[1:]
 		}
@@ -146,15 +148,16 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
+// Advance reads first: Forward does not report the previous value, and cannot seed with 0.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
-	to := make([]Advance, len(items))
-	for i, it := range items {
-		to[i] = Advance{Space: it.Space.Name, Key: it.Text(), To: int64(it.To), IfNone: it.IfNone}
-	}
-	a.forward.Advance(ctx, to)
-	for i, it := range items {
-		// Forward does not report the previous value of a counter that it raised.
-		if it.Value, it.Err = terms.Seq(to[i].Value), to[i].Err; !to[i].Raised {
+	forwardCalls(ctx, a.forward.Current, items)
+	for _, it := range items {
+		if it.Before, it.Presence = it.Value, 0; it.Err != nil || it.To == 0 {
+			continue
+		}
+		to := []Advance{{Space: it.Space.Name, Key: it.Text(), To: int64(it.To), IfNone: it.IfNone}}
+		a.forward.Advance(ctx, to)
+		if it.Value, it.Err = terms.Seq(to[0].Value), to[0].Err; !to[0].Raised {
 			it.Before = it.Value
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // client is a peer as its commands see it, whichever front it came through. It is
@@ -21,7 +22,8 @@ type client struct {
 	// who has logged in; what they may do can change at any time.
 	who    *access.Login
 	resp   int // 2 or 3
-	space  int // index among the spaces
+	space  int // the database number
+	db     rediskey.Database
 	name   string
 	tx     transaction
 	parser parser

@@ -23,6 +23,8 @@ type command struct {
 	op *dispatch.Operation
 	// refused says why the command is never carried out.
 	refused string
+	// refuses, if set, says why it is not carried out with these arguments.
+	refuses func(args [][]byte) string
 }
 
 type kind uint16
@@ -43,6 +45,8 @@ const (
 	// keyed: its first argument is a key. keys: all of them are.
 	keyed
 	keys
+	// paired: it ends with any number of keys or fields, each with a value.
+	paired
 )
 
 var commands map[string]*command
@@ -55,17 +59,40 @@ const (
 )
 
 func init() {
+	seed := setting{ifAbsent: true, reply: replyApplied}.pairs
 	commands = map[string]*command{
-		"INCR":   {run: incr, least: 1, most: 1, kind: batched | writes | keyed},
-		"INCRBY": {run: incrBy, least: 2, most: 2, kind: batched | writes | keyed},
-		"GET":    {run: read(answerValue), least: 1, most: 1, kind: reads | keyed},
-		"MGET":   {run: read(answerValues), least: 1, most: -1, kind: reads | keys},
-		"EXISTS": {run: read(answerCount), least: 1, most: -1, kind: reads | keys},
-		"TYPE":   {run: read(answerType), least: 1, most: 1, kind: reads | keyed},
-		"TTL":    {run: read(answerTTL), least: 1, most: 1, kind: reads | keyed},
-		"PTTL":   {run: read(answerTTL), least: 1, most: 1, kind: reads | keyed},
+		"INCR":        {run: incr, least: 1, most: 1, kind: batched | writes | keyed},
+		"INCRBY":      {run: onKeys(incrBy), least: 2, most: 2, kind: batched | writes | keyed},
+		"DECRBY":      {run: decrBy, refuses: decrements, least: 2, most: 2, kind: batched | writes | keyed},
+		"INCRBYFLOAT": {run: onKeys(incrByFloat), least: 2, most: 2, kind: writes | keyed},
+		"EVAL":        {run: eval, refuses: unknownScript, least: 2, most: -1, kind: writes},
+
+		"GET":    {run: onKeys(get), least: 1, most: 1, kind: reads | keyed},
+		"GETEX":  {run: getExpiring, least: 1, most: 3, kind: reads | keyed},
+		"MGET":   {run: onKeys(read(answerValues)), least: 1, most: -1, kind: reads | keys},
+		"EXISTS": {run: onKeys(read(answerCount)), least: 1, most: -1, kind: reads | keys},
+		"STRLEN": {run: onKeys(read(answerLength)), least: 1, most: 1, kind: reads | keyed},
+		"TYPE":   {run: onKeys(read(answerType)), least: 1, most: 1, kind: reads | keyed},
+		"TTL":    {run: onKeys(read(answerTTL)), least: 1, most: 1, kind: reads | keyed},
+		"PTTL":   {run: onKeys(read(answerTTL)), least: 1, most: 1, kind: reads | keyed},
+
 		"SET":    {run: setTo, least: 2, most: -1, kind: writes | keyed},
-		"SETNX":  {run: setNX, least: 2, most: 2, kind: writes | keyed},
+		"SETEX":  {run: setExpiring, least: 3, most: 3, kind: writes | keyed},
+		"PSETEX": {run: setExpiring, least: 3, most: 3, kind: writes | keyed},
+		"SETNX":  {run: onKeys(seed), least: 2, most: 2, kind: writes | keyed},
+		"GETSET": {run: onKeys(setting{reply: replyPrevious}.pairs), least: 2, most: 2, kind: writes | keyed},
+		"MSET":   {run: onKeys(setting{}.pairs), least: 2, most: -1, kind: writes | keys | paired},
+		"MSETNX": {run: onKeys(seed), least: 2, most: -1, kind: writes | keys | paired},
+
+		"HINCRBY":      {run: onFields(incrBy), least: 3, most: 3, kind: batched | writes | keyed},
+		"HINCRBYFLOAT": {run: onFields(incrByFloat), least: 3, most: 3, kind: writes | keyed},
+		"HGET":         {run: onFields(get), least: 2, most: 2, kind: reads | keyed},
+		"HMGET":        {run: onFields(read(answerValues)), least: 2, most: -1, kind: reads | keyed},
+		"HEXISTS":      {run: onFields(read(answerCount)), least: 2, most: 2, kind: reads | keyed},
+		"HSTRLEN":      {run: onFields(read(answerLength)), least: 2, most: 2, kind: reads | keyed},
+		"HSET":         {run: onFields(setting{reply: replyCreated}.pairs), least: 3, most: -1, kind: writes | keyed | paired},
+		"HMSET":        {run: onFields(setting{}.pairs), least: 3, most: -1, kind: writes | keyed | paired},
+		"HSETNX":       {run: onFields(seed), least: 3, most: 3, kind: writes | keyed},
 
 		"EXPIRE":    {run: now(expire), least: 2, most: 3, kind: writes | keyed},
 		"PEXPIRE":   {run: now(expire), least: 2, most: 3, kind: writes | keyed},
@@ -78,6 +105,9 @@ func init() {
 		"DISCARD": {run: now(discard), kind: atOnce},
 		"WATCH":   {run: now(watch), least: 1, most: -1, kind: atOnce | keys},
 		"UNWATCH": {run: now(unwatch)},
+
+		"READONLY":  {run: now(acknowledge)},
+		"READWRITE": {run: now(acknowledge)},
 
 		"PING":    {run: now(ping), most: 1},
 		"ECHO":    {run: now(func(c *client, a [][]byte) { c.t.w.bulk(a[0]) }), least: 1, most: 1},
@@ -96,7 +126,6 @@ func init() {
 		"HOST:": {run: hangUp, most: -1, kind: open | atOnce},
 
 		"DECR":     {refused: neverBack},
-		"DECRBY":   {refused: neverBack},
 		"DEL":      {refused: neverRemoved},
 		"UNLINK":   {refused: neverRemoved},
 		"GETDEL":   {refused: neverRemoved},
@@ -105,7 +134,12 @@ func init() {
 		"FLUSHALL": {refused: neverRemoved},
 		"KEYS":     {refused: notListed},
 		"SCAN":     {refused: notListed},
-		"EVAL":     {refused: noScripts},
+		"HDEL":     {refused: neverRemoved},
+		"HGETALL":  {refused: notListed},
+		"HKEYS":    {refused: notListed},
+		"HVALS":    {refused: notListed},
+		"HLEN":     {refused: notListed},
+		"HSCAN":    {refused: notListed},
 		"EVALSHA":  {refused: noScripts},
 		"SCRIPT":   {refused: noScripts},
 	}
@@ -145,12 +179,17 @@ func (c *client) find(args [][]byte) (cmd *command, reason string) {
 		return nil, fmt.Sprintf("ERR unknown command '%s'", printable(args[0]))
 	case cmd.refused != "":
 		return nil, fmt.Sprintf("ERR %s is refused: %s", string(name), cmd.refused)
-	case given < cmd.least || cmd.most >= 0 && given > cmd.most:
+	case given < cmd.least || cmd.most >= 0 && given > cmd.most || cmd.kind&paired != 0 && (given-cmd.least)%2 != 0:
 		return nil, fmt.Sprintf("ERR wrong number of arguments for '%s' command", strings.ToLower(string(name)))
 	case !c.authed && cmd.kind&open == 0:
 		return nil, noAuth
 	}
-	return cmd, c.denied(cmd.rule)
+	if reason = c.denied(cmd.rule); reason == "" && cmd.refuses != nil {
+		if why := cmd.refuses(args[1:]); why != "" {
+			return nil, fmt.Sprintf("ERR %s is refused: %s", string(name), why)
+		}
+	}
+	return cmd, reason
 }
 
 const (

@@ -79,12 +79,13 @@ func TestWhatCannotBeDoneIsAnErrorWithAReason(t *testing.T) {
 			args []any
 			want string
 		}{
-			{[]any{"INCR", ""}, "ERR invalid key"},
-			{[]any{"INCR", "4294967296"}, "ERR invalid key"},
-			{[]any{"INCR", "18446744073709551615"}, "ERR invalid key: uid 18446744073709551615 is outside [0, 4294967295]"},
-			{[]any{"MGET", "1", "\xff"}, "ERR invalid key"},
-			{[]any{"INCRBY", "1", "0"}, "ERR increment must be 1 or more"},
-			{[]any{"INCRBY", "1", "-5"}, "ERR increment must be 1 or more"},
+			{[]any{"MSET", "a", "1", "b"}, "ERR wrong number of arguments"},
+			{[]any{"MSET", "a", "1", "b", "x"}, "ERR value is not an integer"},
+			{[]any{"GETEX", "a", "EX"}, "ERR syntax error"},
+			{[]any{"DECRBY", "a", ""}, "ERR DECRBY is refused"},
+			{[]any{"INCRBYFLOAT", "a", "nan"}, "ERR value is not an integer"},
+			{[]any{"EVAL", "return redis.call('INCRBY', KEYS[1], ARGV[1])", "1", "666", "1"}, "LOADING busy: too many  +requests"},
+			{[]any{"INCRBY", "1", "-5"}, "ERR increment must not be negative"},
 			{[]any{"INCRBY", "1", "x"}, "ERR value is not an integer"},
 			{[]any{"INCRBY", "1", "1e3"}, "ERR value is not an integer"},
 			{[]any{"INCRBY", "1", "9223372036854775807"}, "ERR increment is too large"},
@@ -95,7 +96,7 @@ func TestWhatCannotBeDoneIsAnErrorWithAReason(t *testing.T) {
 			{[]any{"INCR", "1", "2"}, "ERR wrong number of arguments"},
 			{[]any{"a\r\n+OK", "2"}, `ERR unknown command 'a\r\n+OK'`},
 			{[]any{strings.Repeat("x", 100)}, "ERR unknown command"},
-			{[]any{"HSET", "1", "2", "3"}, "ERR unknown command 'HSET'"},
+			{[]any{"LPUSH", "1", "2", "3"}, "ERR unknown command 'LPUSH'"},
 			{[]any{"DEL", "1"}, "ERR DEL is refused: a counter is never removed"},
 			{[]any{"decr", "1"}, "ERR DECR is refused: numbers are never taken back"},
 			{[]any{"FLUSHALL"}, "ERR FLUSHALL is refused: a counter is never removed"},
@@ -104,7 +105,7 @@ func TestWhatCannotBeDoneIsAnErrorWithAReason(t *testing.T) {
 			{[]any{"CONFIG", "SET", "save", "x"}, "ERR only CONFIG GET is served"},
 			{[]any{"CLIENT", "TRACKING", "ON"}, "ERR numbers are not tracked"},
 			{[]any{"CLIENT", "CACHING", "YES"}, "ERR unknown subcommand"},
-			{[]any{"SELECT", "x"}, "ERR DB index"},
+			{[]any{"SELECT", "x"}, "ERR value is not an integer"},
 			{[]any{"AUTH", "x"}, "ERR Client sent AUTH, but no password is set"},
 			{[]any{"HELLO", "4"}, "NOPROTO"},
 			{[]any{"CLIENT", "KILL", "x"}, "ERR unknown subcommand"},
@@ -164,14 +165,14 @@ func TestAMixedPipelineIsAnsweredInOrder(t *testing.T) {
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)
 		c := raw(t, s)
-		_, _ = io.WriteString(c, "INCR 1\r\nINCR 5000\r\nINCR 4294967296\r\nINCR 1\r\nGET 1\r\nMGET 1 5000 2\r\nINCRBY 1 10\r\nINCRBY 1 0\r\n"+
+		_, _ = io.WriteString(c, "INCR 1\r\nINCR 5000\r\nINCRBY 1 x\r\nINCR 1\r\nGET 1\r\nMGET 1 5000 2\r\nINCRBY 1 10\r\nINCRBY 1 -1\r\n"+
 			"INCR 4294967295\r\nINCR 2\r\nFOO\r\nINCR 1 2\r\nINCR 1\r\nSELECT 1\r\nINCR 1\r\nINCR 1\r\nquit\r\n")
 		got, err := io.ReadAll(c)
 		if err != nil {
 			t.Fatal(err)
 		}
 		want := []string{
-			":1", ":1000001", "-ERR invalid key", ":2", "$1", "2", "*3", "$1", "2", "$2", "77", "$-1", ":12", "-ERR increment must",
+			":1", ":1000001", "-ERR value is not", ":2", "$1", "2", "*3", "$1", "2", "$2", "77", "$-1", ":12", "-ERR increment must",
 			"-TRYAGAIN", ":1", "-ERR unknown", "-ERR wrong number", ":13", "+OK", ":1", ":2", "+OK",
 		}
 		lines := strings.Split(strings.TrimSuffix(string(got), "\r\n"), "\r\n")

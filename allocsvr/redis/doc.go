@@ -5,7 +5,7 @@
 //
 // INCRBY key n allocates n consecutive numbers and answers the last of them, as
 // Redis would; the caller's are the n up to it. Database 0 takes uids and names
-// (counters.go). Commands only decode and encode: package dispatch admits, runs and forwards them.
+// (keys.go). Commands only decode and encode: package dispatch admits, runs and forwards them.
 //
 // The commands know a client, not its connection. Two fronts serve clients:
 //

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"crypto/sha1"
 	"crypto/subtle"
 	"encoding/hex"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // What clients say on connecting, before they come to counters.
@@ -26,16 +28,25 @@ func ping(c *client, a [][]byte) {
 
 func selectSpace(c *client, a [][]byte) {
 	n, err := strconv.Atoi(string(a[0]))
-	if spaces := c.s.cfg.Spaces(); err != nil || n < 0 || n >= len(spaces) {
-		var names []string
-		for i, s := range spaces {
-			names = append(names, fmt.Sprintf("%d is %s", i, s.Name))
-		}
-		c.t.w.error("ERR DB index is out of range: " + strings.Join(names, ", "))
-		return
+	if err != nil {
+		c.t.w.error(notInteger)
+	} else if err := c.useDatabase(n); err != nil {
+		c.fail(err)
+	} else {
+		c.t.w.simple("OK")
 	}
-	c.space = n
-	c.t.w.simple("OK")
+}
+
+// acknowledge answers READONLY and READWRITE: every node serves both reads and writes.
+func acknowledge(c *client, _ [][]byte) { c.t.w.simple("OK") }
+
+// databases is one more than the highest database number.
+func (s *Server) databases() int {
+	count := len(s.cfg.Spaces())
+	for n := range s.cfg.Databases {
+		count = max(count, n+1)
+	}
+	return count
 }
 
 func auth(c *client, a [][]byte) {
@@ -226,7 +237,11 @@ func (c *client) describe(name string, cmd *command) {
 	}
 	c.t.w.int(first)
 	c.t.w.int(last)
-	c.t.w.int(min(first, 1))
+	step := min(first, 1)
+	if last < 0 && cmd.kind&paired != 0 {
+		step = 2
+	}
+	c.t.w.int(step)
 }
 
 // configGet answers what programs ask for before they trust a server.
@@ -238,7 +253,8 @@ func configGet(c *client, a [][]byte) {
 	var found []string
 	for _, s := range [][2]string{
 		{"appendonly", "yes"},
-		{"databases", strconv.Itoa(len(c.s.cfg.Spaces()))},
+		{"databases", strconv.Itoa(c.s.databases())},
+		{rediskey.ConfigName, c.s.cfg.Databases.String()},
 		{"maxclients", strconv.Itoa(c.s.cfg.MaxConns)},
 		{"maxmemory", "0"},
 		{"save", ""},
@@ -271,8 +287,15 @@ func info(c *client, _ [][]byte) {
 	fmt.Fprintf(&b, "# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nseqsvr_version:%s\r\n", redisVersion, c.s.cfg.Version)
 	b.WriteString("\r\n# Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n")
 	b.WriteString("\r\n# Cluster\r\ncluster_enabled:1\r\n\r\n# Spaces\r\n")
-	for i, s := range c.s.cfg.Spaces() {
-		fmt.Fprintf(&b, "db%d:name=%s,kind=%s\r\n", i, s.Name, s.Kind)
+	spaces := c.s.cfg.Spaces()
+	for i := range c.s.databases() {
+		if i >= len(spaces) && c.s.cfg.Databases[i] == nil {
+			continue
+		}
+		if db, err := c.s.cfg.Databases.Select(i, spaces); err == nil {
+			s := cmp.Or(db.UIDs, db.Names)
+			fmt.Fprintf(&b, "db%d:name=%s,kind=%s\r\n", i, s.Name, s.Kind)
+		}
 	}
 	c.t.w.text(b.String())
 }

@@ -8,8 +8,14 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
+
+func (c *client) key(text []byte) (*terms.Space, terms.Key, error) {
+	counter, err := c.counter(scope{}, text)
+	return counter.Space, counter.Key, err
+}
 
 func TestDatabase0TakesEveryKey(t *testing.T) {
 	spaces := terms.DefaultSpaces()
@@ -20,7 +26,6 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 		}
 		return k
 	}
-	const outside = "is outside [0, 4294967295]"
 	for text, c := range map[string]struct {
 		in0, in1 terms.Key
 		refused  string // on database 0
@@ -28,8 +33,8 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 		"0":                    {in0: terms.Key{Space: 1}},
 		"42":                   {in0: terms.Key{Space: 1, Hi: 42}},
 		"4294967295":           {in0: terms.Key{Space: 1, Hi: 4294967295}},
-		"4294967296":           {refused: outside},
-		"18446744073709551615": {refused: outside},
+		"4294967296":           {in0: name("4294967296")},
+		"18446744073709551615": {in0: name("18446744073709551615")},
 		"18446744073709551616": {in0: name("18446744073709551616")},
 		"99999999999999999999": {in0: name("99999999999999999999")},
 		"042":                  {in0: name("042")},
@@ -39,7 +44,7 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 		"1.5":                  {in0: name("1.5")},
 		" 1":                   {in0: name(" 1")},
 		"im:seq:channel:7":     {in0: name("im:seq:channel:7")},
-		"":                     {refused: "empty name"},
+		"":                     {in0: name(string(rediskey.Name(nil)))},
 	} {
 		c0 := &client{s: &Server{cfg: Config{Spaces: terms.DefaultSpaces}}}
 		_, k, err := c0.key([]byte(text))
@@ -69,7 +74,7 @@ func FuzzDecimal(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		want, err := strconv.ParseUint(s, 10, 64)
 		common := err == nil && strconv.FormatUint(want, 10) == s
-		if n, ok := decimal([]byte(s)); ok != common || ok && n != want {
+		if n, ok := rediskey.Decimal([]byte(s)); ok != common || ok && n != want {
 			t.Errorf("%q is %d, %v", s, n, ok)
 		}
 	})

@@ -95,10 +95,10 @@ func (h *byHand) want(want string) {
 
 // Warm and cold keys, those of another node, refusals, arrays and lines.
 const medley = "*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n" + "*2\r\n$4\r\nINCR\r\n$3\r\n650\r\n" + "INCR 5000\r\n" + "\r\n" + "*0\r\n" +
-	"*3\r\n$6\r\nINCRBY\r\n$3\r\n650\r\n$2\r\n10\r\n" + "INCR 4294967296\r\n" + "*4\r\n$4\r\nMGET\r\n$1\r\n1\r\n$4\r\n5000\r\n$3\r\n650\r\n" +
+	"*3\r\n$6\r\nINCRBY\r\n$3\r\n650\r\n$2\r\n10\r\n" + "INCRBY 1 x\r\n" + "*4\r\n$4\r\nMGET\r\n$1\r\n1\r\n$4\r\n5000\r\n$3\r\n650\r\n" +
 	"GET 650\r\n" + "FOO\r\n" + "*2\r\n$4\r\nECHO\r\n$3\r\n\r\n*\r\n" + "incr 650\r\nPING\r\n"
 
-const medleyReplies = ":1\r\n:1\r\n:1000001\r\n:11\r\n-ERR invalid key: uid 4294967296 is outside [0, 4294967295]\r\n" +
+const medleyReplies = ":1\r\n:1\r\n:1000001\r\n:11\r\n-ERR value is not an integer or out of range\r\n" +
 	"*3\r\n$1\r\n1\r\n$2\r\n77\r\n$2\r\n11\r\n$2\r\n11\r\n-ERR unknown command 'FOO'\r\n$3\r\n\r\n*\r\n:12\r\n+PONG\r\n"
 
 func TestCommandsMayArriveInAnyPieces(t *testing.T) {

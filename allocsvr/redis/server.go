@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/crowd"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -33,6 +34,8 @@ type Config struct {
 	Forward  Forward
 	// Spaces are the cluster's, by id; none while they are not known yet.
 	Spaces func() []terms.Space
+	// Databases maps database numbers to the names of their spaces, where the default does not fit.
+	Databases rediskey.Databases
 	// Node is this one's ID; Nodes are all that serve, so that clients of a Redis
 	// cluster find another one when theirs is gone. nil: only this one.
 	Node  string

@@ -52,7 +52,7 @@ func TestSetRaisesAndNeverLowers(t *testing.T) {
 			{"SET room:4 9 EX", "-ERR syntax error"},
 			{"SET room:4 9 EX soon", "-ERR value is not an integer or out of range"},
 			{"SET room:4 9 FOO", "-ERR syntax error"},
-			{"SET 4294967296 9", "-ERR invalid key"},
+			{"SET 4294967296 9", "+OK"},
 			{"SET 4294967295 9", "-TRYAGAIN"},
 			{"GET room:4", "$1 8"},
 			{"SET room:4 0", "-ERR the counter is at 8 already"},

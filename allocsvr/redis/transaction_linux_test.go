@@ -34,8 +34,8 @@ func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
 				"-EXECABORT Transaction discarded because of previous errors.\r\n+OK\r\n" + queued + "*1\r\n:1\r\n", map[uint64]int{1: 1},
 		},
 		"an error of one command": {
-			"MULTI\r\nINCR 1\r\nINCRBY 1 0\r\nINCR 1\r\nUNWATCH\r\nEXEC\r\n",
-			"+OK\r\n" + strings.Repeat(queued, 4) + "*4\r\n:1\r\n-ERR increment must be 1 or more: numbers are never taken back\r\n:2\r\n+OK\r\n", map[uint64]int{1: 2},
+			"MULTI\r\nINCR 1\r\nINCRBY 1 -1\r\nINCR 1\r\nUNWATCH\r\nEXEC\r\n",
+			"+OK\r\n" + strings.Repeat(queued, 4) + "*4\r\n:1\r\n-ERR increment must not be negative: numbers are never taken back\r\n:2\r\n+OK\r\n", map[uint64]int{1: 2},
 		},
 		"one in another": {"MULTI\r\nMULTI\r\nINCR 1\r\nEXEC\r\n", "+OK\r\n-ERR MULTI calls can not be nested\r\n" + queued + "*1\r\n:1\r\n", map[uint64]int{1: 1}},
 		"none begun":     {"EXEC\r\nDISCARD\r\n", "-ERR EXEC without MULTI\r\n-ERR DISCARD without MULTI\r\n", nil},

@@ -72,6 +72,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 		},
 		RPC: lns[0], Redis: lns[1], HTTP: lns[2], Admin: lns[3], AdminAddr: daemon.Advertised(lns[3], c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
+		RedisDatabases: c.RedisDatabases,
 	}
 	n, err := node.StartAlloc(cfg)
 	if err != nil {

@@ -17,7 +17,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -30,6 +32,7 @@ type devFlags struct {
 	steps                     config.Steps
 	logLevel                  string
 	insecure                  bool
+	redisDatabases            []string
 }
 
 const (
@@ -71,6 +74,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.listen, "listen", "127.0.0.1:7100", "HOST:PORT for clients (the SDK and gRPC) and seqctl")
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
 	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT of the admin HTTP server; empty for none")
+	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
 	fs.IntVar(&f.stores, "stores", 3, "number of StoreSvrs of each Set")
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")
 	fs.IntVar(&f.sets, "sets", 1, "number of Sets; the first one, s1, owns everything at first")
@@ -129,6 +133,10 @@ func (f *devFlags) check() error {
 }
 
 func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err error) {
+	databases, err := rediskey.ParseDatabases(f.redisDatabases)
+	if err != nil {
+		return cli.Usagef("--redis-databases %v", err)
+	}
 	log, err := (&config.Log{Level: f.logLevel, Format: "console"}).Logger()
 	if err != nil {
 		return err
@@ -170,6 +178,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		Listen: f.listen, Redis: f.redis, HTTP: f.http,
 		LeaseTTL: f.leaseTTL, RaftTimeout: f.raftTimeout, Steps: steps, NameSteps: nameSteps, StopLinger: time.Millisecond,
 		Faults: true,
+		Alloc:  func(c *node.AllocConfig) { c.RedisDatabases = databases },
 		Logger: log,
 	})
 	if err != nil {

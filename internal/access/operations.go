@@ -8,9 +8,12 @@ var operations = map[string]struct {
 	rule      Rule
 	endpoints []string
 }{
-	"alloc":        {Rule{Allocate, Keys}, []string{"rpc Seq/Alloc", "http POST /v1/alloc", "redis INCR", "redis INCRBY"}},
-	"current":      {Rule{Read, Keys}, []string{"rpc Seq/Current", "http GET /v1/current", "redis GET", "redis MGET", "redis EXISTS", "redis TYPE", "redis TTL", "redis PTTL"}},
-	"advance":      {Rule{Operate, Keys}, []string{"rpc Seq/Advance", "http POST /v1/advance", "redis SET", "redis SETNX"}},
+	"alloc": {Rule{Allocate, Keys}, []string{"rpc Seq/Alloc", "http POST /v1/alloc", "redis INCR",
+		"redis INCRBY", "redis DECRBY", "redis INCRBYFLOAT", "redis EVAL", "redis HINCRBY", "redis HINCRBYFLOAT"}},
+	"current": {Rule{Read, Keys}, []string{"rpc Seq/Current", "http GET /v1/current", "redis GET", "redis MGET", "redis EXISTS", "redis TYPE", "redis TTL", "redis PTTL",
+		"redis GETEX", "redis STRLEN", "redis HGET", "redis HMGET", "redis HEXISTS", "redis HSTRLEN"}},
+	"advance": {Rule{Allocate, Keys}, []string{"rpc Seq/Advance", "http POST /v1/advance", "redis SET", "redis SETNX",
+		"redis SETEX", "redis PSETEX", "redis GETSET", "redis MSET", "redis MSETNX", "redis HSET", "redis HMSET", "redis HSETNX"}},
 	"gaps":         {Rule{Read, Keys}, []string{"rpc Seq/Gaps", "http GET /v1/gaps"}},
 	"diff":         {Rule{Read, Keys}, []string{"http GET /v1/diff"}},
 	"route":        {Rule{Read, Keys}, []string{"http GET /v1/route"}},
@@ -20,6 +23,9 @@ var operations = map[string]struct {
 	"new_ids":      {Rule{Allocate, Whole}, []string{"rpc Ids/New", "http POST /v1/ids/{kind}"}},
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
 }
+
+// RaiseRule also applies to an advance, unless it only seeds a key that has no number.
+var RaiseRule = Rule{Operate, Keys}
 
 // withOperations adds the endpoints of all operations to rules.
 func withOperations(rules map[string]Rule) map[string]Rule {

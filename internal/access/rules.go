@@ -94,6 +94,8 @@ var rules = withOperations(map[string]Rule{
 	"redis DISCARD":   {Read, Any},
 	"redis WATCH":     {Read, Any},
 	"redis UNWATCH":   {Read, Any},
+	"redis READONLY":  {Read, Any},
+	"redis READWRITE": {Read, Any},
 	"redis PING":      {Read, Any},
 	"redis ECHO":      {Read, Any},
 	"redis SELECT":    {Read, Any},

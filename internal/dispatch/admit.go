@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -58,9 +59,14 @@ func (r *Request) checkSize(keys int) error {
 	return nil
 }
 
-// authorize checks the keys of a user who is restricted to a space or a prefix.
+// authorize checks what depends on the items: a stricter rule, and a user's space or prefix.
 func (r *Request) authorize(items []Item) error {
 	login := r.caller.Login
+	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone }) {
+		if err := login.May(access.RaiseRule); err != nil {
+			return err
+		}
+	}
 	if !login.Narrow() {
 		return nil
 	}

@@ -16,6 +16,9 @@ type Database struct{ UIDs, Names *terms.Space }
 // Databases is the redis_databases setting: the names of the spaces for each listed number.
 type Databases map[int][]string
 
+// SettingHelp describes the setting.
+const SettingHelp = "spaces of Redis database numbers, each NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE; must be the same on all nodes"
+
 // ConfigName is the parameter for which the Redis port's CONFIG GET returns Databases.String.
 const ConfigName = "seqsvr-databases"
 
@@ -62,7 +65,11 @@ func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error
 		return db, nil
 	}
 	if n < 0 || n >= len(spaces) {
-		return db, fmt.Errorf("DB index is out of range: map database %d to a space with the redis_databases setting", n)
+		var defaults []string
+		for i, s := range spaces {
+			defaults = append(defaults, fmt.Sprintf("%d is %s", i, s.Name))
+		}
+		return db, fmt.Errorf("DB index is out of range: %s by default; map database %d with the redis_databases setting", strings.Join(defaults, ", "), n)
 	}
 	db.add(&spaces[n])
 	for i := 1; n == 0 && db.Names == nil && i < len(spaces); i++ {

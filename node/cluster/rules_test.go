@@ -190,11 +190,16 @@ func (l login) tryFrames(t *testing.T, addr string) {
 
 // tryCommands sends every command, each on a connection of its own, with as many arguments as it needs.
 func (l login) tryCommands(t *testing.T, addr string) {
+	l.command(t, addr, "INCR", 1)
+	l.command(t, addr, "HINCRBY", 3)
 	for _, name := range access.Names(access.Redis) {
 		if name == "HELLO" && l.role == access.Open {
 			continue // it is how one logs in, and says so if one does not
 		}
 		rule := access.RuleOf(access.Redis, name)
+		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
+			rule = access.RaiseRule // the counter exists
+		}
 		var reply string
 		for args := range 4 {
 			reply = l.command(t, addr, name, args)

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // arenaMinMB is the smallest arena that holds keys.
@@ -40,6 +41,9 @@ type AllocSvr struct {
 	Spaces                      []string
 	Security                    Security
 	Log                         Log
+	// RedisDatabases is the setting redis_databases, parsed.
+	RedisDatabases map[int][]string
+	redisDatabases []string
 	// SpaceSettings is Spaces, read.
 	SpaceSettings map[string]allocsvr.SpaceConfig
 	// AdminOnRPC is the setting admin_on_rpc; nil for auto.
@@ -58,6 +62,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.Lookup("admin-on-rpc").NoOptDefVal = "true"
 	fs.StringVar(&c.RedisPassword, "redis-password", "", "password that Redis clients must give; empty for none")
 	Secret(fs, "redis-password")
+	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
 	fs.StringVar(&c.Arena, "arena", "", "file of the counters in memory, on a memory file system (default: in /dev/shm, named for cluster and node)")
 	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 1024, "largest size of the arena in MB")
@@ -109,6 +114,10 @@ func (c *AllocSvr) Check(k *Keys) error {
 	} else if c.adminOnRPC != "auto" && c.adminOnRPC != "" {
 		add(k.Problem("admin-on-rpc", "%q: want true, false or auto", c.adminOnRPC))
 	}
+	var err error
+	if c.RedisDatabases, err = rediskey.ParseDatabases(c.redisDatabases); err != nil {
+		add(k.Problem("redis-databases", "%v", err))
+	}
 	if len(c.Stores) == 0 {
 		add(k.Problem("stores", "at least one is needed: the RPC addresses of the Set's StoreSvrs"))
 	}
@@ -132,7 +141,6 @@ func (c *AllocSvr) Check(k *Keys) error {
 	}
 	add(c.Steps.Check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
 	add(c.Requests.check(func(key, format string, a ...any) error { return k.Problem(flagOf(key), format, a...) })...)
-	var err error
 	if c.SpaceSettings, err = c.parseSpaceSettings(); err != nil {
 		add(k.Problem("spaces", "%v", err))
 	}

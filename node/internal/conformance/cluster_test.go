@@ -100,7 +100,10 @@ func start(t *testing.T) *fixture {
 	f := &fixture{web: &http.Client{Transport: &http.Transport{}, Timeout: patience}, Cluster: cluster.StartFor(t, cluster.Options{
 		Sets: 2, Stores: 1, Allocs: nodes / 2, Sections: sections, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		LeaseTTL: 10 * time.Second,
-		Alloc:    func(c *node.AllocConfig) { c.Neighbours = nil }, // forward over the network
+		Alloc: func(c *node.AllocConfig) {
+			c.Neighbours = nil                              // forward over the network
+			c.RedisDatabases = map[int][]string{2: {"uid"}} // uids only, as on the other protocols
+		},
 	})}
 	var err error
 	f.conn, err = rpc.Dialer{Token: admin.token}.Admin(f.Endpoints().RPC)

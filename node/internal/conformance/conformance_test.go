@@ -93,11 +93,15 @@ func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values [
 	t.Helper()
 	c.op, c.arg = op.name, op.arg
 	want := outcome{code: unauthorized}
-	if u := c.user; u.role >= op.role && cmp.Or(u.space, c.space) == c.space && strings.HasPrefix(c.keys[0], u.prefix) {
+	inScope := cmp.Or(c.user.space, c.space) == c.space && strings.HasPrefix(c.keys[0], c.user.prefix)
+	if c.user.role >= op.role && inScope {
 		for i := range values {
 			values[i] = op.after(values[i])
 		}
 		want = outcome{ok, values, max(1, op.costPerKey*uint64(len(c.keys)))}
+	}
+	if want.code != ok && op.name == "advance" && p.name == "redis" && c.user.role == access.Allocate && inScope {
+		want.cost = uint64(len(c.keys)) // SET is admitted as a seed, and denied when it finds a counter
 	}
 	f.expect(t, p, c, want)
 	for i, key := range c.keys {
@@ -147,6 +151,9 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 	f.seed(t, "uid", keys, math.MaxInt64)
 	each(t, 1, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
+		if p.name == "redis" {
+			return // Redis keys may be longer; package rediscompat tests them
+		}
 		f.expect(t, p, call{admin, op.name, "conv", []string{strings.Repeat("x", terms.NameBytesMax+1)}, op.arg, owner}, outcome{code: invalid})
 	})
 	for _, p := range protocols {

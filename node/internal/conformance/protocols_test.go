@@ -206,7 +206,7 @@ func overHTTP(ctx context.Context, f *fixture, c call) ([]uint64, error) {
 }
 
 func overRedis(ctx context.Context, f *fixture, c call) ([]uint64, error) {
-	conn := goredis.NewClient(&goredis.Options{Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: patience})
+	conn := goredis.NewClient(&goredis.Options{DB: map[string]int{"uid": 2}[c.space], Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: patience})
 	defer conn.Close()
 	values := make([]uint64, len(c.keys))
 	if c.op == "current" {

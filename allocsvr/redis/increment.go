@@ -1,0 +1,115 @@
+package redis
+
+import (
+	"bytes"
+	"math"
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+)
+
+const notInteger = "ERR value is not an integer or out of range"
+
+// increment parses a count of numbers, or returns the error reply.
+func increment(text []byte) (n uint32, refusal string) {
+	switch n, err := strconv.ParseInt(string(text), 10, 64); {
+	case err != nil:
+		return 0, notInteger
+	case n < 0:
+		return 0, "ERR increment must not be negative: " + neverBack
+	case n > math.MaxUint32:
+		return 0, "ERR increment is too large: ask for fewer numbers at once"
+	default:
+		return uint32(n), ""
+	}
+}
+
+func incr(c *client, a [][]byte) verdict { return c.alloc(scope{}, a[0], 1) }
+
+func incrBy(c *client, in scope, a [][]byte) verdict {
+	switch n, refusal := increment(a[1]); {
+	case refusal != "":
+		return c.refuse(refusal)
+	case n > 0:
+		return c.alloc(in, a[0], n)
+	case !c.settle():
+		return redo
+	}
+	return c.incrementAlone(in, a[0], 0, func(v int64) { c.t.w.int(v) })
+}
+
+// decrements refuses a DECRBY unless it leaves the counter alone or increments it.
+func decrements(a [][]byte) string {
+	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
+		return ""
+	}
+	return neverBack
+}
+
+func decrBy(c *client, a [][]byte) verdict {
+	return incrBy(c, scope{}, [][]byte{a[0], bytes.TrimPrefix(a[1], []byte("-"))})
+}
+
+// incrByFloat serves whole increments, which some clients send for any numeric type.
+func incrByFloat(c *client, in scope, a [][]byte) verdict {
+	f, err := strconv.ParseFloat(string(a[1]), 64)
+	if err != nil {
+		return c.refuse("ERR value is not a valid float")
+	}
+	n, refusal := increment(strconv.AppendFloat(nil, f, 'f', -1, 64))
+	if refusal != "" {
+		return c.refuse(refusal)
+	}
+	return c.incrementAlone(in, a[0], n, c.decimal)
+}
+
+// alloc adds an increment to the batch of its neighbours.
+func (c *client) alloc(in scope, text []byte, n uint32) verdict {
+	counter, err := c.counter(in, text)
+	if err != nil {
+		if !c.settle() {
+			return redo
+		}
+		c.begin(dispatch.Alloc)
+		return c.failRequest(err)
+	}
+	t := c.t
+	if !t.batching {
+		c.begin(dispatch.Alloc).Independent, t.batching = true, true
+	}
+	c.addCounter(in, text, &counter).N = n
+	if len(t.req.Items) == batchMax {
+		return c.settled()
+	}
+	return done
+}
+
+// beginIncrement starts an increment outside a batch, and returns the step that runs it.
+// An increment of 0 is a seed with 0: it creates a missing counter, as in Redis.
+func (c *client) beginIncrement(in scope, text []byte, n uint32) (*dispatch.Operation, error) {
+	op := dispatch.Alloc
+	if n == 0 {
+		op = dispatch.Advance
+	}
+	c.begin(op)
+	it, err := c.add(in, text)
+	if err == nil {
+		it.N, it.IfNone, it.Issued = n, n == 0, n == 0
+	}
+	return op, err
+}
+
+func (c *client) incrementAlone(in scope, text []byte, n uint32, answer func(int64)) verdict {
+	op, err := c.beginIncrement(in, text, n)
+	if err != nil {
+		return c.failRequest(err)
+	}
+	return c.later(func(r *dispatch.Request) error {
+		err := r.Step(op)
+		if err == nil {
+			answer(int64(r.Items[0].Value))
+		}
+		return err
+	})
+}

@@ -1,0 +1,87 @@
+package redis
+
+import (
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// scope is where a command finds its counters: among the string keys, or among
+// the fields of one hash. Both kinds of command share their handlers.
+type scope struct {
+	hash   []byte
+	inHash bool
+}
+
+type handler func(c *client, in scope, args [][]byte) verdict
+
+func onKeys(h handler) func(*client, [][]byte) verdict {
+	return func(c *client, a [][]byte) verdict { return h(c, scope{}, a) }
+}
+
+func onFields(h handler) func(*client, [][]byte) verdict {
+	return func(c *client, a [][]byte) verdict { return h(c, scope{hash: a[0], inHash: true}, a[1:]) }
+}
+
+// useDatabase resolves a database number. The result stays valid, because spaces never change.
+func (c *client) useDatabase(n int) error {
+	spaces := c.s.cfg.Spaces()
+	if len(spaces) == 0 {
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the cluster's spaces are not known yet")
+	}
+	db, err := c.s.cfg.Databases.Select(n, spaces)
+	if err != nil {
+		return err
+	}
+	c.space, c.db = n, db
+	return nil
+}
+
+// counter finds the counter of a key or a field.
+func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
+	if c.db.Names == nil { // a space of names may have been added
+		if err := c.useDatabase(c.space); err != nil {
+			return rediskey.Counter{}, err
+		}
+	}
+	if in.inHash {
+		return c.db.Field(in.hash, text)
+	}
+	return c.db.Key(text)
+}
+
+// addCounter appends a counter to the current request.
+func (c *client) addCounter(in scope, text []byte, counter *rediskey.Counter) *dispatch.Item {
+	it := c.t.req.Add(counter.Space, counter.Key, counter.Text)
+	if in.inHash {
+		it.Derived = &dispatch.RedisKey{Key: string(in.hash), Hash: true}
+	} else if counter.Space.Kind == terms.KindName && string(counter.Text) != string(text) {
+		it.Derived = &dispatch.RedisKey{Key: string(text)}
+	}
+	return it
+}
+
+// add appends a key or a field to the current request.
+func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
+	counter, err := c.counter(in, text)
+	if err != nil {
+		return nil, err
+	}
+	return c.addCounter(in, text, &counter), nil
+}
+
+// later admits the current request, and has run answer it on a goroutine that may wait.
+func (c *client) later(run func(r *dispatch.Request) error) verdict {
+	if err := c.t.req.Admit(); err != nil {
+		return c.failRequest(err)
+	}
+	c.t.waits = func(c *client) {
+		err := run(c.t.req)
+		if c.t.req.Record(err); err != nil {
+			c.fail(err)
+		}
+	}
+	return waiting
+}

@@ -1,0 +1,162 @@
+package redis
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// setting is one command of the SET family.
+type setting struct {
+	// ifAbsent and ifExists are NX and XX.
+	ifAbsent, ifExists bool
+	reply              setReply
+}
+
+type setReply uint8
+
+const (
+	replyOK       setReply = iota // OK, or null if the condition failed
+	replyApplied                  // 1, or 0 if the condition failed
+	replyCreated                  // the number of new counters
+	replyPrevious                 // the previous value
+)
+
+const syntaxError = "ERR syntax error"
+
+// setTo is SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
+// Counters do not expire, so that times have no effect.
+func setTo(c *client, a [][]byte) verdict {
+	var how setting
+	for options := a[2:]; len(options) > 0; options = options[1:] {
+		switch strings.ToUpper(string(options[0])) {
+		case "NX":
+			how.ifAbsent = true
+		case "XX":
+			how.ifExists = true
+		case "GET":
+			how.reply = replyPrevious
+		case "KEEPTTL":
+		default:
+			if refusal := checkExpiry(options); refusal != "" {
+				return c.refuse(refusal)
+			}
+			options = options[1:]
+		}
+	}
+	if how.ifAbsent && how.ifExists {
+		return c.refuse(syntaxError)
+	}
+	return how.pairs(c, scope{}, a[:2])
+}
+
+// checkExpiry validates an option such as EX 10.
+func checkExpiry(option [][]byte) (refusal string) {
+	if len(option) < 2 || !slices.Contains([]string{"EX", "PX", "EXAT", "PXAT"}, strings.ToUpper(string(option[0]))) {
+		return syntaxError
+	}
+	if n, ok := rediskey.Decimal(option[1]); !ok || n == 0 {
+		return notInteger
+	}
+	return ""
+}
+
+// setExpiring is SETEX or PSETEX key time n.
+func setExpiring(c *client, a [][]byte) verdict {
+	return setTo(c, [][]byte{a[0], a[2], []byte("EX"), a[1]})
+}
+
+// pairs sets counters from alternating keys and values.
+func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
+	values := make([]terms.Seq, len(a)/2)
+	for i := range values {
+		to, ok := rediskey.Decimal(a[2*i+1])
+		if !ok || to > uint64(terms.MaxSeq) {
+			return c.refuse(notInteger + ": a counter is set to a number from 0 on")
+		}
+		values[i] = terms.Seq(to)
+	}
+	// The SET of a user who may only seed is sent as a seed, and denied if it finds a counter.
+	seedOnly := c.who.May(access.RaiseRule)
+	c.begin(dispatch.Advance)
+	for i, to := range values {
+		it, err := c.add(in, a[2*i])
+		if err != nil {
+			return c.failRequest(err)
+		}
+		it.To, it.Issued, it.IfNone = to, true, set.ifAbsent || seedOnly != nil
+	}
+	return c.later(func(r *dispatch.Request) error {
+		applied, err := set.run(r, seedOnly)
+		if err == nil {
+			set.answer(c, r.Items, applied)
+		}
+		return err
+	})
+}
+
+func (set setting) run(r *dispatch.Request, seedOnly error) (applied bool, err error) {
+	if set.ifExists || len(r.Items) > 1 {
+		// Look first, so that a command that cannot apply changes nothing.
+		if err := r.Step(dispatch.Current); err != nil {
+			return false, err
+		}
+		for i := range r.Items {
+			r.Items[i].Before = r.Items[i].Value
+		}
+		if applies, err := set.applies(r.Items, seedOnly); !applies {
+			return false, err
+		}
+	}
+	if err := r.Step(dispatch.Advance); err != nil {
+		return false, err
+	}
+	return set.applies(r.Items, seedOnly)
+}
+
+// applies judges the command by the counters as they were before it.
+func (set setting) applies(items []dispatch.Item, seedOnly error) (bool, error) {
+	for i := range items {
+		switch it := &items[i]; {
+		case it.Existed() && set.ifAbsent, !it.Existed() && set.ifExists:
+			return false, nil
+		case !it.Existed():
+		case seedOnly != nil:
+			return false, seedOnly
+		case it.Before > it.To:
+			return false, lowersError{it.Before}
+		}
+	}
+	return true, nil
+}
+
+type lowersError struct{ counter terms.Seq }
+
+func (e lowersError) Error() string {
+	return fmt.Sprintf("the counter is at %d already: %s", e.counter, neverBack)
+}
+
+func (lowersError) SeqCode() seqpb.Code { return seqpb.Code_CODE_INVALID_ARGUMENT }
+
+func (set setting) answer(c *client, items []dispatch.Item, applied bool) {
+	switch {
+	case set.reply == replyPrevious:
+		c.value(items[0].Before, items[0].Existed())
+	case set.reply == replyCreated:
+		c.t.w.int(int64(len(items)) - count(items, (*dispatch.Item).Existed))
+	case set.reply == replyApplied && applied:
+		c.t.w.int(1)
+	case set.reply == replyApplied:
+		c.t.w.int(0)
+	case applied:
+		c.t.w.simple("OK")
+	default:
+		c.null()
+	}
+}
