@@ -16,6 +16,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -206,7 +207,11 @@ func overHTTP(ctx context.Context, f *fixture, c call) ([]uint64, error) {
 }
 
 func overRedis(ctx context.Context, f *fixture, c call) ([]uint64, error) {
-	conn := goredis.NewClient(&goredis.Options{DB: map[string]int{"uid": 2}[c.space], Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: patience})
+	db := 0
+	if c.space == "uid" && c.user.role != access.Open { // SELECT needs a login
+		db = 2
+	}
+	conn := goredis.NewClient(&goredis.Options{DB: db, Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: patience})
 	defer conn.Close()
 	values := make([]uint64, len(c.keys))
 	if c.op == "current" {
