@@ -58,6 +58,24 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 // errSkipped marks an ask or read whose item is to stay as it is. The issuer ignores an ask that has an error.
 var errSkipped = errors.New("skipped")
 
+// toAwait returns the cold keys that this node should wait for, and skips the others. A key that
+// can be forwarded to another owner does not queue here, where an outage could delay or refuse it.
+func (b backend) toAwait(r *dispatch.Request, cold []int, key func(int) terms.Key, skip func(int)) []int {
+	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
+		return cold
+	}
+	table := b.s.hub.Load() // one snapshot, so that repeats of a key stay together and in order
+	return slices.DeleteFunc(cold, func(i int) bool {
+		if r.CanWait() {
+			if route, err := table.Lookup(key(i)); err != nil || !route.Owned() || route.Owner.Addr == b.s.cfg.Addr {
+				return false
+			}
+		}
+		skip(i)
+		return true
+	})
+}
+
 func (b backend) Alloc(r *dispatch.Request) error {
 	sv, err := b.s.present()
 	if err != nil {
@@ -74,12 +92,9 @@ func (b backend) Alloc(r *dispatch.Request) error {
 			a.Err = errSkipped
 		}
 	}
-	switch cold := sv.issuer.AllocReady(asks, nil); {
+	cold := b.toAwait(r, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
+	switch {
 	case len(cold) == 0:
-	case !r.CanWait():
-		for _, i := range cold {
-			asks[i].Fail(errSkipped)
-		}
 	case r.Timeout < hurried && len(cold) < len(asks):
 		sv.issuer.AllocCold(context.Background(), asks, cold, 0)
 	default:
@@ -106,6 +121,16 @@ func (b backend) Current(r *dispatch.Request) error {
 	if err != nil {
 		return err
 	}
+	if len(r.Items) == 1 && !r.CanWait() { // fast path for a Redis GET
+		if it := &r.Items[0]; it.Pending() && sv.Serves(it.Key) {
+			read := [1]Read{{Key: it.Key}}
+			if sv.issuer.ReadReady(read[:]) == nil {
+				it.Value, it.Presence = read[0].Value, read[0].Presence
+				it.Finish(read[0].Err)
+			}
+		}
+		return nil
+	}
 	sc, spaces := scratchOf(r), sv.Spaces()
 	reads := sc.reads[:0]
 	for i := range r.Items {
@@ -114,11 +139,10 @@ func (b backend) Current(r *dispatch.Request) error {
 		}
 	}
 	sc.reads = reads
-	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 && r.CanWait() {
-		sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
-	} else {
-		for _, i := range cold {
-			reads[i].Err = errSkipped
+	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 {
+		cold = b.toAwait(r, cold, func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
+		if len(cold) > 0 {
+			sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
 		}
 	}
 	for i := range r.Items {

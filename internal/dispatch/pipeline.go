@@ -42,7 +42,7 @@ func (p Protocol) String() string { return protocols[p].name }
 
 // Local runs operations on this node. An operation answers the request's pending items, or
 // returns an error and changes none. Unless Request.CanWait, it leaves pending the items that
-// would block.
+// would block. If Request.Forwards, it may leave other nodes' keys pending too.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
 	Alloc(*Request) error

@@ -249,7 +249,7 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 
 func (r *Request) spaces() ([]terms.Space, error) {
 	if local := r.p.cfg.Local; local != nil {
-		if spaces, err := local.Spaces(r); err == nil || !r.forwards() {
+		if spaces, err := local.Spaces(r); err == nil || !r.Forwards() {
 			return spaces, err
 		}
 	}

@@ -77,7 +77,7 @@ func (r *Request) Diff(last terms.Seq) (current terms.Seq, inGaps int64, err err
 func (r *Request) run(op *Operation) error {
 	if r.Admit() == nil {
 		r.runLocal(op)
-		if r.forwards() {
+		if r.Forwards() {
 			r.forward(op)
 		}
 	}
@@ -91,7 +91,7 @@ func (r *Request) runLocal(op *Operation) {
 	}
 	switch err := op.local(r.p.cfg.Local, r); {
 	case err == nil:
-	case r.forwards():
+	case r.Forwards():
 		for i := range r.Items {
 			if it := &r.Items[i]; it.Pending() {
 				it.Finish(err)
@@ -130,7 +130,8 @@ func (r *Request) forward(op *Operation) {
 	}
 }
 
-func (r *Request) forwards() bool { return protocols[r.caller.Protocol].forwards }
+// Forwards reports whether items that a Local leaves pending go to their owners.
+func (r *Request) Forwards() bool { return protocols[r.caller.Protocol].forwards }
 
 func (r *Request) remote() Remote {
 	if protocols[r.caller.Protocol].servesCutover {

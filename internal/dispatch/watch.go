@@ -24,7 +24,7 @@ const (
 // as heartbeats. It ends when the caller leaves or loses access.
 func (r *Request) Watch(intervalMs uint32, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
-		if !r.forwards() {
+		if !r.Forwards() {
 			return r.p.cfg.Local.Watch(r, intervalMs, s)
 		}
 		return r.watchRemote(min(time.Duration(intervalMs)*time.Millisecond, watchIntervalMax), s)

@@ -4,12 +4,17 @@ package conformance
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/client"
@@ -17,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -130,6 +136,7 @@ func TestConformance(t *testing.T) {
 		t.Run(string(at)+"/errors", func(t *testing.T) { f.testErrors(t, at) })
 	}
 	t.Run("mixed batch", f.testMixedBatch)
+	t.Run("request IDs and gaps", f.testRequestIDsAndGaps)
 	t.Run("frames never forward", f.testFramesNeverForward)
 	t.Run("over the rate", f.testOverTheRate)
 	t.Run("metrics", f.testMetrics)
@@ -175,6 +182,35 @@ func (f *fixture) testMixedBatch(t *testing.T) {
 		}
 		f.check(t, p, op, call{user: admin, space: "uid", keys: keys}, f.seed(t, "uid", keys, 100))
 	})
+}
+
+// testRequestIDsAndGaps repeats one allocation after a gap over HTTP, gRPC and frames.
+func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
+	conn, err := rpc.Dialer{Token: admin.token}.Seq(f.Endpoints().RPC)
+	must(t, err)
+	defer conn.Close()
+	id := uuid.UUID{15: 1}
+	for _, at := range places {
+		keys, _ := f.keys(t, "conv", at, 1)
+		f.seed(t, "conv", keys, 100)
+		for _, replayed := range []bool{false, true} {
+			rep, err := f.fetch(t.Context(), admin, http.MethodPost, "/v1/alloc", fmt.Appendf(nil, `{"space":"conv","key":%q,"request_id":%q}`, keys[0], id))
+			must(t, err)
+			var a answers.Allocated
+			must(t, errors.Join(json.NewDecoder(rep.Body).Decode(&a), rep.Body.Close()))
+			if a.First != 101 || a.Replayed != replayed || a.Hole == nil || a.Hole.To != 100 || a.WindowSince == "" {
+				t.Errorf("%s, http: %+v", at, a)
+			}
+		}
+		rep, err := conn.Alloc(t.Context(), &seqpb.AllocRequest{Space: "conv", Names: keys, RequestIds: [][]byte{id[:]}})
+		if err != nil || rep.First[0] != 101 || len(rep.Replayed) != 1 || len(rep.Discontinuities) != 1 || rep.WindowSinceMs == 0 {
+			t.Errorf("%s, grpc: %+v, %v", at, rep, err)
+		}
+		r, err := f.sdk.Alloc(t.Context(), client.Name("conv", keys[0]), client.WithRequestID(id))
+		if err != nil || r.First != 101 || !r.Replayed || r.Discontinuity == nil || r.WindowSince.IsZero() {
+			t.Errorf("%s, frames: %+v, %v", at, r, err)
+		}
+	}
 }
 
 func (f *fixture) testFramesNeverForward(t *testing.T) {
