@@ -4,6 +4,7 @@ go 1.26.0
 
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
+	github.com/KimMachineGun/automemlimit v0.7.5
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/bytedance/gopkg v0.1.4
 	github.com/cloudwego/kitex v0.16.3
@@ -30,7 +31,10 @@ require (
 	pgregory.net/rapid v1.3.0
 )
 
-require github.com/boltdb/bolt v1.3.1 // indirect
+require (
+	github.com/boltdb/bolt v1.3.1 // indirect
+	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
+)
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -48,6 +49,8 @@ type Config struct {
 	// get no request ids.
 	DialPeer DialPeer
 
+	// Certificate is monitored for expiry; nil without TLS.
+	Certificate *certs.Own
 	// ArenaPath, ArenaMaxBytes, Region and BootID: see arena.Options.
 	ArenaPath     string
 	ArenaMaxBytes int64

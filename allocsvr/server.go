@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -46,6 +47,7 @@ type Server struct {
 	issued   issue.Counters    // of all sessions
 	held     sections.Counters // of all sessions
 	load     loadBook
+	report   atomic.Pointer[seqpb.NodeReport]
 
 	leaving atomic.Bool
 	ended   chan struct{} // the leader said goodbye
@@ -130,6 +132,9 @@ func Start(cfg Config) (*Server, error) {
 	if cfg.DataDir != "" {
 		s.wg.Go(func() { saveRoutes(ctx, filepath.Join(cfg.DataDir, routesFile), s.hub, table, log) })
 	}
+	arenaPath := s.arena.Name()
+	s.wg.Go(func() { s.updateReports(ctx, arenaPath) })
+	s.wg.Go(func() { expiry.Log(ctx, cfg.Certificate, log) })
 	s.session.Start()
 	return s, nil
 }

@@ -274,6 +274,10 @@ func TestAFullArenaIsATypedErrorAndAcquiresNothing(t *testing.T) {
 				t.Fatalf("a key without room was acquired: %+v", rec)
 			}
 		}
+		time.Sleep(3 * reportEvery)
+		if !a.report.Load().ArenaFull {
+			t.Error("the full arena is not reported")
+		}
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -216,7 +217,7 @@ var metrics = []metric{
 	gauge("queued_operations", "Operations waiting for the store group.", func(s *Stats) float64 { return float64(s.Queued) }),
 	gauge("keys", "Keys held.", func(s *Stats) float64 { return float64(s.Keys) }),
 	gauge("arena_bytes", "Arena in use.", func(s *Stats) float64 { return float64(s.ArenaBytes) }),
-	gauge("arena_limit_bytes", "Arena at most.", func(s *Stats) float64 { return float64(s.ArenaLimit) }),
+	gauge("arena_limit_bytes", "Effective arena limit: arena_max_mb, or less if the file system is short of space.", func(s *Stats) float64 { return float64(s.ArenaLimit) }),
 	gauge("sections_serving", "Sections served.", func(s *Stats) float64 { return float64(s.Serving) }),
 	gauge("sections_closing", "Sections being handed back.", func(s *Stats) float64 { return float64(s.Closing) }),
 	gauge("lease_remaining_seconds", "For how long the lease holds.", func(s *Stats) float64 { return s.LeaseRemaining.Seconds() }),
@@ -238,10 +239,12 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		ch <- m.desc
 	}
 	ch <- stepDesc
+	ch <- expiry.Desc
 }
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(ch chan<- prometheus.Metric) {
+	expiry.Collect(c.s.cfg.Certificate, ch)
 	st := c.s.Stats()
 	for _, m := range metrics {
 		ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.value(&st))

@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
@@ -34,10 +35,11 @@ const (
 type adminForwarder struct {
 	*adminCalls
 	*setAdminCalls
-	node   string
-	leader func() string
-	stores []string
-	conns  *stores.Conns[*rpc.AdminConn]
+	node    string
+	traffic *traffic.Recorder
+	leader  func() string
+	stores  []string
+	conns   *stores.Conns[*rpc.AdminConn]
 }
 
 type (
@@ -122,6 +124,14 @@ type result interface {
 }
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
+
+// Status answers a request for traffic itself, and forwards any other.
+func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	if q.GetTraffic() {
+		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
+	}
+	return f.adminCalls.Status(ctx, q)
+}
 
 // Restart sends who asks a node for its own restart to the leader: the node would not be there to answer.
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {

@@ -24,6 +24,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
+	"github.com/seqsvr/seqsvr/node/internal/traffic"
 )
 
 // AllocConfig of an Alloc.
@@ -86,6 +87,7 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	dialer := dialerOf(cfg.Certs)
 	cfg.Dial = dialStore(dialer)
 	cfg.DialPeer = func(addr string) (allocsvr.PeerConn, error) { return dialer.Peer(addr) }
+	cfg.Certificate = cfg.Certs
 	cfg.Version = buildinfo.Get().String()
 	if a.Server, err = allocsvr.Start(cfg.Config); err != nil {
 		return nil, err
@@ -104,6 +106,8 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 	a.ids = idkinds.NewService(a.forward.client)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
+	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot)
+	undo.add(a.admin.traffic.Close)
 	if err = cfg.openAdmin(); err != nil {
 		return nil, err
 	}
@@ -221,6 +225,7 @@ func (a *Alloc) Stop(ctx context.Context) error {
 	err = errors.Join(err, a.rpc.Stop(ctx), a.inner.Stop(ctx))
 	a.closeClient()
 	a.admin.conns.Close()
+	a.admin.traffic.Close()
 	if a.http != nil {
 		err = errors.Join(err, a.http.Stop(ctx))
 	}
@@ -266,6 +271,7 @@ func (a *Alloc) Kill() {
 	}
 	a.closeClient()
 	a.admin.conns.Close()
+	a.admin.traffic.Close()
 	if a.http != nil {
 		stopNow(a.http.Stop)
 	}

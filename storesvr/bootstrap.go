@@ -23,7 +23,7 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 	}
 	var todo []state.Command
 	if cfg.FoundClosed {
-		g.Closed = "it was founded closed, for a backup to be restored"
+		g.Closed = "it was bootstrapped with found_closed and waits for a restore"
 	}
 	if len(cfg.Directory) == 0 {
 		if g.ClusterID == "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -49,6 +50,10 @@ var (
 	descImported  = storeDesc("keys_imported_total", "Records that this node has committed as the leader of the Set they were moved to, repetitions included.")
 	descParts     = storeDesc("move_parts_total", "Parts of moves that this node has driven to their end, by outcome (moved, aborted).", "outcome")
 	descMapOf     = storeDesc("set_map_version", "Version of the Set map, as applied here.")
+
+	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
+	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
+	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed.")
 )
 
 type collector struct{ n *Node }
@@ -62,6 +67,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	c.n.moves.Counts().Frozen.Describe(ch)
+	ch <- expiry.Desc
 }
 
 // Collect implements prometheus.Collector.
@@ -84,6 +90,14 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
 	n.collectState(gauge)
+	expiry.Collect(n.cfg.Certs, ch)
+	if every := n.backups.Every(); every > 0 {
+		gauge(descBackupInterval, every.Seconds())
+		counter(descBackupFailures, n.backups.Failures())
+		if made, _ := n.backups.Newest(); !made.IsZero() {
+			gauge(descBackupAge, time.Since(made).Seconds())
+		}
+	}
 	if f, ok := n.st.Keys.(flusher); ok {
 		gauge(descDirty, float64(f.Dirty()))
 		count, took := f.Flushes()

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -37,6 +38,7 @@ type Node struct {
 	leader  *leader.Leader
 	moves   *moves.Service
 	admin   *admin.Service
+	backups *backup.Keeper
 
 	// ctx ends when the node begins to stop.
 	ctx      context.Context
@@ -83,11 +85,17 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
 		Dial: cfg.DialSets, Free: st.Free, AtStep: cfg.atStep,
 	}, group, n.leader)
-	backups := backup.NewKeeper(backup.KeeperConfig{
+	n.backups = backup.NewKeeper(backup.KeeperConfig{
 		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
 	}, group)
-	n.admin = admin.New(n.ctx, admin.Config{Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout, Backups: backups}, group, n.leader, n.moves)
-	n.wg.Go(func() { backups.Run(n.ctx) })
+	n.admin = admin.New(n.ctx, admin.Config{Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout, Backups: n.backups, Certs: cfg.Certs}, group, n.leader, n.moves)
+	n.wg.Go(func() {
+		// There is nothing to back up before the Set is bootstrapped.
+		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {
+			n.backups.Run(n.ctx)
+		}
+	})
+	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() { n.leader.Run(n.founding, append(n.moves.Duties(), n.raiseVersion)...) })
 	n.wg.Go(n.tellFailure)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -20,7 +21,8 @@ type Options struct {
 	Path string
 	// Cluster and Node are names: an arena of another is not trusted.
 	Cluster, Node string
-	// MaxBytes the arena may take; 0 is DefaultMaxBytes.
+	// MaxBytes the arena may take; 0 is DefaultMaxBytes or, for a file, half of the cgroup's
+	// memory limit if that is less. The file system's free space limits it too.
 	MaxBytes int64
 	// HugePages has the file in huge pages, where the kernel gives them.
 	HugePages bool
@@ -65,6 +67,8 @@ type Arena struct {
 	guard  *Guard
 	owner  *cellOwner
 	log    *zap.Logger
+	// wantedBytes is the limit before the cgroup and the file system reduce it.
+	wantedBytes int64
 
 	mem atomic.Pointer[memory]
 	// Records are kept beside the counters.
@@ -78,8 +82,12 @@ type Arena struct {
 // Open creates or maps the arena and takes its lock; *InUseError if another
 // process has it. It trusts nothing: then call Previous, and Adopt or Reset.
 func Open(o Options) (*Arena, error) {
+	wanted := o.MaxBytes
 	if o.MaxBytes <= 0 {
-		o.MaxBytes = DefaultMaxBytes
+		o.MaxBytes, wanted = DefaultMaxBytes, DefaultMaxBytes
+		if o.Region == nil {
+			o.MaxBytes = defaultLimit(memlimit.FromCgroup)
+		}
 	}
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
@@ -103,7 +111,7 @@ func Open(o Options) (*Arena, error) {
 	if err := r.Lock(); err != nil {
 		return nil, err
 	}
-	a := &Arena{opts: o, region: r, guard: NewGuard(), owner: &cellOwner{bugs: o.Bugs}, log: o.Logger}
+	a := &Arena{opts: o, region: r, guard: NewGuard(), owner: &cellOwner{bugs: o.Bugs}, log: o.Logger, wantedBytes: wanted}
 	a.Records.arena = a
 	return a, nil
 }

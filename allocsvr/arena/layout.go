@@ -116,10 +116,12 @@ type slotPool struct {
 	region   region.Region
 	guard    *Guard
 	bytesMax int64
-	front    int64 // bytes before the first extent
+	dir      string // of the file
+	front    int64  // bytes before the first extent
 	counter  *atomic.Uint64
 
 	mu      sync.Mutex
+	limit   int64 // bytesMax, or less if the file system is short of space
 	extents []extent
 	fresh   uint32 // slots from here on were never used and are zero
 	free    []uint32
@@ -215,10 +217,12 @@ func (p *slotPool) grow() error {
 		return &region.FullError{Path: p.region.Name(), Need: need, Limit: p.bytesMax}
 	}
 	if err := p.region.Grow(off + extentBytes); err != nil {
+		p.limit = off
 		return err
 	}
 	p.extents = append(p.extents, extentOf(p.region.Words(off, extentBytes)))
 	p.counter.Store(sealCount(uint32(n+1), wordExtents))
+	p.measure()
 	return nil
 }
 

@@ -43,11 +43,12 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 	table := front[h.bytes/8:]
 	m.intents = table[tableBytesFor(h.sections)/8:]
 	m.pool = &slotPool{
-		region: r, guard: guard, bytesMax: bytesMax, front: h.frontBytes(), counter: &front[wordExtents],
+		region: r, guard: guard, bytesMax: bytesMax, dir: directoryOf(r), front: h.frontBytes(), counter: &front[wordExtents],
 	}
 	for i := range h.extents {
 		m.pool.extents = append(m.pool.extents, extentOf(r.Words(h.frontBytes()+int64(i)*extentBytes, extentBytes)))
 	}
+	m.pool.measure()
 	m.sections = make([]*section, h.sections)
 	for i := range m.sections {
 		m.sections[i] = &section{
@@ -95,7 +96,7 @@ func (a *Arena) Stats() Stats {
 }
 
 func (m *memory) stats() Stats {
-	st := Stats{Limit: m.pool.bytesMax}
+	var st Stats
 	for _, sp := range *m.spaces.Load() {
 		if sp != nil {
 			st.IndexBytes += sp.pages.bytes()
@@ -118,7 +119,7 @@ func (m *memory) stats() Stats {
 	m.pool.mu.Lock()
 	defer m.pool.mu.Unlock()
 	st.Bytes = int64(m.pool.used) * pageBytes
-	st.Reserved = m.pool.front + int64(len(m.pool.extents))*extentBytes
+	st.Reserved, st.Limit = m.pool.reserved(), m.pool.limit
 	return st
 }
 

@@ -238,6 +238,9 @@ func (r *Records) Take(s terms.Section) (*Page, error) {
 	if epoch, _ := sec.state(); epoch == 0 {
 		return nil, errNotOpen(s)
 	}
+	if err := m.pool.checkRecordShare(r.arena.wantedBytes); err != nil {
+		return nil, err
+	}
 	slot, mem, err := m.pool.take(dirEntry{kind: kindRecords, no: uint64(s)})
 	if err != nil {
 		return nil, err

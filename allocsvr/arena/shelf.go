@@ -193,5 +193,5 @@ func (a *Arena) Usage() (keys, used, limit int64) {
 	p := m.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return int64(p.used - p.records), int64(p.used), (p.bytesMax - p.front) / extentBytes * extentSlots
+	return int64(p.used - p.records), int64(p.used), p.limitPages()
 }

@@ -78,6 +78,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
+	restarts.ReleaseIf(n.ArenaDeleted)
 	return &daemon.Running{
 		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop, Restarts: restarts, Yield: n.Yield, Listeners: lns,
 		ReadyLine: fmt.Sprintf("node=%s listen=%s redis=%s http=%s", c.Node, cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr),

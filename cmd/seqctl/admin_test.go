@@ -41,7 +41,7 @@ func TestStatusAsJSONAndTable(t *testing.T) {
 			`"allocs":[{"id":"a1","addr":"10.0.0.3:7100","state":"serving","sections":1024,"keys":7,"rate":1.25,"lease_ms":1700,"session":4,"version":"v1","steps":[` +
 			`{"space":"uid","policy":"fixed","min":10000,"max":10000,"raises":2,"mean_step":10000},` +
 			`{"space":"conv","policy":"adaptive","min":10,"max":5000,"target_ms":600000,"raises":0,"mean_step":0}],"store_ms":2.5}],` +
-			`"route_version":12,"sections":1024,"unowned":0,"moving":0}],"map_version":1,"route_version":12,"moves":[],"problems":[]}` + "\n"},
+			`"route_version":12,"sections":1024,"unowned":0,"moving":0,"cluster_version":1}],"map_version":1,"route_version":12,"moves":[],"problems":[],"advice":[]}` + "\n"},
 		{"status", `cluster demo  id-1  routes 12
 
 set s1  1024 sections, 0 unowned, 0 moving  routes 12
@@ -54,18 +54,18 @@ n2     10.0.0.2:7110  follower      498    2     31ms
 ALLOC  ADDR           STATE    SECTIONS  KEYS  RATE/S  LEASE
 a1     10.0.0.3:7100  serving      1024     7     1.2   1.7s
 
-SPACE  STEPS                    ALLOCS  RAISES   MEAN
-conv   adaptive 10-5000, 10m0s       1       0      -
-uid    fixed 10000                   1       2  10000
+SPACE  STEPS                    ALLOCS  RESERVATIONS   MEAN
+conv   adaptive 10-5000, 10m0s       1             0      -
+uid    fixed 10000                   1             2  10000
 `},
 		{"nodes --output json", `{"id":"n1","tier":"store","set":"s1","addr":"10.0.0.1:7110","role":"leader","raft_addr":"10.0.0.1:7120","voter":true,"applied":500}
 {"id":"n2","tier":"store","set":"s1","addr":"10.0.0.2:7110","role":"follower","raft_addr":"10.0.0.2:7120","voter":true,"applied":498}
 {"id":"a1","tier":"alloc","set":"s1","addr":"10.0.0.3:7100","state":"serving","sections":1024,"lease_ms":1700,"version":"v1"}
 `},
-		{"nodes", `NODE  TIER   SET  ADDR           STATE     SECTIONS
+		{"nodes", `NODE  TIER   SET  ADDR           STATE     SECTIONS  VERSION
 n1    store  s1   10.0.0.1:7110  leader
 n2    store  s1   10.0.0.2:7110  follower
-a1    alloc  s1   10.0.0.3:7100  serving       1024
+a1    alloc  s1   10.0.0.3:7100  serving       1024  v1
 `},
 	})
 }

@@ -80,7 +80,7 @@ func TestAServerThatIsNoneOfOursOrNotReadyIsNamed(t *testing.T) {
 			{"status", "error: interrupted: nothing was changed"},
 			{"rebalance", "error: interrupted: it may or may not have been done: see seqctl status"},
 			{"drain a1", "error: interrupted: the drain of a1 goes on in the cluster"},
-			{"nodes remove-store n1", "error: interrupted: the change may go on"},
+			{"nodes remove-store n1", "error: interrupted: the change may still complete"},
 		} {
 			ctx, cancel := context.WithCancel(context.Background())
 			time.AfterFunc(100*time.Millisecond, cancel)

@@ -51,13 +51,13 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	fs.StringVar(&a.TokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")
 	a.TLS.Declare(fs)
 	fs.StringVar(&a.Space, "space", client.DefaultSpace, "space of the keys")
-	fs.StringVar(&a.Format, "output", "table", "table or json")
+	fs.StringVarP(&a.Format, "output", "o", "table", "table or json")
 	fs.DurationVar(&a.Timeout, "timeout", app.DefaultTimeout, "how long to try; drain, watch and changes of members are unbounded without it")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
 		numbers.AllocCommand(a), numbers.CurrentCommand(a), numbers.DiffCommand(a), numbers.GapsCommand(a), numbers.AdvanceCommand(a), numbers.ImportCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), numbers.WatchKeysCommand(a),
-		operations.StatusCommand(a), operations.NodesCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a), operations.RebalanceCommand(a), operations.LeaseCommand(a),
+		operations.StatusCommand(a), operations.NodesCommand(a), operations.VersionCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a), operations.RebalanceCommand(a), operations.LeaseCommand(a),
 		recovery.BackupCommand(a), recovery.VerifyCommand(a), recovery.RestoreCommand(a), recovery.ReopenCommand(a),
 		operations.SetCommand(a), operations.SpaceCommand(a), operations.CutoverCommand(a), security.CertsCommand(a), security.UserCommand(a), security.AuditCommand(a), numbers.IDCommand(a),
 	)

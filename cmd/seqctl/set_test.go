@@ -172,8 +172,8 @@ func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 		{"set list", moveAt("frozen", 40), []string{"3 to s2 frozen", "3 from s1 frozen"}},
 		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}}, // it has ended since
 		{"status", moveAt("sealed", 40), []string{"move 3 from s1 to s2: sealed, 40 of about 100 keys, 50 keys/s, 2s left\n"}},
-		{"status", stuck, []string{"! Move 3 from s1 to s2 does not get on: no store took the call. It is tried again by itself. (seqctl set status 3)\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
-		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to let go. Bring a majority of its stores back. Only if they are lost for good: (seqctl set abort 3 --target-lost)\n"}},
+		{"status", stuck, []string{"! Move 3 from s1 to s2 is stalled: no store took the call. It is retried automatically. (seqctl set status 3)\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
+		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to confirm the abort. Bring a majority of its stores back. Only if they are lost for good: (seqctl set abort 3 --target-lost)\n"}},
 		{"set status", stuck, []string{"copying    40  100      2         31      50     -  uid:0-1000"}},
 		{"set status", aborted, []string{"aborted    40   -      2         31       -     -  uid:0-1000  an operator wanted it"}},
 	} {

@@ -112,6 +112,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HOST:":     {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},
+	"http GET /v1/traffic":          {Read, Any},
 	"http GET /v1/events":           {Operate, Whole},
 	"http POST /v1/login":           {Open, Any},
 	"http POST /v1/logout":          {Open, Any},

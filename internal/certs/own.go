@@ -31,6 +31,7 @@ type Own struct {
 type loaded struct {
 	cert  tls.Certificate
 	roots *x509.CertPool
+	at    time.Time
 }
 
 // stamp tells a file from what it was before.
@@ -73,7 +74,7 @@ func (o *Own) load() (*loaded, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loaded{cert: cert, roots: roots}
+	l := &loaded{cert: cert, roots: roots, at: time.Now()}
 	if err := o.fits(l); err != nil {
 		return nil, fmt.Errorf("certificate %s: %w", o.files.Cert, err)
 	}

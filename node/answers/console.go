@@ -89,7 +89,7 @@ func ConsoleSetOf(said health.Set) ConsoleSet {
 		s.Stores = append(s.Stores, ConsoleStore{ID: n.Id, Addr: n.Addr, Role: n.Role, Applied: n.Applied, LastContactMS: n.LastContactMs, Silent: said.IsSilent(n)})
 	}
 	for _, n := range said.Allocs {
-		s.Allocs = append(s.Allocs, ConsoleAlloc{n.Id, n.Addr, n.State, n.Sections, n.Keys, n.Rate, n.LeaseMs, n.HttpAddr, n.Version, n.StoreMs})
+		s.Allocs = append(s.Allocs, ConsoleAlloc{n.Id, n.Addr, said.State(n), n.Sections, n.Keys, n.Rate, n.LeaseMs, n.HttpAddr, n.Version, n.StoreMs})
 	}
 	slices.SortFunc(s.Stores, func(x, y ConsoleStore) int { return byName(x.ID, y.ID) })
 	slices.SortFunc(s.Allocs, func(x, y ConsoleAlloc) int { return byName(x.ID, y.ID) })

@@ -19,6 +19,8 @@ type Status struct {
 	Moves []Move `json:"moves"`
 	// Problems are for people: what is wrong, the worst first.
 	Problems []string `json:"problems"`
+	// Advice has the same problems in structured form.
+	Advice []health.Problem `json:"advice"`
 }
 
 // Set is one Set of the cluster.
@@ -33,6 +35,8 @@ type Set struct {
 	Moving       uint32   `json:"moving"`
 	// ClusterVersion is the version that all nodes of the Set support.
 	ClusterVersion uint32 `json:"cluster_version"`
+	// Lost are AllocSvrs that have neither returned nor been removed.
+	Lost []LostAlloc `json:"lost,omitempty"`
 	// Closed is why the Set serves nobody; empty: it is open.
 	Closed string `json:"closed,omitempty"`
 	// Differ says that its stores have different counters; empty: they do not.
@@ -55,6 +59,14 @@ type Store struct {
 	Applied       uint64 `json:"applied"`
 	Voter         bool   `json:"voter"`
 	LastContactMS uint64 `json:"last_contact_ms"`
+	Unreachable   bool   `json:"unreachable,omitempty"`
+	Version       string `json:"version,omitempty"`
+}
+
+// LostAlloc is an AllocSvr whose lease expired.
+type LostAlloc struct {
+	ID   string `json:"id"`
+	Addr string `json:"addr"`
 }
 
 // Alloc is an AllocSvr.
@@ -113,22 +125,28 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 			ClusterVersion: max(1, s.ClusterVersion), Closed: s.Closed, Differ: s.Differ, Backup: backupOf(s), Said: health.Set{SetStatus: s},
 		}
 		for _, n := range s.Stores {
-			set.Stores = append(set.Stores, Store{n.Id, n.Addr, n.RaftAddr, n.Role, n.Applied, n.Voter, n.LastContactMs})
+			set.Stores = append(set.Stores, Store{n.Id, n.Addr, n.RaftAddr, n.Role, n.Applied, n.Voter, n.LastContactMs, set.Said.IsSilent(n), n.Version})
+		}
+		for _, n := range s.Lost {
+			set.Lost = append(set.Lost, LostAlloc{n.Id, n.Addr})
 		}
 		for _, n := range s.Allocs {
 			set.Allocs = append(set.Allocs, Alloc{
-				n.Id, n.Addr, n.State, n.Sections, n.Keys, n.Rate, n.LeaseMs, n.Session, n.RedisAddr, n.HttpAddr, n.Version, stepsOf(n.Steps), n.StoreMs,
+				n.Id, n.Addr, set.Said.State(n), n.Sections, n.Keys, n.Rate, n.LeaseMs, n.Session, n.RedisAddr, n.HttpAddr, n.Version, stepsOf(n.Steps), n.StoreMs,
 			})
 		}
 		j.RouteVersion = max(j.RouteVersion, s.RouteVersion)
 		j.Sets = append(j.Sets, set)
 	}
-	j.Problems = problems(j.Sets, moves)
+	j.Problems, j.Advice = []string{}, problems(j.Sets, moves)
+	for _, p := range j.Advice {
+		j.Problems = append(j.Problems, p.String())
+	}
 	return j
 }
 
 // problems are what an operator should look at; empty when all is well.
-func problems(sets []Set, moves []Move) []string {
+func problems(sets []Set, moves []Move) []health.Problem {
 	known := make([]health.Set, len(sets))
 	for i := range sets {
 		known[i] = sets[i].Said
@@ -137,11 +155,7 @@ func problems(sets []Set, moves []Move) []string {
 	for i := range moves {
 		under[i] = moves[i].Said
 	}
-	found := []string{}
-	for _, p := range health.Problems(known, under, time.Now()) {
-		found = append(found, p.String())
-	}
-	return found
+	return health.Problems(known, under, time.Now())
 }
 
 // Backup is what a leader says of the backups that it makes by itself.

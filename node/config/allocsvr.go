@@ -65,7 +65,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
 	fs.StringVar(&c.Arena, "arena", "", "file of the counters in memory, on a memory file system (default: in /dev/shm, named for cluster and node)")
-	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 1024, "largest size of the arena in MB")
+	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 0, "arena limit in MB, further limited by its file system; 0 for 1024, or half of the cgroup's memory limit if that is less")
 	fs.IntVar(&c.ArenaHighWater, "arena-high-water", 90, "percent of the arena from which on the keys used the longest ago are handed back; 0 for never, then a full arena refuses new keys")
 	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "have the arena in huge pages of 2 MB: faster with millions of keys, but a call may wait while the kernel makes one")
 	fs.DurationVar(&c.IdleAfter, "idle-after", time.Hour, "hand keys back that were not used for that long; 0 for never")
@@ -130,7 +130,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 		}
 		seen[s] = true
 	}
-	if c.ArenaMaxMB < arenaMinMB {
+	if c.ArenaMaxMB != 0 && c.ArenaMaxMB < arenaMinMB {
 		add(k.Problem("arena-max-mb", "%d: must be at least %d: an arena grows by 1 MB, beside its table of sections", c.ArenaMaxMB, arenaMinMB))
 	}
 	if c.ArenaHighWater < 0 || c.ArenaHighWater > 99 {

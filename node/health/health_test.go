@@ -31,19 +31,37 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		{"unowned sections", func(s *seqpb.SetStatus) { s.Unowned = 12 }, []string{"Set s1: 12 of 1024 sections have no owner"}},
 		{"no leader, so leases are not known", func(s *seqpb.SetStatus) { s.Stores[0].Role, s.Allocs[0].LeaseMs = "follower", 0 }, []string{"Set s1 has no leader"}},
 		{"no quorum", func(s *seqpb.SetStatus) { s.Stores[0].Role, s.Stores[0].LastContactMs = "follower", 9000 },
-			[]string{"Set s1 has no quorum: 1 of 2 stores are silent (n1)"}},
-		{"expired lease", func(s *seqpb.SetStatus) { s.Allocs[0].LeaseMs = 0 }, []string{"The lease of a1 has run out"}},
-		{"silent owner", func(s *seqpb.SetStatus) { s.Allocs[0].State = "silent" }, []string{"a1 is silent"}},
+			[]string{"Set s1 has no quorum: 1 of 2 stores are unreachable (n1)"}},
+		{"expired lease", func(s *seqpb.SetStatus) { s.Allocs[0].LeaseMs = 0 }, []string{"The lease of a1 has expired"}},
+		{"silent owner", func(s *seqpb.SetStatus) { s.Allocs[0].State = "silent" }, []string{"AllocSvr a1 is unreachable"}},
 		{"owner without sections", func(s *seqpb.SetStatus) { s.Allocs[0].State = "idle" }, []string{"a1 has no sections"}},
 		{"lagging follower", func(s *seqpb.SetStatus) { s.Stores[0].Applied = 50_498 }, []string{"Set s1: store n2 is 50000 entries behind"}},
-		{"follower that does not answer", func(s *seqpb.SetStatus) { s.Stores[1].Applied = 0 }, []string{"Set s1: store n2 does not say how far it is"}},
+		{"follower that does not answer", func(s *seqpb.SetStatus) { s.Stores[1].Applied = 0 }, []string{"Set s1: store n2 does not report its progress"}},
 		{"silent follower", func(s *seqpb.SetStatus) { s.Stores[1].LastContactMs, s.Stores[1].Applied = 75_400, 0 },
-			[]string{"Set s1: 1 of 2 stores are silent (n2)"}},
+			[]string{"Set s1: store n2 is unreachable"}},
+		{"election with a majority up", func(s *seqpb.SetStatus) {
+			s.Stores[0].Role, s.Stores = "follower", append(s.Stores, &seqpb.StoreStatus{Id: "n3", Unreachable: true})
+		}, []string{"Set s1 has no leader", "Set s1: store n3 is unreachable"}},
+		{"non-voters make no quorum", func(s *seqpb.SetStatus) {
+			s.Stores[0].Role, s.Stores = "joining", append(s.Stores, &seqpb.StoreStatus{Id: "n3", Unreachable: true})
+		}, []string{"Set s1 has no quorum: 1 of 3 stores are unreachable (n3)"}},
+		{"arena", func(s *seqpb.SetStatus) {
+			s.Allocs[0].Report = &seqpb.NodeReport{ArenaFull: true, ArenaDeleted: true, ArenaLimitBytes: 64 << 20}
+		}, []string{"The arena of a1 is full at 64 MB", "The arena file of a1 was deleted"}},
+		{"certificates", func(s *seqpb.SetStatus) {
+			in := func(days time.Duration) int64 { return now.Add(days * 24 * time.Hour).UnixMilli() }
+			s.Stores[0].Report = &seqpb.NodeReport{CertExpiryMs: in(14), CaExpiryMs: in(5)}
+			s.Stores[1].Report = &seqpb.NodeReport{CertExpiryMs: in(13), CaExpiryMs: in(500)}
+			s.Allocs[0].Report = &seqpb.NodeReport{CertExpiryMs: in(0)}
+		}, []string{
+			"The certificate of a1 expired on 1970-01-01 02:46 UTC", "The certificate of n2 expires on 1970-01-14 02:46 UTC",
+			"The CA certificate of Set s1 expires on 1970-01-06 02:46 UTC",
+		}},
 		{"nobody to serve", func(s *seqpb.SetStatus) { s.Allocs, s.Unowned = nil, 1024 }, []string{"Set s1 has no AllocSvr"}},
 		{"closed", func(s *seqpb.SetStatus) { s.Closed = "its stores are old copies" }, []string{"Set s1 is closed: its stores are old copies"}},
 		{"stores that differ, and an old backup", func(s *seqpb.SetStatus) {
 			s.BackupEveryMs, s.BackupMs, s.Differ = 60_000, 1, "different counters"
-		}, []string{"Set s1: different counters", "Set s1: the newest backup is 2h46m40s old, though one is to be made every 1m0s"}},
+		}, []string{"Set s1: different counters", "Set s1: the newest backup is 2h46m40s old, but the interval is 1m0s"}},
 		{"failing backups, and the worse thing first", func(s *seqpb.SetStatus) { s.BackupEveryMs, s.BackupFailure, s.Unowned = 1, "disk full", 3 },
 			[]string{"Set s1: 3 of 1024 sections have no owner", "Set s1: backups fail: disk full"}},
 	} {
@@ -52,7 +70,7 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		var got []string
 		for _, p := range Problems([]Set{{SetStatus: s}}, nil, now) {
 			got = append(got, p.What)
-			if p.Why == "" || p.Command == "" {
+			if p.Kind == "" || p.Why == "" || p.Command == "" {
 				t.Errorf("%s: %+v says not what to do", c.name, p)
 			}
 		}

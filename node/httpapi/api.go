@@ -50,6 +50,7 @@ type API struct {
 	watches  chan struct{} // one token each
 	lists    chan struct{} // one token for each that is read
 	overview overview
+	traffic  trafficCache
 }
 
 const (
@@ -84,6 +85,7 @@ func (a *API) routes() []route {
 		a.operation("POST", "/v1/ids/{kind}", a.newIDs),
 		a.operation("GET", "/v1/ids/{kind}/{id}", a.parseID),
 		{"GET", "/v1/status", a.status},
+		{"GET", "/v1/traffic", a.recentTraffic},
 		{"GET", "/v1/events", a.events},
 		{"POST", "/v1/login", a.login},
 		{"POST", "/v1/logout", a.logout},

@@ -165,7 +165,7 @@ func TestStatusAnswersWithoutAQuorum(t *testing.T) {
 		if all := s["advice"].([]any); len(all) > 0 {
 			advice = all[0].(map[string]any)
 		}
-		if set["served"] == false && advice != nil && strings.Contains(advice["what"].(string), "no quorum: 2 of 3 stores are silent (n2, n3)") {
+		if set["served"] == false && advice != nil && strings.Contains(advice["what"].(string), "no quorum: 2 of 3 stores are unreachable (n2, n3)") {
 			return
 		}
 	}

@@ -95,20 +95,24 @@ func (a *API) lookAt(ctx context.Context, routes *router.SetRoutes) answers.Cons
 		}
 	}
 	if best == nil {
-		return setOfRoutes(routes)
+		return setOf(health.FromRoutes(routes), nil)
 	}
 	return setOf(best, heard)
 }
 
-func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
+func (a *API) askStatus(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	conn, err := a.cfg.Dialer.Admin(addr)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	defer conn.Close()
-	rep, err := conn.Status(ctx, &seqpb.StatusRequest{Local: true})
+	return conn.Status(ctx, q)
+}
+
+func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
+	rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Local: true})
 	if err != nil || len(rep.Sets) != 1 {
 		return nil
 	}
@@ -141,24 +145,6 @@ func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 		}
 	}
 	return answers.ConsoleSetOf(said)
-}
-
-// setOfRoutes is what is known of a Set of which no store answers.
-func setOfRoutes(r *router.SetRoutes) answers.ConsoleSet {
-	pb := &seqpb.SetStatus{Name: r.Name, RouteVersion: r.Version, Sections: uint32(len(r.Sections))}
-	for _, addr := range r.Stores {
-		pb.Stores = append(pb.Stores, &seqpb.StoreStatus{Id: addr, Addr: addr, Role: "follower"})
-	}
-	for i := range r.Nodes {
-		n := &seqpb.AllocStatus{Id: r.Nodes[i].ID, Addr: r.Nodes[i].Addr, State: "unknown"}
-		for _, section := range r.Sections {
-			if section.Owner == r.Nodes[i].Session {
-				n.Sections++
-			}
-		}
-		pb.Allocs = append(pb.Allocs, n)
-	}
-	return setOf(pb, map[string]bool{})
 }
 
 // moves under way; none where the directory does not answer, which is a problem of its Set.

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -35,6 +36,8 @@ type Config struct {
 	RaftTimeout time.Duration
 	// Backups are those that this node makes by itself.
 	Backups *backup.Keeper
+	// Certs are reported in the status; nil without TLS.
+	Certs *certs.Own
 }
 
 // Conn is what a store asks of another one's Admin service.

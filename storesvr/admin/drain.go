@@ -149,9 +149,14 @@ func (w *drainWatch) progress() (*seqpb.DrainProgress, error) {
 	return p, nil
 }
 
-// Undrain lets a node have sections again.
+// Undrain lets a node have sections again, or removes a lost node.
 func (a *allocs) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb.UndrainReply, err error) {
 	rep = &seqpb.UndrainReply{}
+	if q.Remove {
+		defer a.noted(ctx, "remove alloc", q.Node, &rep.Refusal, &err)
+		_, err = a.leader.Decree(ctx, state.RemoveLost{Node: q.Node})
+		return rep, err
+	}
 	defer a.noted(ctx, "undrain", q.Node, &rep.Refusal, &err)
 	if _, err := a.leading(); err != nil {
 		return rep, err

@@ -90,7 +90,12 @@ func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.S
 		return err
 	}
 	rep.Ms, rep.Moved, rep.Lost = p.Ms, p.Moved, uint32(p.Lost)
+	resumed := w.leader.Serving(w.node).ID == before.ID
 	return w.group.Read(func(st *state.State) {
+		if !resumed { // What the old session still owns is lost when its lease expires.
+			abandoned := uint32(len(st.Owned(before.ID)))
+			rep.Moved, rep.Lost = rep.Moved+abandoned, rep.Lost+abandoned
+		}
 		for _, s := range st.Meta.Sessions {
 			if s.Node == w.node {
 				rep.Version = s.Version

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -17,7 +19,8 @@ type overview struct{ *node }
 // Status answers from any node: the leader's view where it can be had, else this node's own.
 func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if !q.GetLocal() && o.leader.Leading() == nil {
-		pctx, cancel := context.WithTimeout(ctx, peerTimeout)
+		// The leader itself may wait peerTimeout for an unresponsive store.
+		pctx, cancel := context.WithTimeout(ctx, 2*peerTimeout)
 		defer cancel()
 		leader := o.leader.Address()
 		if leader == o.cfg.Self.RPCAddr {
@@ -27,8 +30,25 @@ func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.St
 		if err == nil && rep.GetRefusal().GetCode() == seqpb.RefusalCode_REFUSAL_NONE {
 			return rep, nil
 		}
+		return o.leaderlessStatus(ctx)
 	}
 	return o.localStatus(ctx)
+}
+
+// leaderlessStatus is this store's own view, with the stores that it cannot reach.
+func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, error) {
+	rep, err := o.localStatus(ctx)
+	if err != nil || o.cfg.Dial == nil || o.leader.Leading() != nil {
+		return rep, err
+	}
+	stores := rep.Sets[0].Stores
+	for i, failed := range o.probe(ctx, stores) {
+		stores[i].Unreachable = failed
+		if stores[i].Role == "leader" {
+			stores[i].Role = "follower"
+		}
+	}
+	return rep, nil
 }
 
 func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
@@ -45,6 +65,9 @@ func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
 	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
 	set.Stores = o.storeStatuses(ctx, &m, applied)
 	set.Allocs = o.leader.Allocs(&m)
+	for _, n := range m.Lost {
+		set.Lost = append(set.Lost, &seqpb.AllocStatus{Id: n.Node, Addr: n.Addr, State: "lost"})
+	}
 	for i := range m.Sections {
 		if m.Sections[i].Owner == 0 {
 			set.Unowned++
@@ -74,15 +97,7 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 	leader := o.group.Status().Leader
 	leads := o.leader.Leading() != nil
 	var out []*seqpb.StoreStatus
-	type answer struct {
-		s       *seqpb.StoreStatus
-		applied uint64
-	}
-	members := o.group.Members()
-	asked, answers := 0, make(chan answer, len(members))
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	for _, member := range members {
+	for _, member := range o.group.Members() {
 		s := &seqpb.StoreStatus{
 			Id: member.ID, Addr: m.Stores[member.ID].RPCAddr, RaftAddr: member.RaftAddr,
 			Role: "follower", Voter: member.Voter,
@@ -95,45 +110,61 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 			s.Role = "joining"
 		}
 		if self {
-			s.Applied = applied
-		} else {
-			if leads {
-				s.LastContactMs = uint64(member.Silent / time.Millisecond)
-			}
-			if leads && o.cfg.Dial != nil && s.Addr != "" {
-				asked++
-				go func() {
-					a, _ := o.cfg.appliedBy(ctx, s.Addr, s.Id)
-					answers <- answer{s, a}
-				}()
-			}
+			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), &seqpb.NodeReport{}
+			s.Report.CertExpiryMs, s.Report.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
+		} else if leads {
+			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 		}
 		out = append(out, s)
 	}
-	for range asked {
-		a := <-answers
-		a.s.Applied = a.applied
+	if leads {
+		o.probe(ctx, out)
 	}
 	return out
+}
+
+// probe fills in what the other stores report about themselves, and returns which did not answer.
+func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []bool) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	failed = make([]bool, len(stores))
+	var probes sync.WaitGroup
+	for i, s := range stores {
+		if s.Id == o.cfg.Self.ID {
+			continue
+		}
+		probes.Go(func() {
+			own, err := o.cfg.ownStatus(ctx, s.Addr, s.Id)
+			s.Applied, s.Version, s.Report, failed[i] = own.GetApplied(), own.GetVersion(), own.GetReport(), err != nil
+		})
+	}
+	probes.Wait()
+	return failed
 }
 
 var errJoining = errors.New("it has not caught up with the leader yet")
 
 // appliedBy asks another store how far it has applied. It is an error, too, that its vote does not count yet.
 func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error) {
+	s, err := c.ownStatus(ctx, addr, id)
+	if s.GetRole() == "joining" {
+		err = errJoining
+	}
+	return s.GetApplied(), err
+}
+
+// ownStatus asks another store for its own entry of the status.
+func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.status(ctx, addr, true)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	for _, set := range rep.Sets {
 		for _, s := range set.Stores {
-			if s.Id == id && s.Role == "joining" {
-				return s.Applied, errJoining
-			}
 			if s.Id == id {
-				return s.Applied, nil
+				return s, nil
 			}
 		}
 	}
-	return 0, fmt.Errorf("store %s at %s does not know itself as a member yet", id, addr)
+	return nil, fmt.Errorf("store %s at %s does not know itself as a member yet", id, addr)
 }

@@ -31,9 +31,10 @@ type Keeper struct {
 	cfg  KeeperConfig
 	from Source
 
-	mu      sync.Mutex
-	newest  time.Time
-	failure string
+	mu       sync.Mutex
+	newest   time.Time
+	failure  string
+	failures uint64
 }
 
 // NewKeeper makes a Keeper; Run is its life.
@@ -52,6 +53,13 @@ func (k *Keeper) Newest() (made time.Time, failure string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.newest, k.failure
+}
+
+// Failures counts the attempts that failed.
+func (k *Keeper) Failures() uint64 {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.failures
 }
 
 // retryAfter is the pause after a backup that failed, at most.
@@ -93,6 +101,7 @@ func (k *Keeper) note(made time.Time, err error) {
 	defer k.mu.Unlock()
 	if k.failure = ""; err != nil {
 		k.failure = err.Error()
+		k.failures++
 		return
 	}
 	k.newest = made

@@ -34,6 +34,7 @@ type load struct {
 	rate     float64
 	steps    []*seqpb.SpaceSteps // for status, as is:
 	storeMS  float64
+	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
 }
 

@@ -81,7 +81,7 @@ func (t *term) watchStores() {
 		switch lost := m.Silent >= storeLostAfter; {
 		case lost && !t.silentStores[m.ID]:
 			t.silentStores[m.ID] = true
-			t.l.cfg.Events.Note(state.Event{Kind: "store lost", About: m.ID, Detail: fmt.Sprintf("silent for %v", m.Silent.Round(time.Second))})
+			t.l.cfg.Events.Note(state.Event{Kind: "store lost", About: m.ID, Detail: fmt.Sprintf("unreachable for %v", m.Silent.Round(time.Second))})
 		case m.Silent == 0 && t.silentStores[m.ID]:
 			delete(t.silentStores, m.ID)
 			t.l.cfg.Events.Note(state.Event{Kind: "store back", About: m.ID})

@@ -95,7 +95,7 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	case !resumed:
 		t.l.cfg.Events.Note(state.Event{Kind: "node joined", About: h.Node, Detail: string(whyNot)})
 	case h.Started:
-		t.l.cfg.Events.Note(state.Event{Kind: "node restarted", About: h.Node, Detail: "its process goes on where the last one ended"})
+		t.l.cfg.Events.Note(state.Event{Kind: "node restarted", About: h.Node, Detail: "resumed from its arena"})
 	}
 	t.log.Info("session attached", zap.Uint64("session", uint64(st.session)), zap.String("node", h.Node),
 		zap.Uint32("incarnation", uint32(st.incarnation)), zap.Bool("resumed", resumed), zap.String("not_resumed", string(whyNot)))

@@ -51,7 +51,7 @@ func (t *term) addTo(a *seqpb.AllocStatus) {
 	defer t.mu.Unlock()
 	a.LeaseMs = max(0, int64((t.book.Deadline(id)-t.l.cfg.Clock.Now())/time.Millisecond))
 	if ld := t.loads[id]; ld != nil {
-		a.Keys, a.Rate, a.Steps, a.StoreMs = ld.keys, ld.rate, ld.steps, ld.storeMS
+		a.Keys, a.Rate, a.Steps, a.StoreMs, a.Report = ld.keys, ld.rate, ld.steps, ld.storeMS, ld.report
 	}
 	if t.streams[id] == nil {
 		a.State = "silent"

@@ -315,7 +315,7 @@ func (t *term) carryOut(d *decision) error {
 			return err
 		}
 		if rep.Refusal == state.OK {
-			t.l.cfg.Events.Note(state.Event{Kind: "node lost", About: node, Detail: "its lease ran out; its sections go to others"})
+			t.l.cfg.Events.Note(state.Event{Kind: "node lost", About: node, Detail: "its lease expired; its sections are reassigned"})
 			t.over(e.Session, expired(e.Session))
 		}
 	}

@@ -72,6 +72,8 @@ type Meta struct {
 	MovesEnded sets.MoveID
 	// Version is 0 until the first SetVersion, and only grows. Read it with ClusterVersion.
 	Version uint32 `since:"2"`
+	// Lost lists lost AllocSvrs, oldest first. The slice is never changed in place.
+	Lost []LostNode `since:"2"`
 }
 
 // Spaces of the cluster: those of its founding, and what was added since.

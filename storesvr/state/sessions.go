@@ -18,6 +18,7 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 		return RefusedInvalid
 	}
 	m := &s.Meta
+	m.clearLost(c.Node)
 	m.NextSession++
 	ses := &SessionState{
 		ID:          m.NextSession,
@@ -67,10 +68,12 @@ func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 func (c Expire) apply(s *State, index uint64, _ *Reply) Refusal {
-	if _, refusal := s.session(c.Session, c.Incarnation); refusal != OK {
+	ses, refusal := s.session(c.Session, c.Incarnation)
+	if refusal != OK {
 		return refusal
 	}
 	s.end(index, c.Session)
+	s.recordLost(ses)
 	return OK
 }
 

@@ -112,6 +112,16 @@ func lockFile(path string) (*os.File, error) {
 	return nil, fmt.Errorf("arena %s is removed again and again by another process", path)
 }
 
+// Deleted reports whether the path no longer leads to the locked file.
+func (r *File) Deleted() bool {
+	there, err := os.Lstat(r.path)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	mine, err := r.f.Stat()
+	return err == nil && !os.SameFile(mine, there)
+}
+
 // Grow implements Region.
 func (r *File) Grow(size int64) error {
 	if size <= r.size {

@@ -20,7 +20,7 @@ type FullError struct {
 
 func (e *FullError) Error() string {
 	if e.Limit > 0 {
-		return fmt.Sprintf("arena %s is full: %d bytes needed, %d allowed: raise the arena's size limit, let idle keys be handed back sooner, or add a node", e.Path, e.Need, e.Limit)
+		return fmt.Sprintf("arena %s is full: %d bytes needed, %d allowed: increase arena_max_mb, enable eviction with arena_high_water, or add a node", e.Path, e.Need, e.Limit)
 	}
 	return fmt.Sprintf("arena %s cannot grow to %d bytes: %v: make its file system larger (containers get 64 MB of /dev/shm unless told otherwise), or put the arena on another path", e.Path, e.Need, e.Err)
 }

@@ -2,7 +2,9 @@ package operations
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,14 +23,16 @@ const (
 
 // storeRow and ownerRow are the rows of nodes, told apart by tier.
 type storeRow struct {
-	ID       string `json:"id"`
-	Tier     string `json:"tier"`
-	Set      string `json:"set"`
-	Addr     string `json:"addr"`
-	Role     string `json:"role"`
-	RaftAddr string `json:"raft_addr"`
-	Voter    bool   `json:"voter"`
-	Applied  uint64 `json:"applied"`
+	ID          string `json:"id"`
+	Tier        string `json:"tier"`
+	Set         string `json:"set"`
+	Addr        string `json:"addr"`
+	Role        string `json:"role"`
+	RaftAddr    string `json:"raft_addr"`
+	Voter       bool   `json:"voter"`
+	Applied     uint64 `json:"applied"`
+	Unreachable bool   `json:"unreachable,omitempty"`
+	Version     string `json:"version,omitempty"`
 }
 
 type ownerRow struct {
@@ -45,7 +49,7 @@ type ownerRow struct {
 func NodesCommand(a *app.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "nodes",
-		Short: "List the nodes, or change the members of the store group",
+		Short: "List, add and remove nodes",
 		Example: `  seqctl nodes
   seqctl nodes --output json
   seqctl nodes add-store s4 --raft 10.0.0.4:7120 --addr 10.0.0.4:7110
@@ -60,27 +64,32 @@ func NodesCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
-	c.AddCommand(addStoreCommand(a), removeStoreCommand(a))
+	c.AddCommand(addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a))
 	return c
 }
 
 func printNodes(a *app.App, j *answers.Status) {
-	t := app.NewTable("NODE", "TIER", "SET", "ADDR", "STATE", ">SECTIONS")
+	t := app.NewTable("NODE", "TIER", "SET", "ADDR", "STATE", ">SECTIONS", "?VERSION")
 	for i := range j.Sets {
 		s := &j.Sets[i]
 		for k := range s.Stores {
 			n := &s.Stores[k]
-			if a.AsJSON(storeRow{n.ID, tierStore, s.Name, n.Addr, n.Role, n.RaftAddr, n.Voter, n.Applied}) {
+			if a.AsJSON(storeRow{n.ID, tierStore, s.Name, n.Addr, n.Role, n.RaftAddr, n.Voter, n.Applied, n.Unreachable, n.Version}) {
 				continue
 			}
-			t.Row(n.ID, tierStore, s.Name, n.Addr, a.BadIf(s.Said.IsSilent(s.Said.Stores[k]), n.Role), "")
+			t.Row(n.ID, tierStore, s.Name, n.Addr, storeState(a, n), "", n.Version)
 		}
 		for k := range s.Allocs {
 			n := &s.Allocs[k]
 			if a.AsJSON(ownerRow{n.ID, TierAlloc, s.Name, n.Addr, n.State, n.Sections, n.LeaseMS, n.Version}) {
 				continue
 			}
-			t.Row(n.ID, TierAlloc, s.Name, n.Addr, a.BadIf(n.State == health.Silent || s.Said.Expired(s.Said.Allocs[k]), n.State), n.Sections)
+			t.Row(n.ID, TierAlloc, s.Name, n.Addr, allocState(a, n.State), n.Sections, n.Version)
+		}
+		for _, n := range s.Lost {
+			if !a.AsJSON(ownerRow{ID: n.ID, Tier: TierAlloc, Set: s.Name, Addr: n.Addr, State: health.Lost}) {
+				t.Row(n.ID, TierAlloc, s.Name, n.Addr, allocState(a, health.Lost), 0, "")
+			}
 		}
 	}
 	a.PrintTable(t)
@@ -105,7 +114,7 @@ func addStoreCommand(a *app.App) *cobra.Command {
 	var q seqpb.AddStoreRequest
 	c := &cobra.Command{
 		Use:   "add-store NODE --raft HOST:PORT --addr HOST:PORT",
-		Short: "Make a running storesvr with an empty directory a member; returns when it has caught up",
+		Short: "Add a running, empty store to the Raft group and wait until it has caught up",
 		Example: `  seqctl nodes add-store s4 --raft 10.0.0.4:7120 --addr 10.0.0.4:7110
   seqctl nodes add-store s4 --raft 10.0.0.4:7120 --addr 10.0.0.4:7110 --timeout 2m`,
 		Args: app.OneNode,
@@ -127,7 +136,7 @@ func addStoreCommand(a *app.App) *cobra.Command {
 func removeStoreCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "remove-store NODE",
-		Short:   "Take a store out of the group; refused if the rest would have no quorum",
+		Short:   "Remove a store from the Raft group, unless that would lose the quorum",
 		Example: `  seqctl nodes remove-store s1`,
 		Args:    app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -137,10 +146,51 @@ func removeStoreCommand(a *app.App) *cobra.Command {
 }
 
 func changeStores[Q any](ctx context.Context, a *app.App, call func(*rpc.AdminConn, context.Context, Q) (*seqpb.StoreChangeReply, error), q Q) error {
-	rep, err := app.Ask(ctx, a, app.AdminCall{Lasts: true, Interrupted: "the change may go on in the cluster: see seqctl nodes"}, call, q)
+	rep, err := app.Ask(ctx, a, app.AdminCall{Lasts: true, Interrupted: "the change may still complete: see seqctl nodes"}, call, q)
 	if err != nil {
 		return err
 	}
 	printMembers(a, rep.Members)
 	return nil
+}
+
+func removeAllocCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove-alloc NODE",
+		Short:   "Stop reporting a lost AllocSvr that will not return",
+		Example: `  seqctl nodes remove-alloc a3`,
+		Args:    app.OneNode,
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := removeAlloc(c.Context(), a, args[0]); err != nil {
+				return err
+			}
+			if !a.AsJSON(map[string]any{"node": args[0], "removed": true}) {
+				fmt.Fprintf(&a.Out, "%s removed\n", args[0])
+			}
+			return nil
+		},
+	}
+}
+
+func removeAlloc(ctx context.Context, a *app.App, node string) error {
+	j, err := askStatus(ctx, a)
+	if err != nil {
+		return err
+	}
+	remove := func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+		defer cancel()
+		rep, err := c.Undrain(ctx, &seqpb.DrainRequest{Node: node, Remove: true})
+		return rep.GetRefusal(), err
+	}
+	for i := range j.Sets {
+		if !slices.ContainsFunc(j.Sets[i].Lost, func(n answers.LostAlloc) bool { return n.ID == node }) {
+			continue
+		}
+		if len(j.Sets) == 1 { // The server forwards the call, so the stores need not be reachable from here.
+			return a.Admin(ctx, app.AdminCall{}, remove)
+		}
+		return AtSet(ctx, a, &j.Sets[i], remove)
+	}
+	return fmt.Errorf("there is no lost AllocSvr %q: see seqctl nodes; a running one leaves the cluster when it is stopped", node)
 }

@@ -1,137 +1,70 @@
 package operations
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func StatusCommand(a *app.App) *cobra.Command {
-	return &cobra.Command{
+	var check bool
+	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show the cluster, and what is wrong with it, at a glance",
-		Long: `Show the cluster at a glance: what is wrong first, if anything is; then the moves
-between Sets that are under way; then, for each Set, its stores (LAG: how many entries behind the leader; CONTACT: since the
-leader heard of it) and its AllocSvrs (LEASE: how long it may still serve), and how
-far their raises go (RAISES since their sessions began, MEAN: numbers a raise).`,
+		Short: "Show the cluster's state and problems",
+		Long: `Show problems, each with the next command to run, then running migrations and every Set.
+
+  LAG           log entries that a store is behind the leader
+  CONTACT       time since a store last answered the leader
+  LEASE         remaining lease of an AllocSvr
+  RESERVATIONS  range reservations in the current sessions
+  MEAN          average numbers per reservation`,
 		Example: `  seqctl status
-  seqctl status --output json
+  seqctl status --check -o json
   seqctl --server 10.0.0.1:7100,10.0.0.2:7100 status`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			j, err := askStatus(c.Context(), a)
-			if err != nil {
+			j, err := diagnose(c.Context(), a)
+			if j == nil {
 				return err
 			}
-			if a.AsJSON(j) {
-				return nil
+			if !a.AsJSON(j) {
+				printStatus(a, j)
 			}
-			printStatus(a, j)
+			if len(j.Advice) > 0 && (check || err != nil) {
+				return fmt.Errorf("the cluster is not healthy: %s", j.Advice[0].What)
+			}
 			return nil
 		},
 	}
+	c.Flags().BoolVar(&check, "check", false, "exit with status 1 if there is any problem")
+	return c
 }
 
-// askStatus asks for the state of the cluster.
-func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
-	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
-	if err != nil {
-		return nil, err
+const unreachable = "unreachable"
+
+func storeState(a *app.App, n *answers.Store) string {
+	if n.Unreachable {
+		return a.BadIf(true, unreachable)
 	}
-	moves, unheard := addOtherSets(ctx, a, rep)
-	j := answers.StatusOf(rep, moves)
-	j.Problems = append(append([]string{}, unheard...), j.Problems...)
-	return j, nil
+	return n.Role
 }
 
-// otherSetTimeout bounds what one Set may take to answer, so that a dead one does
-// not hide the others.
-const otherSetTimeout = 2 * time.Second
-
-// addOtherSets completes the status of the Set that was asked by that of the
-// cluster's others, and answers which of them could not be heard.
-func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
-	if rep.MapVersion <= 1 {
-		// The Set map has never changed: there is one Set.
-		return nil, nil
+func allocState(a *app.App, state string) string {
+	if state == health.Silent {
+		state = unreachable
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*otherSetTimeout)
-	defer cancel()
-	list, err := askSets(ctx, a)
-	if err == nil {
-		moves, err = movesUnderWay(ctx, a)
-	}
-	if err != nil {
-		unheard = append(unheard, "the directory of Sets does not answer: "+
-			"moves, and sets other than that of the server, are not shown, and no move goes on; are a majority of its stores running?")
-	}
-	var asked sync.WaitGroup
-	var mu sync.Mutex
-	for _, s := range list {
-		if slices.ContainsFunc(rep.Sets, func(have *seqpb.SetStatus) bool { return have.Name == s.Name }) {
-			continue
-		}
-		asked.Go(func() {
-			st, err := askSet(ctx, a, s)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				st = &seqpb.SetStatus{Name: s.Name, Ranges: s.Ranges}
-				unheard = append(unheard, fmt.Sprintf("set %s: none of its stores (%s) answers: %v", s.Name, strings.Join(s.Stores, ", "), app.OneLine(err)))
-			}
-			rep.Sets = append(rep.Sets, st)
-		})
-	}
-	asked.Wait()
-	slices.SortFunc(rep.Sets, func(x, y *seqpb.SetStatus) int { return strings.Compare(x.Name, y.Name) })
-	slices.Sort(unheard)
-	return moves, unheard
-}
-
-// askSets asks any of the servers for the cluster's Sets, once.
-func askSets(ctx context.Context, a *app.App) ([]*seqpb.SetSummary, error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
-	return rep.GetSets(), err
-}
-
-func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, otherSetTimeout)
-	defer cancel()
-	rep, err := app.AskOnce(ctx, a, s.Stores, otherSetTimeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
-	if err != nil {
-		return nil, err
-	}
-	if len(rep.Sets) == 0 {
-		return nil, errors.New("it is of no set")
-	}
-	return rep.Sets[0], nil
-}
-
-// movesUnderWay asks any of the servers for the moves that are not over, once.
-func movesUnderWay(ctx context.Context, a *app.App) (out []answers.Move, err error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
-	for _, m := range rep.GetMoves() {
-		if j := answers.MoveOf(m); j.UnderWay() {
-			out = append(out, j)
-		}
-	}
-	return out, err
+	return a.BadIf(state == unreachable || state == health.Expired || state == health.Lost, state)
 }
 
 func printStatus(a *app.App, j *answers.Status) {
-	fmt.Fprintf(&a.Out, "cluster %s  %s  routes %d\n", app.OrText(j.Cluster, "without a name"), j.ClusterID, j.RouteVersion)
+	fmt.Fprintf(&a.Out, "cluster %s  %s  routes %d\n", app.OrText(j.Cluster, "(unnamed)"), j.ClusterID, j.RouteVersion)
 	for _, p := range j.Problems {
 		fmt.Fprintln(&a.Out, a.BadIf(true, "! "+p))
 	}
@@ -165,7 +98,14 @@ func printStores(a *app.App, s *answers.Set) {
 		if n.LastContactMS > 0 {
 			contact = millis(int64(n.LastContactMS))
 		}
-		t.Row(n.ID, n.Addr, n.Role, n.Applied, a.BadIf(lag > health.LagMax, lag), a.BadIf(s.Said.IsSilent(said), contact))
+		applied, behind := "-", "-"
+		if !n.Unreachable {
+			applied = fmt.Sprint(n.Applied)
+			if s.Said.Leader() != nil {
+				behind = a.BadIf(lag > health.LagMax, lag)
+			}
+		}
+		t.Row(n.ID, n.Addr, storeState(a, n), applied, behind, a.BadIf(n.Unreachable, contact))
 	}
 	fmt.Fprintln(&a.Out)
 	a.PrintTable(t)
@@ -179,8 +119,11 @@ func printOwners(a *app.App, s *answers.Set) {
 		if s.Said.Leader() == nil {
 			lease = "-"
 		}
-		t.Row(n.ID, n.Addr, a.BadIf(n.State == health.Silent || n.State == health.Expired, n.State), n.Sections, n.Keys,
+		t.Row(n.ID, n.Addr, allocState(a, n.State), n.Sections, n.Keys,
 			fmt.Sprintf("%.1f", n.Rate), a.BadIf(s.Said.Expired(s.Said.Allocs[i]), lease))
+	}
+	for _, n := range s.Lost {
+		t.Row(n.ID, n.Addr, allocState(a, health.Lost), 0, "-", "-", "-")
 	}
 	fmt.Fprintln(&a.Out)
 	a.PrintTable(t)
@@ -209,7 +152,7 @@ func printSteps(a *app.App, s *answers.Set) {
 		}
 	}
 	slices.SortStableFunc(lines, func(x, y *line) int { return strings.Compare(x.Space, y.Space) })
-	t := app.NewTable("SPACE", "STEPS", ">ALLOCS", ">RAISES", ">MEAN")
+	t := app.NewTable("SPACE", "STEPS", ">ALLOCS", ">RESERVATIONS", ">MEAN")
 	for _, l := range lines {
 		policy := fmt.Sprintf("%s %d", l.Policy, l.Min)
 		if l.Max != l.Min {

@@ -21,7 +21,13 @@ type Authority struct {
 // New makes an authority.
 func New(t testing.TB, cluster string) *Authority {
 	t.Helper()
-	pem, err := certs.NewAuthority(cluster, time.Hour)
+	return NewValidFor(t, cluster, time.Hour)
+}
+
+// NewValidFor makes a CA with the given lifetime.
+func NewValidFor(t testing.TB, cluster string, valid time.Duration) *Authority {
+	t.Helper()
+	pem, err := certs.NewAuthority(cluster, valid)
 	if err != nil {
 		t.Fatal(err)
 	}

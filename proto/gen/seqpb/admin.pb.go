@@ -11,6 +11,9 @@ import (
 type StatusRequest struct {
 	// Answer with this node's own view; do not ask the leader.
 	Local bool `protobuf:"varint,1,opt,name=local" json:"local,omitempty"`
+
+	// An AllocSvr answers with its own recent traffic only, without asking a store.
+	Traffic bool `protobuf:"varint,2,opt,name=traffic" json:"traffic,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -26,12 +29,20 @@ func (x *StatusRequest) GetLocal() bool {
 	return false
 }
 
+func (x *StatusRequest) GetTraffic() bool {
+	if x != nil {
+		return x.Traffic
+	}
+	return false
+}
+
 type StatusReply struct {
-	Refusal    *Refusal     `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
-	Cluster    string       `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
-	ClusterId  string       `protobuf:"bytes,3,opt,name=cluster_id" json:"cluster_id,omitempty"`
-	MapVersion uint64       `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
-	Sets       []*SetStatus `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
+	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
+	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
+	ClusterId  string           `protobuf:"bytes,3,opt,name=cluster_id" json:"cluster_id,omitempty"`
+	MapVersion uint64           `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
+	Sets       []*SetStatus     `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
+	Traffic    []*TrafficSample `protobuf:"bytes,6,rep,name=traffic" json:"traffic,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -75,6 +86,58 @@ func (x *StatusReply) GetSets() []*SetStatus {
 	return nil
 }
 
+func (x *StatusReply) GetTraffic() []*TrafficSample {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
+// TrafficSample counts the requests that one AllocSvr finished in one interval.
+type TrafficSample struct {
+	// The end of the interval (Unix ms).
+	EndMs    int64  `protobuf:"varint,1,opt,name=end_ms" json:"end_ms,omitempty"`
+	Requests uint64 `protobuf:"varint,2,opt,name=requests" json:"requests,omitempty"`
+	Errors   uint64 `protobuf:"varint,3,opt,name=errors" json:"errors,omitempty"`
+
+	// Per bucket of seqsvr_request_duration_seconds; not cumulative.
+	Latency []uint64 `protobuf:"varint,4,rep,packed,name=latency" json:"latency,omitempty"`
+}
+
+func (x *TrafficSample) Reset() { *x = TrafficSample{} }
+
+func (x *TrafficSample) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *TrafficSample) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *TrafficSample) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetLatency() []uint64 {
+	if x != nil {
+		return x.Latency
+	}
+	return nil
+}
+
 type SetStatus struct {
 	Name         string         `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
 	Ranges       []string       `protobuf:"bytes,2,rep,name=ranges" json:"ranges,omitempty"`
@@ -103,6 +166,9 @@ type SetStatus struct {
 
 	// The version that all nodes of the Set support; 0 means 1.
 	ClusterVersion uint32 `protobuf:"varint,15,opt,name=cluster_version" json:"cluster_version,omitempty"`
+
+	// AllocSvrs whose lease expired and that have neither returned nor been removed.
+	Lost []*AllocStatus `protobuf:"bytes,16,rep,name=lost" json:"lost,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -216,6 +282,13 @@ func (x *SetStatus) GetClusterVersion() uint32 {
 	return 0
 }
 
+func (x *SetStatus) GetLost() []*AllocStatus {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
 type StoreStatus struct {
 	Id       string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
 	Addr     string `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
@@ -226,6 +299,11 @@ type StoreStatus struct {
 	// Milliseconds since the leader last heard of it; 0 for the leader.
 	LastContactMs uint64 `protobuf:"varint,6,opt,name=last_contact_ms" json:"last_contact_ms,omitempty"`
 	Voter         bool   `protobuf:"varint,7,opt,name=voter" json:"voter,omitempty"`
+	Version       string `protobuf:"bytes,8,opt,name=version" json:"version,omitempty"`
+
+	// The Set has no leader, and the answering store could not reach this one.
+	Unreachable bool        `protobuf:"varint,9,opt,name=unreachable" json:"unreachable,omitempty"`
+	Report      *NodeReport `protobuf:"bytes,10,opt,name=report" json:"report,omitempty"`
 }
 
 func (x *StoreStatus) Reset() { *x = StoreStatus{} }
@@ -283,6 +361,27 @@ func (x *StoreStatus) GetVoter() bool {
 	return false
 }
 
+func (x *StoreStatus) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *StoreStatus) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
+}
+
+func (x *StoreStatus) GetReport() *NodeReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
 type AllocStatus struct {
 	Id        string        `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
 	Addr      string        `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
@@ -298,7 +397,8 @@ type AllocStatus struct {
 	Steps     []*SpaceSteps `protobuf:"bytes,12,rep,name=steps" json:"steps,omitempty"`
 
 	// How long the store group takes to answer it, as in Heartbeat.
-	StoreMs float64 `protobuf:"fixed64,13,opt,name=store_ms" json:"store_ms,omitempty"`
+	StoreMs float64     `protobuf:"fixed64,13,opt,name=store_ms" json:"store_ms,omitempty"`
+	Report  *NodeReport `protobuf:"bytes,14,opt,name=report" json:"report,omitempty"`
 }
 
 func (x *AllocStatus) Reset() { *x = AllocStatus{} }
@@ -398,8 +498,18 @@ func (x *AllocStatus) GetStoreMs() float64 {
 	return 0
 }
 
+func (x *AllocStatus) GetReport() *NodeReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
 type DrainRequest struct {
 	Node string `protobuf:"bytes,1,opt,name=node" json:"node,omitempty"`
+
+	// Undrain only: remove a lost AllocSvr from the Set's records. Needs cluster version 2.
+	Remove bool `protobuf:"varint,2,opt,name=remove" json:"remove,omitempty"`
 }
 
 func (x *DrainRequest) Reset() { *x = DrainRequest{} }
@@ -413,6 +523,13 @@ func (x *DrainRequest) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *DrainRequest) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
 }
 
 type DrainProgress struct {

@@ -285,7 +285,8 @@ type Heartbeat struct {
 	Steps []*SpaceSteps `protobuf:"bytes,10,rep,name=steps" json:"steps,omitempty"`
 
 	// How long the store group takes for a batch of raises and hand-backs, smoothed; 0: there was none.
-	StoreMs float64 `protobuf:"fixed64,11,opt,name=store_ms" json:"store_ms,omitempty"`
+	StoreMs float64     `protobuf:"fixed64,11,opt,name=store_ms" json:"store_ms,omitempty"`
+	Report  *NodeReport `protobuf:"bytes,12,opt,name=report" json:"report,omitempty"`
 }
 
 func (x *Heartbeat) Reset() { *x = Heartbeat{} }
@@ -367,6 +368,69 @@ func (x *Heartbeat) GetSteps() []*SpaceSteps {
 func (x *Heartbeat) GetStoreMs() float64 {
 	if x != nil {
 		return x.StoreMs
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetReport() *NodeReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+// NodeReport holds the health facts that only the node itself can observe.
+// The leader copies it into the status unchanged.
+type NodeReport struct {
+	// When the node's certificate and its CA expire (Unix ms); 0 without TLS.
+	CertExpiryMs int64 `protobuf:"varint,1,opt,name=cert_expiry_ms" json:"cert_expiry_ms,omitempty"`
+	CaExpiryMs   int64 `protobuf:"varint,2,opt,name=ca_expiry_ms" json:"ca_expiry_ms,omitempty"`
+
+	// The arena is at its limit and eviction frees nothing.
+	ArenaFull bool `protobuf:"varint,3,opt,name=arena_full" json:"arena_full,omitempty"`
+
+	// The arena's file was deleted or replaced.
+	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted" json:"arena_deleted,omitempty"`
+	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes" json:"arena_limit_bytes,omitempty"`
+}
+
+func (x *NodeReport) Reset() { *x = NodeReport{} }
+
+func (x *NodeReport) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *NodeReport) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *NodeReport) GetCertExpiryMs() int64 {
+	if x != nil {
+		return x.CertExpiryMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetCaExpiryMs() int64 {
+	if x != nil {
+		return x.CaExpiryMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetArenaFull() bool {
+	if x != nil {
+		return x.ArenaFull
+	}
+	return false
+}
+
+func (x *NodeReport) GetArenaDeleted() bool {
+	if x != nil {
+		return x.ArenaDeleted
+	}
+	return false
+}
+
+func (x *NodeReport) GetArenaLimitBytes() int64 {
+	if x != nil {
+		return x.ArenaLimitBytes
 	}
 	return 0
 }

@@ -19,7 +19,7 @@ func commandSince(c state.Command) byte {
 	case state.SetVersion:
 		// A binary that lacks the new version must stop at this entry.
 		return byte(max(2, c.Version))
-	case state.SetKey, state.Preload:
+	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
 	}
 	return 1

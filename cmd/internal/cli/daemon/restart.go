@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -67,11 +68,17 @@ func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Comma
 type Restarts struct {
 	heritage string
 	// wishes has room for one. True: what is held is handed back before.
-	wishes chan bool
+	wishes      chan bool
+	mustRelease atomic.Pointer[func() bool]
 }
 
 // NewRestarts is for a server that has heritage in memory: see Restartable.
-func NewRestarts(heritage string) *Restarts { return &Restarts{heritage, make(chan bool, 1)} }
+func NewRestarts(heritage string) *Restarts {
+	return &Restarts{heritage: heritage, wishes: make(chan bool, 1)}
+}
+
+// ReleaseIf makes a restart release all keys first whenever condition holds.
+func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
 
 // Ask has the next program checked, and if it is fit, this process followed by it soon after.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
@@ -89,6 +96,9 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitEmpty; !handsBack {
 			return false, fmt.Errorf("%s: %w: %s", path, err, strings.Join(strings.Fields(said.String()), " "))
 		}
+	}
+	if condition := r.mustRelease.Load(); condition != nil && (*condition)() {
+		handsBack = true
 	}
 	select {
 	case r.wishes <- handsBack:

@@ -1,0 +1,79 @@
+package arena
+
+import (
+	"math"
+	"path/filepath"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"golang.org/x/sys/unix"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+)
+
+// defaultLimit leaves half of a cgroup's memory to the process, because tmpfs pages are
+// charged to the cgroup too.
+func defaultLimit(cgroup memlimit.Provider) int64 {
+	limit, err := cgroup()
+	if err != nil || limit == 0 {
+		return DefaultMaxBytes
+	}
+	return int64(min(DefaultMaxBytes, limit/2))
+}
+
+// directoryOf is empty for a region that is not a file.
+func directoryOf(r region.Region) string {
+	if _, ok := r.(*region.File); !ok {
+		return ""
+	}
+	return filepath.Dir(r.Name())
+}
+
+// freeBytes is unlimited where the file system reports no size.
+func freeBytes(dir string) int64 {
+	var fs unix.Statfs_t
+	if dir == "" || unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
+		return math.MaxInt64
+	}
+	return int64(min(fs.Bavail*uint64(fs.Bsize), math.MaxInt64))
+}
+
+func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*extentBytes }
+
+func (p *slotPool) limitPages() int64 { return (p.limit - p.front) / extentBytes * extentSlots }
+
+// checkRecordShare keeps a quarter of an arena for keys if it is smaller than wanted.
+// The deduplication cache was not sized for that, and eviction cannot free its pages.
+func (p *slotPool) checkRecordShare(wantedBytes int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if share := p.limitPages() * 3 / 4; p.limit < wantedBytes && int64(p.records) >= share {
+		return &region.FullError{Path: p.region.Name(), Need: int64(p.records+1) * pageBytes, Limit: share * pageBytes}
+	}
+	return nil
+}
+
+// measure updates the limit, which changes as other files grow and shrink. The caller holds p.mu.
+func (p *slotPool) measure() {
+	p.limit = p.reserved() + min(p.bytesMax-p.reserved(), freeBytes(p.dir))
+}
+
+// Deleted reports whether the arena's file was deleted or replaced, so that the next
+// process could not resume from it.
+func (a *Arena) Deleted() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f, ok := a.region.(*region.File)
+	return ok && !a.closed && f.Deleted()
+}
+
+// RefreshLimit measures the file system again and returns the effective limit in bytes.
+func (a *Arena) RefreshLimit() int64 {
+	m := a.mem.Load()
+	if m == nil {
+		return a.opts.MaxBytes
+	}
+	m.pool.mu.Lock()
+	defer m.pool.mu.Unlock()
+	m.pool.measure()
+	return m.pool.limit
+}

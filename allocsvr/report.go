@@ -1,0 +1,42 @@
+package allocsvr
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const reportEvery = time.Second
+
+// ArenaDeleted reports whether the arena's file was deleted or replaced.
+func (s *Server) ArenaDeleted() bool { return s.arena.Deleted() }
+
+// updateReports keeps the health report current for the heartbeats, which must not
+// wait for a file system themselves.
+func (s *Server) updateReports(ctx context.Context, arenaPath string) {
+	var wasAtLimit bool
+	var evictedBefore uint64
+	for running := true; running; running = notify.Pause(ctx, reportEvery) {
+		r := &seqpb.NodeReport{ArenaDeleted: s.arena.Deleted(), ArenaLimitBytes: s.arena.RefreshLimit()}
+		r.CertExpiryMs, r.CaExpiryMs = s.cfg.Certificate.ExpiryMillis()
+
+		// Touching the limit is normal as long as eviction makes progress.
+		_, used, limit := s.arena.Usage()
+		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.held.Evicted.Load()
+		r.ArenaFull = atLimit && wasAtLimit && evicted == evictedBefore
+		wasAtLimit, evictedBefore = atLimit, evicted
+
+		before := s.report.Swap(r)
+		if r.ArenaFull && !before.GetArenaFull() {
+			s.log.Error("the arena is full and new keys are refused: check arena_max_mb, arena_high_water and the file system",
+				zap.String("path", arenaPath), zap.Int64("limit_bytes", r.ArenaLimitBytes))
+		}
+		if r.ArenaDeleted && !before.GetArenaDeleted() {
+			s.log.Warn("the arena file was deleted, so a crash would leave gaps: run seqctl restart", zap.String("path", arenaPath))
+		}
+	}
+}

@@ -1,0 +1,182 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// askStatus asks for the state of the cluster.
+func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
+	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return completeStatus(ctx, a, rep), nil
+}
+
+func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *answers.Status {
+	moves, unreachable := addOtherSets(ctx, a, rep)
+	j := answers.StatusOf(rep, moves)
+	for _, what := range slices.Backward(unreachable) {
+		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Check that a majority of its stores is running and reachable.", Command: "storesvr --config storesvr.yaml"}
+		j.Advice, j.Problems = slices.Insert(j.Advice, 0, p), slices.Insert(j.Problems, 0, p.String())
+	}
+	return j
+}
+
+// diagnose is askStatus for display. If the server is up but none of its stores
+// answers, it falls back on the server's routing table and returns both a status and the error.
+func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
+	var rep *seqpb.StatusReply
+	storesDown := false
+	err := a.Admin(ctx, app.Question, func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+		rep, err = c.Status(ctx, &seqpb.StatusRequest{})
+		var e *rpc.Error
+		if errors.As(err, &e) && !e.NotSent && (e.Answered && e.Code == seqpb.Code_CODE_UNAVAILABLE || errors.Is(err, context.DeadlineExceeded)) {
+			storesDown = true
+		}
+		return rep.GetRefusal(), err
+	})
+	if err == nil {
+		return completeStatus(ctx, a, rep), nil
+	}
+	if storesDown {
+		if rep := statusFromRoutes(ctx, a); rep != nil {
+			j := answers.StatusOf(rep, nil)
+			if len(j.Problems) > 0 { // Otherwise the stores are fine and the server is at fault.
+				return j, err
+			}
+		}
+	}
+	return nil, err
+}
+
+// statusFromRoutes asks the stores in the server's routing table directly. It is nil without a table.
+func statusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
+	dial, cancel := context.WithTimeout(ctx, min(a.Timeout, otherSetTimeout))
+	defer cancel()
+	cl, err := a.Dial(dial)
+	if err != nil {
+		return nil
+	}
+	defer cl.Close()
+	t := cl.Routes()
+	rep := &seqpb.StatusReply{Cluster: t.Cluster, ClusterId: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]*seqpb.SetStatus, len(t.Sets))}
+	var asked sync.WaitGroup
+	for i, routes := range t.Sets {
+		asked.Go(func() {
+			set, err := askSet(ctx, a, &seqpb.SetSummary{Stores: routes.Stores})
+			if err != nil {
+				set = health.FromRoutes(routes)
+			}
+			rep.Sets[i] = set
+		})
+	}
+	asked.Wait()
+	return rep
+}
+
+// otherSetTimeout bounds what one Set may take to answer, so that a dead one does
+// not hide the others.
+const otherSetTimeout = 2 * time.Second
+
+// addOtherSets completes the status of the Set that was asked by that of the
+// cluster's others, and answers which of them could not be heard.
+func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
+	if rep.MapVersion <= 1 {
+		// The Set map has never changed: there is one Set.
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*otherSetTimeout)
+	defer cancel()
+	list, err := askSets(ctx, a)
+	if err == nil {
+		moves, err = movesUnderWay(ctx, a)
+	}
+	if err != nil {
+		unheard = append(unheard, "The directory Set does not answer, so migrations are paused and other Sets are not shown")
+	}
+	var asked sync.WaitGroup
+	var mu sync.Mutex
+	for _, s := range list {
+		if slices.ContainsFunc(rep.Sets, func(have *seqpb.SetStatus) bool { return have.Name == s.Name }) {
+			continue
+		}
+		asked.Go(func() {
+			st, err := askSet(ctx, a, s)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				st = &seqpb.SetStatus{Name: s.Name, Ranges: s.Ranges}
+				unheard = append(unheard, fmt.Sprintf("set %s: none of its stores (%s) answers: %v", s.Name, strings.Join(s.Stores, ", "), app.OneLine(err)))
+			}
+			rep.Sets = append(rep.Sets, st)
+		})
+	}
+	asked.Wait()
+	slices.SortFunc(rep.Sets, func(x, y *seqpb.SetStatus) int { return strings.Compare(x.Name, y.Name) })
+	slices.Sort(unheard)
+	return moves, unheard
+}
+
+// askSets asks any of the servers for the cluster's Sets, once.
+func askSets(ctx context.Context, a *app.App) ([]*seqpb.SetSummary, error) {
+	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	return rep.GetSets(), err
+}
+
+func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, otherSetTimeout)
+	var asked sync.WaitGroup
+	defer asked.Wait()
+	defer cancel()
+	type result struct {
+		rep *seqpb.StatusReply
+		err error
+	}
+	// All at once, so that an unresponsive store does not hide the others.
+	results := make(chan result, len(s.Stores))
+	for _, addr := range s.Stores {
+		asked.Go(func() {
+			rep, err := app.AskOnce(ctx, a, []string{addr}, otherSetTimeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
+			results <- result{rep, err}
+		})
+	}
+	var best health.Set
+	err := errors.New("no store belongs to the Set")
+	for range s.Stores {
+		if r := <-results; r.err != nil {
+			err = r.err
+		} else if len(r.rep.Sets) > 0 {
+			if best.SetStatus = r.rep.Sets[0]; best.Leader() != nil {
+				break
+			}
+		}
+	}
+	if best.SetStatus == nil {
+		return nil, err
+	}
+	return best.SetStatus, nil
+}
+
+// movesUnderWay asks any of the servers for the moves that are not over, once.
+func movesUnderWay(ctx context.Context, a *app.App) (out []answers.Move, err error) {
+	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	for _, m := range rep.GetMoves() {
+		if j := answers.MoveOf(m); j.UnderWay() {
+			out = append(out, j)
+		}
+	}
+	return out, err
+}

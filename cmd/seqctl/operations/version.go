@@ -1,0 +1,83 @@
+package operations
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/buildinfo"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/node/health"
+)
+
+type versions struct {
+	Client string        `json:"client"`
+	Nodes  []nodeVersion `json:"nodes"`
+}
+
+type nodeVersion struct {
+	ID   string `json:"id"`
+	Tier string `json:"tier"`
+	Set  string `json:"set"`
+	// Version is empty for a node that is unreachable or too old to report it.
+	Version        string `json:"version"`
+	ClusterVersion uint32 `json:"cluster_version"`
+}
+
+// VersionCommand is seqctl version.
+func VersionCommand(a *app.App) *cobra.Command {
+	var clientOnly bool
+	c := &cobra.Command{
+		Use:   "version",
+		Short: "Show the versions of seqctl and of every node",
+		Example: `  seqctl version
+  seqctl version --client -o json`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			v := &versions{Client: buildinfo.Get().String(), Nodes: []nodeVersion{}}
+			defer v.print(a) // The client's version is shown even without a cluster.
+			if clientOnly {
+				return nil
+			}
+			j, err := askStatus(c.Context(), a)
+			if err != nil {
+				return err
+			}
+			return v.addNodes(j)
+		},
+	}
+	c.Flags().BoolVar(&clientOnly, "client", false, "do not contact the cluster")
+	return c
+}
+
+func (v *versions) addNodes(j *answers.Status) error {
+	for i := range j.Sets {
+		s := &j.Sets[i]
+		for _, n := range s.Said.Stores {
+			v.Nodes = append(v.Nodes, nodeVersion{n.Id, tierStore, s.Name, n.Version, s.ClusterVersion})
+		}
+		for _, n := range slices.Concat(s.Said.Allocs, s.Said.Lost) {
+			v.Nodes = append(v.Nodes, nodeVersion{n.Id, TierAlloc, s.Name, n.Version, s.ClusterVersion})
+		}
+	}
+	for _, p := range j.Advice {
+		if p.Kind == health.SetUnreachable {
+			return fmt.Errorf("the list is incomplete: %s: see seqctl status", p.What)
+		}
+	}
+	return nil
+}
+
+func (v *versions) print(a *app.App) {
+	if a.AsJSON(v) {
+		return
+	}
+	fmt.Fprintln(&a.Out, "seqctl", v.Client)
+	t := app.NewTable("NODE", "TIER", "SET", "VERSION", ">CLUSTER VERSION")
+	for _, n := range v.Nodes {
+		t.Row(n.ID, n.Tier, n.Set, app.OrText(n.Version, "unknown"), n.ClusterVersion)
+	}
+	a.PrintTable(t)
+}

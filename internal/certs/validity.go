@@ -1,0 +1,34 @@
+package certs
+
+import (
+	"crypto/x509"
+	"time"
+)
+
+// ExpiryWarning is how long before its expiry a certificate is reported.
+const ExpiryWarning = 14 * 24 * time.Hour
+
+// ExpiryMillis returns when the node's certificate and the chain of CAs above it expire,
+// in Unix milliseconds. Both are 0 for a nil Own.
+func (o *Own) ExpiryMillis() (node, ca int64) {
+	if o == nil {
+		return 0, 0
+	}
+	l := o.current()
+	intermediates := x509.NewCertPool()
+	for _, der := range l.cert.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			intermediates.AddCert(c)
+		}
+	}
+	// The chain was valid when it was loaded, even if it has expired since.
+	chains, _ := l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.roots, Intermediates: intermediates, CurrentTime: l.at})
+	for _, chain := range chains {
+		first := chain[len(chain)-1].NotAfter.UnixMilli()
+		for _, c := range chain[1:] {
+			first = min(first, c.NotAfter.UnixMilli())
+		}
+		ca = max(ca, first)
+	}
+	return l.cert.Leaf.NotAfter.UnixMilli(), ca
+}

@@ -1,0 +1,261 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Kind identifies a problem in JSON and in metric labels. Its values are stable; the texts are not.
+type Kind string
+
+// The kinds of problem.
+const (
+	NoSets              Kind = "no_sets"
+	SetUnreachable      Kind = "set_unreachable"
+	SetClosed           Kind = "set_closed"
+	ReplicasDiverged    Kind = "replicas_diverged"
+	NoQuorum            Kind = "no_quorum"
+	NoLeader            Kind = "no_leader"
+	StoreUnreachable    Kind = "store_unreachable"
+	StoreLagging        Kind = "store_lagging"
+	BackupFailing       Kind = "backup_failing"
+	BackupOverdue       Kind = "backup_overdue"
+	NoAllocs            Kind = "no_allocs"
+	SectionsUnowned     Kind = "sections_unowned"
+	AllocUnreachable    Kind = "alloc_unreachable"
+	AllocIdle           Kind = "alloc_idle"
+	AllocLost           Kind = "alloc_lost"
+	ArenaFull           Kind = "arena_full"
+	ArenaDeleted        Kind = "arena_deleted"
+	CertificateExpiring Kind = "certificate_expiring"
+	CAExpiring          Kind = "ca_expiring"
+	MoveStalled         Kind = "move_stalled"
+)
+
+const (
+	startStore = "storesvr --config storesvr.yaml"
+	startAlloc = "allocsvr --config allocsvr.yaml"
+	// expiryCritical is the remaining validity below which a certificate is a critical problem.
+	expiryCritical = 24 * time.Hour
+)
+
+// inspection collects the problems of one Set.
+type inspection struct {
+	*Set
+	now   time.Time
+	found []Problem
+}
+
+func (s *inspection) add(p Problem, what string, args ...any) {
+	p.Set, p.What = s.Name, fmt.Sprintf(what, args...)
+	s.found = append(s.found, p)
+}
+
+func (s *Set) problems(now time.Time) []Problem {
+	in := &inspection{Set: s, now: now}
+	if s.Unheard() {
+		in.add(Problem{
+			Kind: SetUnreachable, Bad: true, Command: startStore,
+			Why: `Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow "Two of three stores are lost" in the recovery guide.`,
+		}, "Set %s does not answer", s.Name)
+		return in.found
+	}
+	in.checkData()
+	in.checkQuorum()
+	if s.Leader() != nil { // Only a leader has the facts for these.
+		in.checkReplication()
+		in.checkBackups()
+		in.checkAllocs()
+		in.checkArenas()
+	}
+	in.checkLost()
+	in.checkCertificates()
+	return in.found
+}
+
+func (s *inspection) checkData() {
+	if s.Closed != "" {
+		s.add(Problem{
+			Kind: SetClosed, Bad: true, Command: "seqctl restore --help",
+			Why: "It issues no numbers, to prevent duplicates. Restore it, or reopen it above every number that may have been issued.",
+		}, "Set %s is closed: %s", s.Name, s.Closed)
+	}
+	if s.Differ != "" {
+		s.add(Problem{
+			Kind: ReplicasDiverged, Bad: true, Command: "seqctl backup FILE --data DIR",
+			Why: `The correct replica is unknown. Follow "Replicas have diverged" in the recovery guide.`,
+		}, "Set %s: %s", s.Name, s.Differ)
+	}
+}
+
+func (s *inspection) checkQuorum() {
+	var down []string
+	var voters, votersUp int
+	for _, n := range s.Stores {
+		if s.IsSilent(n) {
+			down = append(down, n.Id)
+		}
+		if n.Voter || n.Role != "joining" {
+			voters++
+			if !s.IsSilent(n) {
+				votersUp++
+			}
+		}
+	}
+	if s.Leader() == nil && len(down) > 0 && votersUp <= voters/2 {
+		s.add(Problem{
+			Kind: NoQuorum, Bad: true, Command: startStore,
+			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up.",
+		}, "Set %s has no quorum: %d of %d stores are unreachable (%s)", s.Name, len(down), len(s.Stores), strings.Join(down, ", "))
+		return
+	}
+	if s.Leader() == nil {
+		s.add(Problem{
+			Kind: NoLeader, Bad: true, Command: "seqctl nodes",
+			Why: "An election takes about a second. If this lasts, the stores cannot form a quorum and no key is served: check their logs and Raft ports.",
+		}, "Set %s has no leader", s.Name)
+	}
+	for _, id := range down {
+		s.add(Problem{Kind: StoreUnreachable, Node: id, Command: startStore, Why: "The Set tolerates fewer failures until it is back. Start it."},
+			"Set %s: store %s is unreachable", s.Name, id)
+	}
+}
+
+func (s *inspection) checkReplication() {
+	for _, n := range s.Stores {
+		switch lag := s.Lag(n); {
+		case s.IsSilent(n):
+		case n.Applied == 0 && lag > 0:
+			s.add(Problem{Kind: StoreLagging, Node: n.Id, Command: "seqctl nodes", Why: "It may be starting, or its RPC port may be blocked."},
+				"Set %s: store %s does not report its progress", s.Name, n.Id)
+		case lag > LagMax:
+			s.add(Problem{Kind: StoreLagging, Node: n.Id, Command: "seqctl nodes", Why: "It catches up unless its disk is too slow."},
+				"Set %s: store %s is %d entries behind", s.Name, n.Id, lag)
+		}
+	}
+}
+
+func (s *inspection) checkBackups() {
+	p := Problem{Command: "seqctl backup FILE", Why: "The older the backup, the more numbers a restore has to skip."}
+	every, age := time.Duration(s.BackupEveryMs)*time.Millisecond, s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
+	switch {
+	case every == 0:
+	case s.BackupFailure != "":
+		p.Kind = BackupFailing
+		s.add(p, "Set %s: backups fail: %s", s.Name, s.BackupFailure)
+	case s.BackupMs > 0 && age > 2*every+time.Minute:
+		p.Kind = BackupOverdue
+		s.add(p, "Set %s: the newest backup is %v old, but the interval is %v", s.Name, age.Round(time.Second), every)
+	}
+}
+
+func (s *inspection) checkAllocs() {
+	if len(s.Allocs) == 0 {
+		s.add(Problem{Kind: NoAllocs, Bad: true, Command: startAlloc, Why: "Its keys are not served until one starts."}, "Set %s has no AllocSvr", s.Name)
+		return
+	}
+	if s.Unowned > 0 {
+		s.add(Problem{Kind: SectionsUnowned, Bad: true, Command: "seqctl nodes", Why: "The leader normally reassigns them within a second."},
+			"Set %s: %d of %d sections have no owner", s.Name, s.Unowned, s.Sections)
+	}
+	for _, n := range s.Allocs {
+		switch {
+		case s.Expired(n):
+			s.add(Problem{Kind: AllocUnreachable, Node: n.Id, Bad: true, Command: "seqctl nodes", Why: "Its sections are being reassigned. Check that it is running."},
+				"The lease of %s has expired", n.Id)
+		case n.State == Silent:
+			s.add(Problem{Kind: AllocUnreachable, Node: n.Id, Bad: n.Sections > 0, Command: "seqctl nodes", Why: "Its sections are reassigned when its lease expires. Check that it is running."},
+				"AllocSvr %s is unreachable", n.Id)
+		case n.State == "idle" && s.Moving == 0:
+			s.add(Problem{Kind: AllocIdle, Node: n.Id, Command: "seqctl rebalance", Why: "A node that failed repeatedly gets none for a few minutes. Rebalance to assign its share now."},
+				"%s has no sections", n.Id)
+		}
+	}
+}
+
+func (s *inspection) checkLost() {
+	for _, n := range s.Lost {
+		s.add(Problem{
+			Kind: AllocLost, Node: n.Id, Command: startAlloc,
+			Why: fmt.Sprintf(`Its lease expired. Start it again or, if it is gone for good, run "seqctl nodes remove-alloc %s".`, n.Id),
+		}, "AllocSvr %s at %s is lost", n.Id, n.Addr)
+	}
+}
+
+func (s *inspection) checkArenas() {
+	for _, n := range s.Allocs {
+		if n.Report.GetArenaFull() {
+			s.add(Problem{
+				Kind: ArenaFull, Node: n.Id, Bad: true, Command: "seqctl restart " + n.Id,
+				Why: "It refuses new keys. Free space on its file system, or change arena_max_mb or arena_high_water and restart it.",
+			}, "The arena of %s is full at %d MB", n.Id, n.Report.ArenaLimitBytes>>20)
+		}
+		if n.Report.GetArenaDeleted() {
+			s.add(Problem{
+				Kind: ArenaDeleted, Node: n.Id, Command: "seqctl restart " + n.Id,
+				Why: "A crash would now leave gaps. A restart releases its keys without gaps and creates a new file.",
+			}, "The arena file of %s was deleted", n.Id)
+		}
+	}
+}
+
+func (s *inspection) checkCertificates() {
+	var caExpiries []int64
+	node := func(id string, r *seqpb.NodeReport) {
+		s.checkExpiry(Problem{
+			Kind: CertificateExpiring, Node: id, Command: "seqctl certs node " + id + " HOST --dir pki",
+			Why: "New connections fail after that. Reissue it and overwrite the files; the node reloads them.",
+		}, "The certificate of "+id, r.GetCertExpiryMs())
+		if ms := r.GetCaExpiryMs(); ms != 0 {
+			caExpiries = append(caExpiries, ms)
+		}
+	}
+	for _, n := range s.Stores {
+		node(n.Id, n.Report)
+	}
+	for _, n := range s.Allocs {
+		node(n.Id, n.Report)
+	}
+	if len(caExpiries) > 0 {
+		s.checkExpiry(Problem{
+			Kind: CAExpiring, Command: "seqctl certs init NEW_DIR --cluster NAME",
+			Why: `New connections fail after that. Follow "Rotate the CA" in the security guide.`,
+		}, "The CA certificate of Set "+s.Name, slices.Min(caExpiries))
+	}
+}
+
+func (s *inspection) checkExpiry(p Problem, subject string, ms int64) {
+	at, verb := time.UnixMilli(ms), "expires"
+	left := at.Sub(s.now)
+	if ms == 0 || left >= certs.ExpiryWarning {
+		return
+	}
+	if left <= 0 {
+		verb = "expired"
+	}
+	p.Bad = left < expiryCritical
+	s.add(p, "%s %s on %s", subject, verb, at.UTC().Format("2006-01-02 15:04 MST"))
+}
+
+func checkMove(m *seqpb.MoveStatus, sets []Set) []Problem {
+	to := slices.IndexFunc(sets, func(s Set) bool { return s.Name == m.To })
+	switch {
+	case m.State == "aborting" && to >= 0 && sets[to].Leader() == nil:
+		return []Problem{{
+			Kind: MoveStalled, Set: m.From, What: fmt.Sprintf("Move %d from %s to %s waits for Set %s to confirm the abort", m.Id, m.From, m.To, m.To),
+			Why:     "Bring a majority of its stores back. Only if they are lost for good:",
+			Command: fmt.Sprintf("seqctl set abort %d --target-lost", m.Id),
+		}}
+	case m.State != "aborting" && m.Reason != "":
+		return []Problem{{
+			Kind: MoveStalled, Set: m.From, What: fmt.Sprintf("Move %d from %s to %s is stalled: %s", m.Id, m.From, m.To, m.Reason),
+			Why: "It is retried automatically.", Command: fmt.Sprintf("seqctl set status %d", m.Id),
+		}}
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/node/internal/traffic"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
+)
+
+type trafficReply struct {
+	TimeMS   int64           `json:"time_ms"`
+	WindowMS int64           `json:"window_ms"`
+	Points   []traffic.Point `json:"points"`
+	// Missing are the AllocSvrs that did not report.
+	Missing []string `json:"missing"`
+}
+
+// trafficCache lets all open consoles share one round of requests.
+type trafficCache struct {
+	mu   sync.Mutex
+	at   time.Time
+	last *trafficReply
+}
+
+func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
+	// The result is shared, so it must not depend on this caller staying connected.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), callTimeout)
+	defer cancel()
+	c, err := a.cfg.Client(ctx)
+	if err != nil {
+		return notAllocated(err)
+	}
+	cache := &a.traffic
+	cache.mu.Lock()
+	if time.Since(cache.at) > traffic.Interval/2 {
+		cache.last = a.gatherTraffic(ctx, c.Routes())
+		cache.at = time.Now()
+	}
+	reply := cache.last
+	cache.mu.Unlock()
+	return writeJSON(w, reply)
+}
+
+// gatherTraffic asks the AllocSvrs directly, so it works without a quorum.
+func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
+	now := time.Now()
+	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Window.Milliseconds(), Missing: []string{}}
+	nodes := map[string]string{} // by address: a restarted node can briefly have two sessions
+	for _, set := range routes.Sets {
+		for _, n := range set.Nodes {
+			nodes[n.Addr] = n.ID
+		}
+	}
+	var samples []*seqpb.TrafficSample
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	for addr, id := range nodes {
+		asked.Go(func() {
+			rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Traffic: true})
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil || len(rep.Sets) > 0 { // An older release answers with the ordinary status.
+				reply.Missing = append(reply.Missing, id)
+			}
+			samples = append(samples, rep.GetTraffic()...)
+		})
+	}
+	asked.Wait()
+	slices.Sort(reply.Missing)
+	reply.Points = traffic.Merge(samples, now)
+	return reply
+}

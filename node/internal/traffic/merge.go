@@ -1,0 +1,65 @@
+package traffic
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// settleTime lets every node finish an interval before it is shown.
+const settleTime = 500 * time.Millisecond
+
+// Point is the traffic of all nodes in one interval.
+type Point struct {
+	TimeMS   int64   `json:"time_ms"`
+	Requests float64 `json:"requests_per_second"`
+	Errors   float64 `json:"errors_per_second"`
+	// P99MS is 0 if no request was timed.
+	P99MS float64 `json:"p99_ms,omitempty"`
+}
+
+// Merge sums the samples of any number of nodes over the Window before now, oldest first.
+func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
+	sums := map[int64]counts{}
+	for _, s := range samples {
+		if age := now.Sub(time.UnixMilli(s.EndMs)); age < settleTime || age > Window {
+			continue
+		}
+		c := sums[s.EndMs]
+		c.requests += s.Requests
+		c.errors += s.Errors
+		for i, n := range s.Latency {
+			c.latency[min(i, len(c.latency)-1)] += n
+		}
+		sums[s.EndMs] = c
+	}
+	points := []Point{}
+	for _, end := range slices.Sorted(maps.Keys(sums)) {
+		c := sums[end]
+		points = append(points, Point{end, float64(c.requests) / Interval.Seconds(), float64(c.errors) / Interval.Seconds(), float64(c.p99()) / float64(time.Millisecond)})
+	}
+	return points
+}
+
+// p99 interpolates within a bucket, like Prometheus's histogram_quantile.
+func (c *counts) p99() time.Duration {
+	var timed uint64
+	for _, n := range c.latency {
+		timed += n
+	}
+	if timed == 0 {
+		return 0
+	}
+	rank, lower := float64(timed)*99/100, time.Duration(0)
+	for i, upper := range dispatch.LatencyBounds {
+		n := float64(c.latency[i])
+		if rank <= n {
+			return lower + time.Duration(float64(upper-lower)*rank/n)
+		}
+		rank, lower = rank-n, upper
+	}
+	return lower
+}

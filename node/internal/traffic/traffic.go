@@ -1,0 +1,97 @@
+// Package traffic keeps the last minutes of an AllocSvr's request metrics for the console.
+package traffic
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const (
+	// Interval is the length of a sample. Samples end on multiples of it, so those of different nodes line up.
+	Interval = 5 * time.Second
+	// Window is how long samples are kept.
+	Window = 5 * time.Minute
+)
+
+type counts struct {
+	requests, errors uint64
+	latency          [len(dispatch.LatencyBounds) + 1]uint64
+}
+
+// Recorder samples request metrics in the background.
+type Recorder struct {
+	stop context.CancelFunc
+	done sync.WaitGroup
+
+	mu      sync.Mutex
+	last    counts
+	samples []*seqpb.TrafficSample
+}
+
+// Record samples the cumulative counters that snapshot returns until Close.
+func Record(snapshot func() []dispatch.Series) *Recorder {
+	ctx, stop := context.WithCancel(context.Background())
+	r := &Recorder{stop: stop}
+	r.done.Go(func() {
+		for {
+			end := time.Now().Truncate(Interval).Add(Interval)
+			if !notify.Pause(ctx, time.Until(end)) {
+				return
+			}
+			r.add(end, total(snapshot()))
+		}
+	})
+	return r
+}
+
+// Close stops the sampling.
+func (r *Recorder) Close() {
+	r.stop()
+	r.done.Wait()
+}
+
+// Samples returns the history, oldest first. The caller must not change the samples.
+func (r *Recorder) Samples() []*seqpb.TrafficSample {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.samples)
+}
+
+func (r *Recorder) add(end time.Time, now counts) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &seqpb.TrafficSample{EndMs: end.UnixMilli(), Requests: now.requests - r.last.requests, Errors: now.errors - r.last.errors}
+	for i, n := range now.latency {
+		s.Latency = append(s.Latency, n-r.last.latency[i])
+	}
+	if r.last, r.samples = now, append(r.samples, s); len(r.samples) > int(Window/Interval) {
+		r.samples = r.samples[1:]
+	}
+}
+
+func total(all []dispatch.Series) (c counts) {
+	for i := range all {
+		for code, n := range all[i].Codes {
+			c.requests += n
+			if isError(all[i].Protocol, seqpb.Code(code)) {
+				c.errors += n
+			}
+		}
+		for bucket, n := range all[i].Buckets {
+			c.latency[bucket] += n
+		}
+	}
+	return c
+}
+
+// isError leaves out the redirects and retries that are routine for the SDK.
+func isError(protocol string, code seqpb.Code) bool {
+	routine := code == seqpb.Code_CODE_NOT_OWNER || code == seqpb.Code_CODE_STALE_EPOCH || code == seqpb.Code_CODE_BUSY
+	return code != seqpb.Code_CODE_OK && (protocol != "frames" || !routine)
+}

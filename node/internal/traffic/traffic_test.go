@@ -1,0 +1,39 @@
+package traffic
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func TestHistoriesOfNodesAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		record := func(protocol string, bucket int) *Recorder {
+			s := dispatch.Series{Protocol: protocol}
+			r := Record(func() []dispatch.Series {
+				s.Codes[seqpb.Code_CODE_OK] += 90
+				s.Codes[seqpb.Code_CODE_BUSY] += 10
+				s.Buckets[bucket] += 100
+				return []dispatch.Series{s}
+			})
+			t.Cleanup(r.Close)
+			return r
+		}
+		a := record("frames", 0)
+		time.Sleep(time.Second)
+		b := record("http", 9) // 5 to 10 ms
+		time.Sleep(2 * Window)
+		points := Merge(append(a.Samples(), b.Samples()...), time.Now())
+		if len(points) != 60 || len(a.Samples()) != 60 {
+			t.Fatalf("%d points from %d samples", len(points), len(a.Samples()))
+		}
+		for _, p := range points {
+			if p.Requests != 40 || p.Errors != 2 || p.P99MS != 9.9 {
+				t.Fatalf("%+v", p)
+			}
+		}
+	})
+}

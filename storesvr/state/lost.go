@@ -1,0 +1,46 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+)
+
+// LostNode is an AllocSvr whose last session expired.
+type LostNode struct{ Node, Addr string }
+
+// lostMax bounds Meta.Lost where node names are never reused. The oldest entry goes first.
+const lostMax = 1000
+
+// RemoveLost deletes a lost AllocSvr's entry and its drain flag.
+type RemoveLost struct{ Node string }
+
+func (c RemoveLost) apply(s *State, _ uint64, rep *Reply) Refusal {
+	if !s.clearLost(c.Node) {
+		rep.Detail = fmt.Sprintf("there is no lost AllocSvr %q", c.Node)
+		return RefusedInvalid
+	}
+	delete(s.Draining, c.Node)
+	return OK
+}
+
+// recordLost notes an expired session, unless its node already has another one.
+func (m *Meta) recordLost(expired *SessionState) {
+	if m.ClusterVersion() < 2 {
+		return
+	}
+	for _, ses := range m.Sessions {
+		if ses.Node == expired.Node {
+			return
+		}
+	}
+	m.Lost = slices.Concat(m.Lost[max(0, len(m.Lost)+1-lostMax):], []LostNode{{expired.Node, expired.Addr}})
+}
+
+// clearLost reports whether the node was listed.
+func (m *Meta) clearLost(node string) bool {
+	i := slices.IndexFunc(m.Lost, func(n LostNode) bool { return n.Node == node })
+	if i >= 0 {
+		m.Lost = slices.Concat(m.Lost[:i], m.Lost[i+1:])
+	}
+	return i >= 0
+}

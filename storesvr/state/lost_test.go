@@ -1,0 +1,37 @@
+package state
+
+import (
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+func TestLostNodes(t *testing.T) {
+	s := &State{Meta: Meta{Sessions: map[terms.SessionID]*SessionState{}}}
+	join := func(node string) Expire {
+		Register{Node: node, Addr: "h:1"}.apply(s, 1, &Reply{})
+		return Expire{Session: s.NextSession, Incarnation: 1}
+	}
+	step := func(what string, c Command, want ...LostNode) {
+		t.Helper()
+		if r := c.apply(s, 1, &Reply{}); r != OK || !slices.Equal(s.Lost, want) || want == nil && s.Lost != nil {
+			t.Fatalf("%s: %v, lost %#v, want %v", what, r, s.Lost, want)
+		}
+	}
+	step("version 1 records nothing", join("a1"))
+	s.Version = 2
+	older, newer := join("a1"), join("a1")
+	step("the node has another session", older)
+	step("the last session expires", newer, LostNode{"a1", "h:1"})
+	step("it returns and stops gracefully", Leave{Session: join("a1").Session, Incarnation: 1, Done: true})
+	step("another loss", join("a2"), LostNode{"a2", "h:1"})
+	step("removal", RemoveLost{"a2"})
+	for i := range lostMax + 1 {
+		join(strconv.Itoa(i)).apply(s, 1, &Reply{})
+	}
+	if len(s.Lost) != lostMax || s.Lost[0].Node != "1" {
+		t.Errorf("%d entries, starting with %v", len(s.Lost), s.Lost[0])
+	}
+}
