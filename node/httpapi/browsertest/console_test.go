@@ -153,8 +153,8 @@ func TestALostMessageIsFoundByTheNumbersAndFetched(t *testing.T) {
 	p.click("#phone0 form button")
 	p.sees("#phone1 .chat", "Dinner?")
 	p.click("#lose")
-	p.sees("#phone1 header", "lacks 2")
-	p.sees("#say", "mended")
+	p.sees("#phone1 header", "missing 2")
+	p.sees("#say", "recovered")
 	p.sees("#phone1 header", "complete")
 }
 
@@ -165,10 +165,10 @@ func TestAKilledProcessLosesNothing(t *testing.T) {
 	p.sees("#say", "It got 1")
 	p.click("#kill")
 	p.sees("#service", "killed")
-	p.sees("#say", "went on at 2")
+	p.sees("#say", "resumed at 2")
 	p.sees("#phone0 .chat", "Where?") // sent while nobody served
 	p.do(chromedp.Navigate(cluster.address + "#overview"))
-	p.sees("#events", "started again")
+	p.sees("#events", "restarted")
 }
 
 func TestAPulledPlugLeavesADeclaredHoleThatNoPhoneWaitsFor(t *testing.T) {
@@ -178,7 +178,7 @@ func TestAPulledPlugLeavesADeclaredHoleThatNoPhoneWaitsFor(t *testing.T) {
 	p.sees("#say", "It got 1")
 	p.click("#plug")
 	p.sees("#service", "no power")
-	p.sees("#say", "nobody waits")
+	p.sees("#say", "no client waits")
 	p.sees("#phone1 .chat", "skipped")
 	p.sees("#phone1 header", "complete")
 	p.click("#same a")
@@ -220,13 +220,13 @@ func TestPictures(t *testing.T) {
 			p.sees("#phone1 .chat", said)
 		}
 		p.click("#lose")
-		p.sees("#phone1 header", "lacks 4")
+		p.sees("#phone1 header", "missing 4")
 		var picture []byte
 		p.do(chromedp.ActionFunc(func(ctx context.Context) (err error) {
 			picture, err = cdp.CaptureScreenshot().WithFormat(cdp.CaptureScreenshotFormatWebp).WithQuality(80).Do(ctx)
 			return err
 		}))
-		p.sees("#phone1 header", "lacks 4") // still, so the picture shows it
+		p.sees("#phone1 header", "missing 4") // still, so the picture shows it
 		if err := os.WriteFile("../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -264,11 +264,11 @@ func TestTheLogIsReadableWithManyEventsWithNoneAndWhenStale(t *testing.T) {
 		...Array.from({length: 40}, (_, i) => [300, "node joined", "n" + i]),
 		[200, "node lost", "n5"], [200, "node lost", "n6"],
 		...Array.from({length: 900}, (_, i) => [100 - i / 10, "drain", "n" + i])]`))
-	p.sees("#history h2", "The last hour")
+	p.sees("#history h2", "the last hour")
 	p.sees("#events li:last-child", "drain n892")
 	p.sees("#earlier", "894 earlier")
 	p.click("#earlier")
-	p.sees("#history h2", "The last 6 hours")
+	p.sees("#history h2", "the last 6 hours")
 	p.sees("#events li:last-child", "40 nodes joined")
 	p.sees("#events li:nth-last-child(2)", "n5 and n6 were lost")
 
@@ -277,7 +277,7 @@ func TestTheLogIsReadableWithManyEventsWithNoneAndWhenStale(t *testing.T) {
 	p.sees("#history .note", "as of ")
 
 	p = open(t, "#overview", withLog("[]"))
-	p.sees("#events", "Nothing was lost, moved or changed")
+	p.sees("#events", "No events")
 }
 
 func TestAKeyIsShownLive(t *testing.T) {

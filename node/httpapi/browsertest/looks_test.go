@@ -46,7 +46,7 @@ func TestLooks(t *testing.T) {
 			p.click("#phone0 form button")
 			p.sees("#say", "It got")
 			p.click("#lose")
-			p.sees("#phone1 header", "lacks")
+			p.sees("#phone1 header", "missing")
 			shot("try-lost")
 			p.sees("#phone1 header", "complete")
 			p.run(`location.hash = "#overview"`)

@@ -11,7 +11,7 @@ function afterwards(set, open) {
     return `<li><b>${esc(n.id)}</b>${bar(has, Math.max(0, has - n.sections), set.sections)}<span>${has}</span></li>`;
   });
   return `<ul class="after" aria-label="Sections afterwards">${rows.slice(0, 8).join("")}</ul>${rows.length > 8 ? `<p class="small">and ${rows.length - 8} more nodes</p>` : ""}
-    <p>No number is lost and no call fails. Each section pauses for some milliseconds.</p>`;
+    <p>No number is lost and no call fails. Each section pauses for a few milliseconds.</p>`;
 }
 
 function question(q) {
@@ -28,7 +28,7 @@ function tell(text) { for (const el of [$("#done"), $("#say")]) if (!el.closest(
 
 async function carryOut(path, body, done) {
   try {
-    tell(`${path[0].toUpperCase() + path.slice(1)} is under way …`);
+    tell(`${path[0].toUpperCase() + path.slice(1)} in progress …`);
     const text = done(await api("/v1/admin/" + path, body, 60e3));
     tell(`${clock(Date.now())}  ${text}`);      // it may not be so any more when it is read
   } catch (e) {
@@ -44,26 +44,26 @@ export async function drain(id) {
   const open = set.allocs.filter(n => n !== node && takes(n));
   if (await question({
     set, open, title: `Drain ${id}?`, text: `Its ${node.sections} sections move to ${names(open)}. It gets none back until you undrain it.`, cmd: `seqctl drain ${id}`, go: `Drain ${id}`,
-  })) await carryOut("drain", { node: id }, r => `${id} is empty: ${r.moved} sections moved in ${r.ms} ms, ${r.lost ? r.lost + " of them not exactly" : "no number lost"}.`);
+  })) await carryOut("drain", { node: id }, r => `${id} is drained: ${r.moved} sections moved in ${r.ms} ms, ${r.lost ? r.lost + " of them with gaps" : "no number lost"}.`);
 }
 
 export async function undrain(id) {
   const set = cluster.status.sets.find(s => s.allocs.some(n => n.id === id)), node = set.allocs.find(n => n.id === id);
   if (await question({
-    set, open: set.allocs.filter(n => n === node || takes(n)), title: `Undrain ${id}?`, text: "It gets its share of the sections again, little by little.", cmd: `seqctl undrain ${id}`, go: `Undrain ${id}`,
+    set, open: set.allocs.filter(n => n === node || takes(n)), title: `Undrain ${id}?`, text: "It gradually regains its share of the sections.", cmd: `seqctl undrain ${id}`, go: `Undrain ${id}`,
   })) await carryOut("undrain", { node: id }, () => `${id} takes sections again.`);
 }
 
 export async function rebalance(name) {
   const set = cluster.status.sets.find(s => s.name === name);
   if (await question({
-    set, open: set.allocs.filter(takes), title: `Rebalance Set ${name}?`, text: "Every node gets its share now, also one that is left out since it was lost several times.",
-    risk: set.allocs.some(n => n.state === "idle") && "If the machine of such a node is lost again, the keys in use there skip up to a step of numbers.", cmd: "seqctl rebalance", go: "Rebalance",
-  })) await carryOut("rebalance", { set: name }, r => r.moves ? `${r.moves} sections move.` : "Nothing to move: the sections are spread.");
+    set, open: set.allocs.filter(takes), title: `Rebalance Set ${name}?`, text: "Every node gets its share now, including nodes excluded after repeated failures.",
+    risk: set.allocs.some(n => n.state === "idle") && "If such a node fails again, its active keys skip their reserved ranges.", cmd: "seqctl rebalance", go: "Rebalance",
+  })) await carryOut("rebalance", { set: name }, r => r.moves ? `${r.moves} sections are moving.` : "Nothing to move: the sections are balanced.");
 }
 
 export async function abort(id) {
   if (await question({
-    title: `Stop move ${id}?`, text: "The part under way goes back to its Set. What has moved until now stays where it is.", cmd: `seqctl set abort ${id}`, go: "Stop it",
-  })) await carryOut("abort", { id }, () => `Move ${id} ends.`);
+    title: `Abort move ${id}?`, text: "The current chunk is rolled back. Completed chunks stay in the target Set.", cmd: `seqctl set abort ${id}`, go: "Abort",
+  })) await carryOut("abort", { id }, () => `Move ${id} is aborting.`);
 }

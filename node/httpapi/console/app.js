@@ -4,6 +4,7 @@ import * as admin from "./admin.js";
 import * as events from "./events.js";
 import * as key from "./key.js";
 import * as overview from "./overview.js";
+import * as plots from "./plots.js";
 import * as trial from "./try.js";
 
 const every = 1000;         // between two looks at the cluster
@@ -18,20 +19,20 @@ function route() {
   for (const a of $$("nav a")) a.hash === "#" + view ? a.setAttribute("aria-current", "page") : a.removeAttribute("aria-current");
   if (view === "key") key.open(space ? `${space} ${name.join("/")}` : "uid 42"); else key.close();
   if (view === "try") trial.refresh();
-  document.title = { overview: "seqsvr", key: `${key.shown()?.name ?? "A key"} · seqsvr`, try: "Try it · seqsvr" }[view];
+  document.title = { overview: "seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];
   paint();
 }
 
 function paint() {
   document.documentElement.classList.toggle("stale", cluster.stale);
-  put($("#pulse"), !cluster.at ? "Asking" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
+  put($("#pulse"), !cluster.at ? "Connecting" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
   put($("#cluster"), cluster.status?.cluster ?? "");
   if (view === "overview") { overview.paint(); events.paint(); }
   if (view === "key") key.paint();
   if (view === "try") trial.drawService();
   const k = key.shown();
   const same = { overview: "seqctl status", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${k.space} `}route ${k.name}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
-  const html = same ? `<span>The same in a terminal</span>${cmd(same)}${view === "try" ? `<a href="#key/conv/${trial.conversation}">Its record</a>` : ""}` : "";
+  const html = same ? `<span>Equivalent command</span>${cmd(same)}${view === "try" ? `<a href="#key/conv/${trial.conversation}">Key details</a>` : ""}` : "";
   if ($("#same").filled !== html) { $("#same").filled = html; $("#same").innerHTML = html; }
 }
 
@@ -41,7 +42,7 @@ async function look() {
       try {
         const status = await api("/v1/status", undefined, staleAfter);
         Object.assign(cluster, { status, at: Date.now(), stale: false });
-        if (view === "overview") events.refresh();
+        if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "key") key.refresh();
         if (view === "try") trial.refresh();
       } catch {

@@ -12,13 +12,13 @@ const facts = {
   "leader elected": ["elect", "leads", "lead"],
   "node joined": ["", "joined", "joined"],
   "node left": ["", "left", "left"],
-  "node restarted": ["", "was started again", "were started again"],
+  "node restarted": ["", "restarted", "restarted"],
   "node lost": ["loss", "was lost", "were lost"],
-  "store lost": ["loss", "fell silent", "fell silent"],
+  "store lost": ["loss", "became unreachable", "became unreachable"],
   "store back": ["", "is back", "are back"],
-  "set closed": ["loss", "closed itself", "closed itself"],
+  "set closed": ["loss", "was closed", "were closed"],
   "move done": ["", "is done", "are done"],
-  "move aborted": ["loss", "was stopped", "were stopped"],
+  "move aborted": ["loss", "was aborted", "were aborted"],
 };
 
 let log = [], of = "", at = 0, failure = "", asking = false, all = false;
@@ -58,7 +58,7 @@ const mark = r => facts[r.event]?.[0] ?? "admin";
 
 function title(r) {
   const [, one, several] = facts[r.event] ?? [], names = [...r.names];
-  if (!one) return `${r.user || "somebody"}: ${r.event} ${r.about}`;
+  if (!one) return `${r.user || "anonymous"}: ${r.event} ${r.about}`;
   const who = r.event === "set closed" ? [`Set ${r.set}`] : r.event.startsWith("move") ? names.map(n => `Move ${n},`) : names;
   return `${who.length > 3 ? `${who.length} ${r.event.split(" ")[0]}s` : who.join(" and ")} ${who.length > 1 ? several : one}${r.event === "leader elected" ? ` Set ${r.set}` : ""}`;
 }
@@ -73,7 +73,7 @@ export function paint() {
   const oldest = now - (newest.at(-1)?.time ?? now);
   const [length, tick, name] = lengths.find(l => oldest < l[0] * 6e4) ?? lengths.at(-1);
   const place = t => Math.min(100, 100 - (now - t) / length / 600).toFixed(1);
-  put($("#history h2"), `The last ${newest.length ? name : "24 hours"}`);
+  put($("#history h2"), `Events in the last ${newest.length ? name : "24 hours"}`);
 
   const taken = [], marks = [];       // of marks that would cover each other, the one that matters most
   for (const kind of byWeight) {
@@ -90,9 +90,9 @@ export function paint() {
 
   fill($("#events"), newest.map(r => `<li><time>${clock(r.time)}</time><span class="small">${old ? "" : ago(now - r.time)}</span><i class="${mark(r)}"></i>
     <b>${esc(title(r))}</b><span class="came">${r.failed && !facts[r.event] ? "Failed: " : ""}${esc(r.names.size > 1 ? "" : r.detail ?? "")}</span></li>`).join("")
-    || `<li class="none">Nothing was lost, moved or changed.</li>`);
+    || `<li class="none">No events.</li>`);
   $("#earlier").hidden = past.length <= few;
-  put($("#earlier"), all ? "Only the newest" : `${num(past.length - few)} earlier`);
+  put($("#earlier"), all ? "Show fewer" : `${num(past.length - few)} earlier`);
 }
 
 $("#earlier").addEventListener("click", () => { all = !all; paint(); });

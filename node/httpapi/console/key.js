@@ -14,7 +14,7 @@ export function close() {
 export function open(text) {
   close();
   const [, space, name] = text.trim().match(/^(?:(\S+)[\s/]+)?(.*)$/), of = space || (/^\d+$/.test(name) ? "uid" : "conv");
-  put($("#hint"), "A user or inbox has a whole number, its uid. Before the name of a conversation write conv.");
+  put($("#hint"), "Enter a uid, such as 42, or a space and a key, such as conv si_1_2.");
   $("#hint").classList.remove("wrong");
   if (!name) return;
   $("#q").value = `${of} ${name}`;
@@ -22,7 +22,7 @@ export function open(text) {
   $("#record").innerHTML = `
     <div class="now"><div><p>Last number of <b>${esc(of)} ${esc(name)}</b><span id="asof"></span></p><h1 class="big" id="big">…</h1></div><ol class="tape" id="tape" aria-label="Last numbers"></ol></div>
     <dl class="figures part" id="facts"></dl>
-    <div class="part"><h2>Declared holes</h2><div class="life" id="life" aria-hidden="true"></div><ul class="holes" id="holes"></ul></div>`;
+    <div class="part"><h2>Declared gaps</h2><div class="life" id="life" aria-hidden="true"></div><ul class="holes" id="holes"></ul></div>`;
   watch(key);
   refresh();
 }
@@ -65,7 +65,7 @@ export function paint() {
   const k = key;
   if (!k) return;
   const set = cluster.status?.sets.find(s => s.name === k.route?.set), served = k.route?.owner && set?.served !== false;
-  put($("#asof"), cluster.stale ? ` as of ${clock(cluster.at)}` : k.route && !served ? ", which nobody serves now" : "");
+  put($("#asof"), cluster.stale ? ` as of ${clock(cluster.at)}` : k.route && !served ? " (unavailable)" : "");
   if (k.current !== undefined) {
     const text = num(k.current), big = $("#big"), old = big.textContent;
     if (old !== text) big.innerHTML = [...text].map((c, i) => old !== "…" && old[i] !== c ? `<i>${c}</i>` : c).join("");
@@ -74,7 +74,7 @@ export function paint() {
   fill($("#tape"), k.last.map(l => `<li><span>${num(l.n)}</span><time>${clock(l.at, true)}</time></li>`).join(""));
   const r = k.route;
   if (!r) return;
-  fill($("#facts"), Object.entries({ "served by": served ? r.owner : "nobody", Set: r.set, section: r.section, epoch: r.epoch })
+  fill($("#facts"), Object.entries({ "served by": served ? r.owner : "no owner", Set: r.set, section: r.section, epoch: r.epoch })
     .map(([t, d]) => `<div><dt class="small">${t}</dt><dd>${esc(d)}</dd></div>`).join(""));
   if (!k.gaps) return;
   let at = 0, life = "";

@@ -23,7 +23,7 @@ export function paint() {
   fill($("#moves"), s.moves.map(m => `<div class="move" style="--done:${Math.min(1, m.keys / Math.max(1, m.keys_total))}">
     <h2>${esc(m.ranges.map(range).join(", "))} ${m.ranges.length > 1 ? "move" : "moves"} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
     <p>${esc(m.state)}, ${num(m.keys)}${m.keys_total ? " of about " + num(m.keys_total) : ""} keys${m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : ""}${m.reason ? `: ${esc(m.reason)}` : ""}</p>
-    <button class="btn quiet" data-abort="${m.id}" ${cluster.stale ? "disabled" : ""}>Stop it</button></div>`).join(""));
+    <button class="btn quiet" data-abort="${m.id}" ${cluster.stale ? "disabled" : ""}>Abort</button></div>`).join(""));
   const many = s.sets.length > setsOpen;
   if (many !== $("#sets").classList.contains("many")) {     // of many Sets, what happened tells more than the Sets do
     $("#sets").classList.toggle("many", many);
@@ -60,7 +60,7 @@ const seconds = () => Math.round((Date.now() - cluster.at) / 1000);
 function verdict(s) {
   const out = s.sets.filter(set => !set.served).map(set => set.name), waiting = waits(s);
   if (cluster.stale) return `No answer for ${seconds()} s`;
-  if (!out.length && waiting) return `${num(waiting)} of ${num(sum(s.sets, set => set.sections))} sections wait for a node`;
+  if (!out.length && waiting) return `${num(waiting)} of ${num(sum(s.sets, set => set.sections))} sections are unavailable`;
   if (!out.length) return s.sets.length ? "Every key is served" : "The cluster has no Sets";
   if (out.length === s.sets.length) return out.length > 1 ? "No key is served" : `Set ${out[0]} is not served`;
   return out.length > 1 ? `Sets ${out.join(", ")} are not served` : `Set ${out[0]} is not served`;
@@ -71,7 +71,7 @@ const waits = s => sum(s.sets, set => set.unowned + sum(set.allocs.filter(n => n
 
 function problems(s) {
   if (!cluster.stale) return s.advice;
-  return [{ bad: true, what: `All below is as it was at ${clock(cluster.at)}`, why: "The node of this page does not answer. The page goes on asking; any other node can say more.", command: "seqctl status" }, ...s.advice];
+  return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: "This node is not responding. The page keeps retrying; you can also open another node's console.", command: "seqctl status" }, ...s.advice];
 }
 
 const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}" ${many ? "" : "open"}>
@@ -80,10 +80,10 @@ const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}
 // tiers has what seldom changes, so that focus and animations outlive the rest.
 function tiers(s, i) {
   return `
-      <div class="stores"><p class="small">${i ? "Stores" : "Stores keep the bounds"}<span class="answer"></span></p><ul>${s.stores.map(n => `
+      <div class="stores"><p class="small">Stores<span class="answer"></span></p><ul>${s.stores.map(n => `
         <li data-store="${esc(n.id)}"><b>${esc(n.id)}</b><span class="small"></span><i></i></li>`).join("")}</ul></div>
       <div class="nodes">
-        <p class="row small"><span>AllocSvrs</span><span></span><span>${i ? "sections" : `serve sections, a dot ${perCell(s.sections) > 1 ? "for " + perCell(s.sections) : "each"}<span class="even">even share</span>`}</span><span class="trend"></span><span class="r">numbers/s</span><span class="r">keys</span><span class="r"><button class="btn quiet" data-rebalance="${esc(s.name)}" aria-label="Rebalance Set ${esc(s.name)}">Rebalance</button></span></p>
+        <p class="row small"><span>AllocSvrs</span><span></span><span>${i ? "sections" : `sections, ${perCell(s.sections)} per dot<span class="even">even share</span>`}</span><span class="trend"></span><span class="r">numbers/s</span><span class="r">keys</span><span class="r"><button class="btn quiet" data-rebalance="${esc(s.name)}" aria-label="Rebalance Set ${esc(s.name)}">Rebalance</button></span></p>
         <ul>${s.allocs.map(n => `
         <li class="row" data-alloc="${esc(n.id)}"><span class="who"><b>${esc(n.id)}</b><span class="small"></span></span>
           <span class="r count"></span><span class="lane">${bar(0, 0, 1)}</span>
@@ -95,8 +95,8 @@ function tiers(s, i) {
 
 // holds is what a Set has, in words where it has everything of a space.
 function holds(s) {
-  if (cluster.status.sets.length === 1) return "every key";
-  return s.ranges.map(range).join(", ") || "nothing";
+  if (cluster.status.sets.length === 1) return "all keys";
+  return s.ranges.map(range).join(", ") || "no ranges";
 }
 
 function range(r) {
@@ -112,13 +112,13 @@ function paintSet(s, el, i, busiest, follow) {
   put($("summary .small", el), holds(s));
   put($(".total", el), num(rateOf(s)) + "/s");
   const leader = s.stores.find(n => n.role === "leader");
-  put($(".note", el), cluster.stale ? `as of ${clock(cluster.at)}` : !s.served ? "serves nothing" : s.moving ? `${s.moving} ${el.open ? "sections are " : ""}moving` : "");
+  put($(".note", el), cluster.stale ? `as of ${clock(cluster.at)}` : !s.served ? "unavailable" : s.moving ? `${s.moving} ${el.open ? "sections are " : ""}moving` : "");
   if (!el.open) return;
   fill($(".tiers", el), tiers(s, i));
   $$("[data-store]", el).forEach((li, i) => {
     const n = s.stores[i], lag = leader ? leader.applied - n.applied : 0;
     li.className = n.silent ? "silent" : n === leader ? "leads" : "";
-    put($("span", li), n.silent ? "silent" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : lag > 0 ? `${num(lag)} behind` : "in step");
+    put($("span", li), n.silent ? "unreachable" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : lag > 0 ? `${num(lag)} behind` : "in sync");
     $("i", li).style.setProperty("--behind", lag > 0 ? "3px" : "0px");
   });
   put($(".answer", el), cluster.status.sets.length > 1 ? answer(s.allocs) : "");
@@ -148,7 +148,7 @@ function paintNode(el, set, n, open, peak) {
   if (!cluster.stale && p.at !== cluster.at) { p.rates = [...p.rates, n.rate].slice(-samples); p.at = cluster.at; }
   $(".bar", el).style.cssText = size(n.sections, p.fresh, set.sections);
   $(".lane", el).style.setProperty("--share", set.sections / perCell(set.sections) / 10 / (open || set.allocs.length));
-  put($(".who .small", el), n.state === "serving" || n.state === "unknown" ? "" : n.state);
+  put($(".who .small", el), n.state === "serving" || n.state === "unknown" ? "" : n.state === "silent" ? "unreachable" : n.state);
   put($(".count", el), num(n.sections));
   put($(".rate", el), n.rate >= 1 ? num(n.rate) : n.rate > .05 ? "< 1" : "–");
   put($(".held", el), n.keys ? num(n.keys) : "–");
@@ -158,7 +158,7 @@ function paintNode(el, set, n, open, peak) {
   const b = $("button", el), back = n.state === "draining" || n.state === "drained";
   put(b, back ? "Undrain" : "Drain");
   b.setAttribute("aria-label", `${b.textContent} ${n.id}`);
-  b.title = back ? `${n.id} may serve again` : `Empty ${n.id}, to switch it off: the other nodes take over, and no number is lost`;
+  b.title = back ? `Assign sections to ${n.id} again` : `Move all sections off ${n.id} without gaps`;
   b.dataset.node = n.id;
   b.disabled = cluster.stale || !set.served || !back && (!takes(n) || open < 2);
 }

@@ -21,7 +21,7 @@ async function number(id) {
       return await api("/v1/alloc", { space: "conv", key: conversation, request_id: id });
     } catch (e) {
       if (e.kind === "invalid_argument") throw e;
-      say("No answer. The same request goes out again: it cannot get two numbers.");
+      say("No answer. Retrying with the same request ID, so the message cannot get two numbers.");
       await sleep(700);
     }
   }
@@ -80,7 +80,7 @@ function drawPhone(p) {
     <form><input aria-label="${p.name}’s message" maxlength="60" autocomplete="off"><button class="btn">Send</button></form>`;
   for (const q of phones) if ($("input", q.el)) $("input", q.el).placeholder = lines[spoken % lines.length];
   const lacks = missing(p), is = $("header span", p.el);
-  put(is, lacks.length ? "lacks " + lacks.map(num).join(", ") : p.has.size ? "complete" : "");
+  put(is, lacks.length ? "missing " + lacks.map(num).join(", ") : p.has.size ? "complete" : "");
   is.classList.toggle("lacks", lacks.length > 0);
   $(".chat", p.el).innerHTML = rows.slice(-14).map(r => {
     const id = r.at + (r.kind || ""), fresh = !p.shown.has(id);
@@ -99,11 +99,11 @@ export function drawService() {
     const others = set.allocs.filter(n => n.id !== owner);
     pair = [owner, (others.find(takes) ?? others[0])?.id].filter(Boolean).sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   }
-  const is = id => id === lost?.id ? lost.is : id === owner ? set.served || lost ? "serves" : "has no lease" : there(id) ? "serves others" : "takes nothing";
+  const is = id => id === lost?.id ? lost.is : id === owner ? set.served || lost ? "serves" : "has no lease" : there(id) ? "serves other keys" : "unavailable";
   fill($("#service"), `<div class="machines">${pair.map(id => `
     <div class="machine ${id === lost?.id ? lost.is === "killed" ? "killed" : "dark" : id === owner ? "serves" : "spare"}"><b>${esc(id)}</b><output>${id === owner && !(lost?.id === id && lost.lease) ? num(last) : ""}</output>
       <span class="small">${is(id)}</span>${id === lost?.id && lost.lease && id === owner ? `<i class="lease" style="animation-duration:${lost.lease}ms"></i>` : ""}</div>`).join("")}
-    </div><p class="disks">${"<i></i>".repeat(set.stores.length)} ${set.stores.length > 1 ? "stores keep" : "store keeps"} its bound</p>`);
+    </div><p class="disks">${"<i></i>".repeat(set.stores.length)} ${set.stores.length > 1 ? "stores persist" : "store persists"} its range</p>`);
   for (const b of $$("#faults button")) b.disabled = busy || cluster.stale || b.id !== "lose" && (!!lost || !set.served);
 }
 
@@ -145,34 +145,34 @@ const faults = {
     say(`The next one says that it follows ${num(m.n)}. So Jon fetches ${num(m.n)}.`);
     await send(mira, line());
     while (missing(jon).length) await sleep(100);
-    say("Found by the numbers alone, and mended.");
+    say("The sequence numbers revealed the loss, and the message was recovered.");
   },
 
   async kill() {
     lost = { id: owner, is: "killed", until: Infinity };
     drawService();
-    say(`The process on ${owner} is dead. Its count is still in the machine’s memory.`);
+    say(`The process on ${owner} is dead. Its counters are still in shared memory.`);
     const back = Promise.all([api("/v1/dev/kill", { node: owner }, 60e3), sleep(1800)]).finally(() => { lost = null; drawService(); });
     await sleep(100);
     const [m, [{ ms }]] = await Promise.all([send(phones[1], line(phones[1]), false, back), back]);
-    say(m.hole ? `That took longer than its lease. ${declared(m)}` : `The next process went on at ${num(m.n)}, ${took(ms)} later. Nothing is lost.`);
+    say(m.hole ? `That took longer than its lease. ${declared(m)}` : `The new process resumed at ${num(m.n)}, ${took(ms)} later. Nothing is lost.`);
   },
 
   async plug() {
     const id = owner, lease = cluster.status.sets.flatMap(s => s.allocs).find(n => n.id === id)?.lease_ms || 2000, began = Date.now();
     lost = { id, is: "no power", lease, until: Infinity };
     drawService();
-    say(`${id} is off, and its memory is gone. Now its lease has to run out.`);
+    say(`${id} is off, and its memory is gone. Now its lease has to expire.`);
     const { ms } = await api("/v1/dev/unplug", { node: id });
     lost.until = began + ms;
     const moved = (async () => { while (owner === id) { await sleep(100); await refresh(); } return Date.now() - began; })();
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
-    say(`${owner} took over after ${took(gone)} and goes on at ${num(m.n)}. ${m.hole && before(m) < m.n - 1 ? declared(m) : ""}`);
+    say(`${owner} took over after ${took(gone)} and continues at ${num(m.n)}. ${m.hole && before(m) < m.n - 1 ? declared(m) : ""}`);
   },
 };
 const took = ms => `${(ms / 1000).toFixed(1)} s`;
 const skipped = (m, to) => `${num(before(m) + 1)} ${to} ${num(m.n - 1)}`;
-const declared = m => `It declares a hole that has ${skipped(m, "to")}, so nobody waits for them.`;
+const declared = m => `It declares a gap that covers ${skipped(m, "to")}, so no client waits for them.`;
 
 let busy = false;
 async function fault(name) {

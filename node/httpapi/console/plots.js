@@ -1,0 +1,75 @@
+// @ts-check
+// The overview's plots of request rate, error rate and p99 latency.
+import { $, api, clock, fill, num, put, sleep } from "./lib.js";
+
+/** @typedef {"requests_per_second" | "errors_per_second" | "p99_ms"} Field */
+/** @typedef {{time_ms: number} & Partial<Record<Field, number>>} Point */
+/** @typedef {{time_ms: number, window_ms: number, points: Point[], missing: string[]}} Traffic */
+/** @typedef {{field: Field, title: string, unit: string}} Plot */
+
+/** @type {Plot[]} */
+const plots = [
+  { field: "requests_per_second", title: "Requests", unit: "/s" },
+  { field: "errors_per_second", title: "Errors", unit: "/s" },
+  { field: "p99_ms", title: "p99 latency", unit: " ms" },
+];
+const refreshMS = 2500;
+let loading = false;
+
+/** @param {number} value */
+const format = value => value >= 100 ? num(Math.round(value)) : String(Number(value.toPrecision(2)));
+
+/**
+ * Rounds up to 1, 2 or 5 times a power of ten.
+ * @param {number} peak
+ */
+function axisMax(peak) {
+  if (peak <= 0) return 1;
+  const power = 10 ** Math.floor(Math.log10(peak));
+  return power * ([1, 2, 5].find(step => step * power >= peak) ?? 10);
+}
+
+/**
+ * Returns an SVG path in a 100 by 100 box. The line breaks where a point has no value.
+ * @param {Traffic} traffic
+ * @param {Field} field
+ * @param {number} top
+ */
+function line({ points, time_ms, window_ms }, field, top) {
+  return points.map((point, i) => {
+    const value = point[field];
+    if (value === undefined) return "";
+    const at = `${(100 - (time_ms - point.time_ms) / window_ms * 100).toFixed(2)} ${(100 - value / top * 100).toFixed(2)}`;
+    return points[i - 1]?.[field] === undefined ? `M${at}h0.01` : `L${at}`;
+  }).join("");
+}
+
+/**
+ * @param {Traffic} traffic
+ * @param {Plot} plot
+ */
+function figure(traffic, { field, title, unit }) {
+  const peak = Math.max(0, ...traffic.points.map(point => point[field] ?? 0)), top = axisMax(peak);
+  const latest = traffic.points.at(-1)?.[field];
+  return `<figure data-plot="${field}" class="${field === "errors_per_second" && peak > 0 ? "failing" : ""}">
+    <figcaption>${title} <b>${latest === undefined ? "–" : format(latest) + unit}</b></figcaption>
+    <p class="small scale"><span>${format(top)}</span><span>0</span></p>
+    <svg viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="${title}: peak ${format(peak)}${unit}"><path d="${line(traffic, field, top)}"/></svg>
+    <p class="small times"><time>${clock(traffic.time_ms - traffic.window_ms)}</time><time>${clock(traffic.time_ms)}</time></p></figure>`;
+}
+
+/** Redraws the plots, at most once per refreshMS. */
+export async function refresh() {
+  if (loading) return;
+  loading = true;
+  try {
+    /** @type {Traffic} */
+    const traffic = await api("/v1/traffic");
+    fill($("#plots"), plots.map(plot => figure(traffic, plot)).join(""));
+    put($("#plots-note"), traffic.missing.length ? `No data from ${traffic.missing.join(", ")}.` : "");
+  } catch {
+    put($("#plots-note"), "The plots could not be updated.");
+  }
+  await sleep(refreshMS);
+  loading = false;
+}
