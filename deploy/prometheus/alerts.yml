@@ -1,0 +1,108 @@
+# Alerts for seqsvr. Use one scrape job per cluster, with "seqsvr" in its name.
+groups:
+  - name: seqsvr
+    rules:
+      - alert: SeqsvrQuorumLost
+        expr: |
+          max by (job, set) (seqsvr_health_problem{kind=~"no_quorum|no_leader"})
+          unless on (job, set) (seqsvr_health_problems and on (job, instance) seqsvr_store_leader == 1)
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "Set {{ $labels.set }} has no quorum"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrquorumlost
+
+      - alert: SeqsvrLeaseExpired
+        expr: seqsvr_alloc_lease_remaining_seconds <= 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "AllocSvr {{ $labels.instance }} has no lease"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrleaseexpired
+
+      - alert: SeqsvrTargetDown
+        expr: up{job=~".*seqsvr.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrtargetdown
+
+      - alert: SeqsvrStoreUnreachable
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="store_unreachable"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Store {{ $labels.node_id }} of Set {{ $labels.set }} is unreachable"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrstoreunreachable
+
+      - alert: SeqsvrAllocLost
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="alloc_lost"})
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "AllocSvr {{ $labels.node_id }} is lost"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvralloclost
+
+      - alert: SeqsvrArenaFull
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="arena_full"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The arena of {{ $labels.node_id }} is full"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrarenafull
+
+      - alert: SeqsvrArenaDeleted
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="arena_deleted"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The arena file of {{ $labels.node_id }} was deleted"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrarenadeleted
+
+      - alert: SeqsvrCertificateExpiring
+        expr: seqsvr_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrcertificateexpiring
+
+      - alert: SeqsvrBackupFailing
+        expr: |
+          increase(seqsvr_store_backup_failures_total[5m]) > 0
+          or seqsvr_store_backup_age_seconds > 2 * seqsvr_store_backup_interval_seconds + 60
+        for: 6m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.instance }} fail or are overdue"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupfailing
+
+      - alert: SeqsvrHighErrorRate
+        expr: |
+          sum by (job) (
+            rate(seqsvr_requests_total{code=~"lease_expired|not_ready|unknown_result|unavailable|exhausted"}[5m])
+            or rate(seqsvr_requests_total{code="busy",protocol!="frames"}[5m])
+          ) / sum by (job) (rate(seqsvr_requests_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1% of requests fail"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrhigherrorrate
+
+      - alert: SeqsvrHighLatency
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(seqsvr_request_duration_seconds_bucket{operation="alloc"}[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The p99 latency of allocations is above 100 ms"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrhighlatency
+
+      - alert: SeqsvrProblem
+        expr: |
+          max by (job, set, kind, node_id, severity) (seqsvr_health_problem{
+            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|certificate_expiring|ca_expiring|backup_failing|backup_overdue"
+          })
+        for: 2m
+        annotations:
+          summary: "Set {{ $labels.set }} reports {{ $labels.kind }}"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrproblem

@@ -1,0 +1,211 @@
+# promtool test rules alerts_test.yml
+# Each fault begins in minute 10. Before that, the series hold cases that must not fire.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="no_quorum",severity="critical"}'
+        values: 1x60
+      - series: 'seqsvr_health_problems{job="seqsvr",instance="n2",set="s1"}'
+        values: 1x60
+      - series: 'seqsvr_store_leader{job="seqsvr",instance="n2"}'
+        values: 1x9 0x50
+    alert_rule_test:
+      - {alertname: SeqsvrQuorumLost, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrQuorumLost
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, severity: critical}
+            exp_annotations:
+              summary: Set s1 has no quorum
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrquorumlost
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_alloc_lease_remaining_seconds{job="seqsvr",instance="n1"}'
+        values: 2x9 0x50
+    alert_rule_test:
+      - {alertname: SeqsvrLeaseExpired, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrLeaseExpired
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: critical}
+            exp_annotations:
+              summary: AllocSvr n1 has no lease
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrleaseexpired
+
+  - interval: 1m
+    input_series:
+      - series: 'up{job="seqsvr",instance="n1"}'
+        values: 1x9 0x50
+    alert_rule_test:
+      - {alertname: SeqsvrTargetDown, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrTargetDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: n1 cannot be scraped
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrtargetdown
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="store_unreachable",node_id="n3",severity="warning"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n2",set="s1",kind="store_unreachable",node_id="n3",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrStoreUnreachable, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrStoreUnreachable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: n3, severity: warning}
+            exp_annotations:
+              summary: Store n3 of Set s1 is unreachable
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrstoreunreachable
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="alloc_lost",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n2",set="s1",kind="alloc_lost",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrAllocLost, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrAllocLost
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: a1, severity: warning}
+            exp_annotations:
+              summary: AllocSvr a1 is lost
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvralloclost
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="arena_full",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n2",set="s1",kind="arena_full",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrArenaFull, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrArenaFull
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: a1, severity: critical}
+            exp_annotations:
+              summary: The arena of a1 is full
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrarenafull
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="arena_deleted",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n2",set="s1",kind="arena_deleted",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrArenaDeleted, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrArenaDeleted
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: a1, severity: warning}
+            exp_annotations:
+              summary: The arena file of a1 was deleted
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrarenadeleted
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_certificate_expiry_timestamp_seconds{job="seqsvr",instance="n1",certificate="node"}'
+        values: 1210200x60
+    alert_rule_test:
+      - {alertname: SeqsvrCertificateExpiring, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrCertificateExpiring
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, certificate: node, severity: warning}
+            exp_annotations:
+              summary: The node certificate of n1 expires within 14 days
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrcertificateexpiring
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_store_backup_failures_total{job="seqsvr",instance="n1"}'
+        values: 0 1x8 2+1x50
+    alert_rule_test:
+      - {alertname: SeqsvrBackupFailing, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrBackupFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Backups of n1 fail or are overdue
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupfailing
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_store_backup_age_seconds{job="seqsvr",instance="n1"}'
+        values: 0+60x60
+      - series: 'seqsvr_store_backup_interval_seconds{job="seqsvr",instance="n1"}'
+        values: 270x60
+    alert_rule_test:
+      - {alertname: SeqsvrBackupFailing, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrBackupFailing
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Backups of n1 fail or are overdue
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupfailing
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_requests_total{job="seqsvr",instance="n1",protocol="frames",code="ok"}'
+        values: 0+100x60
+      - series: 'seqsvr_requests_total{job="seqsvr",instance="n1",protocol="frames",code="busy"}'
+        values: 0+50x60
+      - series: 'seqsvr_requests_total{job="seqsvr",instance="n1",protocol="frames",code="not_owner"}'
+        values: 0+50x60
+      - series: 'seqsvr_requests_total{job="seqsvr",instance="n1",protocol="frames",code="unavailable"}'
+        values: 0x9 0+10x50
+    alert_rule_test:
+      - {alertname: SeqsvrHighErrorRate, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrHighErrorRate
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, severity: critical}
+            exp_annotations:
+              summary: More than 1% of requests fail
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrhigherrorrate
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_request_duration_seconds_bucket{job="seqsvr",instance="n1",operation="alloc",le="0.1"}'
+        values: 0+100x9 950+50x50
+      - series: 'seqsvr_request_duration_seconds_bucket{job="seqsvr",instance="n1",operation="alloc",le="1"}'
+        values: 0+100x60
+      - series: 'seqsvr_request_duration_seconds_bucket{job="seqsvr",instance="n1",operation="alloc",le="+Inf"}'
+        values: 0+100x60
+    alert_rule_test:
+      - {alertname: SeqsvrHighLatency, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrHighLatency
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, severity: warning}
+            exp_annotations:
+              summary: The p99 latency of allocations is above 100 ms
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrhighlatency
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="set_closed",severity="critical"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="alloc_lost",node_id="a1",severity="warning"}'
+        values: 1x60
+    alert_rule_test:
+      - {alertname: SeqsvrProblem, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrProblem
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, kind: set_closed, severity: critical}
+            exp_annotations:
+              summary: Set s1 reports set_closed
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrproblem

@@ -1,0 +1,191 @@
+package deploy
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const day = 24 * time.Hour
+
+func listen(t *testing.T) net.Listener {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	return ln
+}
+
+type prometheus struct {
+	t    *testing.T
+	addr string
+	// load runs before each query.
+	load func()
+}
+
+// startPrometheus uses the shipped configuration and rules with shorter intervals.
+// The promtool tests run the rules unchanged.
+func startPrometheus(t *testing.T, ca []byte, token string, targets []string) *prometheus {
+	dir := t.TempDir()
+	config := strings.ReplaceAll(read(t, "prometheus/prometheus.yml"), "15s", "1s")
+	for name, text := range map[string]string{
+		"prometheus.yml": regexp.MustCompile(`targets: .*`).ReplaceAllString(config, `targets: ["`+strings.Join(targets, `", "`)+`"]`),
+		"alerts.yml":     regexp.MustCompile(`for: (\d+s|1m)`).ReplaceAllString(read(t, "prometheus/alerts.yml"), "for: 1s"),
+		"ca.crt":         string(ca),
+		"seqsvr.token":   token,
+	} {
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	ln := listen(t)
+	must(t, ln.Close())
+	cmd := exec.CommandContext(t.Context(), "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=warn", "--web.listen-address="+ln.Addr().String())
+	cmd.Dir, cmd.Stderr = dir, t.Output()
+	must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })
+	return &prometheus{t, ln.Addr().String(), func() {}}
+}
+
+// hasData fails unless the query returns a sample that is a number.
+func (p *prometheus) hasData(query string) error {
+	resp, err := http.PostForm("http://"+p.addr+"/api/v1/query", url.Values{"query": {query}})
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	var reply struct {
+		Error string
+		Data  struct{ Result []struct{ Value [2]any } }
+	}
+	if err := json.NewDecoder(resp.Body).Decode(&reply); err != nil {
+		return err
+	}
+	if len(reply.Data.Result) == 0 || reply.Data.Result[0].Value[1] == "NaN" {
+		return fmt.Errorf("no data: %+v", reply)
+	}
+	return nil
+}
+
+func (p *prometheus) await(query string) {
+	p.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		p.load()
+		err := p.hasData(query)
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			p.t.Fatalf("%s: %v", query, err)
+		}
+	}
+}
+
+func firing(alert, labels string) string {
+	return fmt.Sprintf(`ALERTS{alertstate="firing",alertname=%q,%s}`, alert, labels)
+}
+
+func dashboardQueries(t *testing.T) (queries []string) {
+	var dashboard struct {
+		Panels []struct{ Targets []struct{ Expr string } }
+	}
+	text := strings.NewReplacer("$job", "seqsvr", "$__rate_interval", "1m").Replace(read(t, "grafana/seqsvr.json"))
+	must(t, json.Unmarshal([]byte(text), &dashboard))
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			queries = append(queries, target.Expr)
+		}
+	}
+	if len(queries) == 0 {
+		t.Fatal("the dashboard has no queries")
+	}
+	return queries
+}
+
+func addUser(t *testing.T, admin *rpc.AdminConn, name, role string) (token string) {
+	token = access.NewToken()
+	hash := access.HashToken(token)
+	rep, err := admin.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: name, Role: role, TokenHash: hash[:]}})
+	if err != nil || rep.Refusal != nil {
+		t.Fatalf("add user %s: %v, %v", name, rep, err)
+	}
+	return token
+}
+
+func TestPrometheusMonitorsACluster(t *testing.T) {
+	need(t, "prometheus")
+	ca := certstest.NewValidFor(t, "prod", 365*day)
+	issue := func(name string, valid time.Duration) certs.Files {
+		pem, err := ca.Node(name, []string{"localhost", "127.0.0.1"}, valid)
+		must(t, err)
+		return ca.Write(name, pem)
+	}
+	var targets []string
+	monitored := func(name string, ln net.Listener) *certs.Own {
+		targets = append(targets, ln.Addr().String())
+		own, err := certs.Open(issue(name, 90*day), "prod", name, nil)
+		must(t, err)
+		return own
+	}
+	dir := t.TempDir()
+	c := cluster.StartFor(t, cluster.Options{
+		Name: "prod", HTTP: "127.0.0.1:0", ArenaPath: func(name string) string { return filepath.Join(dir, name) },
+		Store: func(s *node.StoreConfig) {
+			s.HTTP, s.BackupDir, s.BackupEvery = listen(t), dir, time.Hour
+			s.Certs = monitored(s.ID, s.HTTP)
+		},
+		Alloc: func(a *node.AllocConfig) { a.Certs = monitored(a.Node, a.HTTP) },
+	})
+	secure := ca.Client(ca.Of("admin", time.Hour))
+	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithTLS(secure))
+	must(t, err)
+	defer sdk.Close()
+	admin, err := rpc.Dialer{TLS: secure}.Admin(c.Alloc(0).Leader())
+	must(t, err)
+	defer admin.Close()
+	addUser(t, admin, "admin", "admin")
+	p := startPrometheus(t, ca.PEM(), addUser(t, admin, "prometheus", "read"), targets)
+
+	p.load = func() { _, _ = sdk.Alloc(t.Context(), client.UID(42)) }
+	p.await(`sum(up) == 5`)
+	for _, query := range dashboardQueries(t) {
+		p.await(query)
+	}
+	p.load = func() {}
+	p.await(`count(seqsvr_store_backup_age_seconds) == 3 and sum(seqsvr_store_backup_failures_total) == 0`)
+	p.await(`sum(seqsvr_health_problems) == 0 unless on () ALERTS{alertstate="firing"}`)
+
+	issue("a1", 2*day)
+	issue("n2", 2*day)
+	must(t, os.Remove(filepath.Join(dir, "a1")))
+	c.Alloc(1).Kill()
+	p.await("count(" + firing("SeqsvrCertificateExpiring", `certificate="node"`) + ") == 2")
+	p.await(`count(seqsvr_health_problem{kind="certificate_expiring",node_id=~"a1|n2"}) == 2 * 3`)
+	p.await(firing("SeqsvrArenaDeleted", `node_id="a1"`))
+	p.await(firing("SeqsvrAllocLost", `node_id="a2"`))
+
+	issue("a1", 90*day)
+	issue("n2", 90*day)
+	p.await("absent(" + firing("SeqsvrCertificateExpiring", "") + ")")
+
+	c.Store(0).Kill()
+	c.Store(1).Kill()
+	p.await(firing("SeqsvrQuorumLost", `set="s1"`))
+	p.await(`seqsvr_health_problem{kind="no_quorum"}`)
+	p.await(firing("SeqsvrLeaseExpired", ""))
+	p.await(firing("SeqsvrAllocLost", `node_id="a2"`))
+}
