@@ -1,7 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -11,7 +13,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/marks"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // cutover is the Redis port's dispatch.Remote. While a cut-over is on it has its keys counted where
@@ -39,8 +44,10 @@ const (
 	oldServerConns = 64
 	// oldServerPatience is less than what a command has (redis.Config.CallTimeout), so that it is told why.
 	oldServerPatience = 4 * time.Second
-	// joinAgain is the pause after a failure to report at the old server.
-	joinAgain = 500 * time.Millisecond
+	// joinEvery: a server that has lost writes must learn of the node again.
+	joinEvery = 500 * time.Millisecond
+	// startingPause is between attempts while the cutover is starting.
+	startingPause = 20 * time.Millisecond
 )
 
 func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger) *cutover {
@@ -53,15 +60,17 @@ func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap
 // follow reports at the old server of each cut-over, which shows that this node knows of it
 // and reaches that server.
 func (c *cutover) follow() {
+	failing := false
 	for {
 		changed := c.guard.Changed()
 		again := (<-chan time.Time)(nil)
 		m, done := c.old()
 		if m != nil {
-			if err := m.Join(c.open, c.node); err != nil && c.open.Err() == nil {
-				c.log.Warn("keys of the cut-over are refused: its old server cannot be asked", zap.Error(err))
-				again = time.After(joinAgain)
+			err := m.Join(c.open, c.node)
+			if err != nil && !failing && c.open.Err() == nil {
+				c.log.Warn("keys of the cutover are refused", zap.Error(err))
 			}
+			failing, again = err != nil, time.After(joinEvery)
 		}
 		done()
 		select {
@@ -81,11 +90,11 @@ func (c *cutover) old() (m *marks.Marks, done func()) {
 	// A list that changed in other ways has a cut-over that is equal.
 	if at != c.at && (at == nil || c.at == nil || *at != *c.at) {
 		if c.marks != nil {
-			m, calls := c.marks, c.calls
-			c.wg.Go(func() { c.leave(m, calls) })
+			m, calls, ended := c.marks, c.calls, at == nil
+			c.wg.Go(func() { c.leave(m, calls, ended) })
 		}
 		if c.marks = nil; at != nil {
-			c.marks, c.calls = marks.Open(*at, oldServerConns, oldServerPatience), &sync.WaitGroup{}
+			c.marks, c.calls = marks.Open(*at, c.Remote, oldServerConns, oldServerPatience), &sync.WaitGroup{}
 		}
 	}
 	if c.at = at; at == nil {
@@ -96,11 +105,13 @@ func (c *cutover) old() (m *marks.Marks, done func()) {
 }
 
 // leave reports that this node asks no more, once that is so.
-func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup) {
+func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
-	calls.Wait()
+	if calls.Wait(); !ended {
+		return
+	}
 	if err := m.Leave(c.open, c.node); err != nil {
-		c.log.Info("the old server of a cut-over that has ended was not told", zap.Error(err))
+		c.log.Info("could not deregister from Redis after the cutover ended", zap.Error(err))
 	}
 }
 
@@ -128,32 +139,11 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 
 // allocOld makes one attempt. It returns the items to retry because counting moved back to the old server.
 func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
-	counts := make([]marks.Count, len(items))
-	for i, it := range items {
-		counts[i] = marks.Count{Key: it.Text(), N: it.N}
+	turn := exchange(ctx, m, items, func(it *dispatch.Item) (marks.Op, terms.Seq) { return marks.Count, terms.Seq(it.N) })
+	if !turn.Here() {
+		return nil
 	}
-	turn, err := m.Count(ctx, counts)
-	if err != nil {
-		return failAll(items, err)
-	}
-	var here, raise []*dispatch.Item
-	for i, it := range items {
-		n := &counts[i]
-		if n.Err != nil || !n.Here {
-			it.Before, it.Value, it.Err = terms.Seq(n.Last)-terms.Seq(it.N), terms.Seq(n.Last), n.Err
-			continue
-		}
-		here = append(here, it)
-		if n.Raise > 0 {
-			raise = append(raise, &dispatch.Item{Space: it.Space, Key: it.Key, Name: it.Name, To: terms.Seq(n.Raise)})
-		}
-	}
-	runAll(ctx, raise, c.Remote.Advance)
-	for _, it := range raise {
-		if it.Err != nil {
-			return failAll(here, it.Err)
-		}
-	}
+	here := slices.DeleteFunc(items, func(it *dispatch.Item) bool { return it.Err != nil })
 	runAll(ctx, here, c.Remote.Alloc)
 	given := slices.DeleteFunc(here, func(it *dispatch.Item) bool { return it.Err != nil })
 	if len(given) == 0 {
@@ -161,7 +151,7 @@ func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatc
 	}
 	numbers := make([]marks.Number, len(given))
 	for i, it := range given {
-		numbers[i] = marks.Number{Key: it.Text(), Last: int64(it.Value)}
+		numbers[i] = marks.Number{Key: it.RedisKey(), Last: int64(it.Value)}
 	}
 	if err := m.Confirm(ctx, turn, numbers); err != nil {
 		return failAll(given, err)
@@ -174,40 +164,46 @@ func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatc
 	return again
 }
 
-// Current reads the old server, which knows the last number of each key wherever it counts.
+// Current returns the higher of both sides' counters.
 func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
-	left := split(ctx, m, items, c.Remote.Current)
-	if len(left) == 0 {
-		return nil
-	}
-	keys := make([]string, len(left))
-	for i, it := range left {
-		keys[i] = it.Text()
-	}
-	values, err := m.Read(ctx, keys)
-	if err != nil {
-		return err
-	}
-	for i, it := range left {
-		it.Value, it.Err = terms.Seq(values[i].Last), values[i].Err
-	}
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (marks.Op, terms.Seq) { return marks.Read, 0 })
 	return nil
 }
 
-// Advance raises at the old server. Where the key counts here its mark says so, and whoever
-// takes the next number raises the counter first.
+// Advance raises the counter on the side that allocates.
 func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
-	for _, it := range split(ctx, m, items, c.Remote.Advance) {
-		before, raised, err := m.Raise(ctx, it.Text(), int64(it.To), it.IfNone)
-		if it.Before, it.Value, it.Err = terms.Seq(before), terms.Seq(before), err; raised {
-			it.Value = it.To
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (marks.Op, terms.Seq) {
+		if it.IfNone {
+			return marks.Seed, it.To
 		}
-	}
+		return marks.Raise, it.To
+	})
 	return nil
+}
+
+// exchange leaves the results of marks.Exchange, and every failure, in the items.
+func exchange(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op func(*dispatch.Item) (marks.Op, terms.Seq)) marks.Turn {
+	if len(items) == 0 {
+		return 0
+	}
+	keys := make([]marks.Key, len(items))
+	for i, it := range items {
+		keys[i].Name = it.RedisKey()
+		keys[i].Op, keys[i].Arg = op(it)
+	}
+	turn, err := m.Exchange(ctx, keys)
+	for end := time.Now().Add(oldServerPatience); errors.Is(err, marks.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
+		turn, err = m.Exchange(ctx, keys)
+	}
+	for i, it := range items {
+		k := &keys[i]
+		it.Before, it.Value, it.Presence, it.Err = k.Before, k.After, terms.PresenceOf(k.Existed, k.Before), cmp.Or(err, k.Err)
+	}
+	return turn
 }
 
 // remoteOp is an operation of a dispatch.Remote.
@@ -215,11 +211,25 @@ type remoteOp func(context.Context, []*dispatch.Item) error
 
 // split returns the items that are under cutover, and runs op on the others.
 func split(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
+	if m == nil {
+		runAll(ctx, items, op)
+		return nil
+	}
+	db, err := m.Database(ctx)
+	if err != nil {
+		return failAll(items, err)
+	}
 	own := make([]*dispatch.Item, 0, len(items))
 	for _, it := range items {
-		if m != nil && m.Has(it.Space.Name, it.Text()) {
+		key := it.RedisKey()
+		switch counter, _ := db.Key([]byte(key)); {
+		case !m.Matches(key):
+			own = append(own, it)
+		case it.Derived != nil && it.Derived.Hash && it.Space.ID == db.Names.ID:
+			it.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "hash %q matches the pattern of a cutover, which moves only string keys", key)
+		case counter.Key == it.Key:
 			old = append(old, it)
-		} else {
+		default: // the same key in another database
 			own = append(own, it)
 		}
 	}

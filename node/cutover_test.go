@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -51,7 +52,23 @@ func (c *counters) Advance(_ context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-var conv = &terms.DefaultSpaces()[1]
+func (c *counters) Spaces(context.Context) ([]terms.Space, error) { return terms.DefaultSpaces(), nil }
+
+func (c *counters) Current(_ context.Context, items []*dispatch.Item) error {
+	defer dawdle()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, it := range items {
+		it.Value = c.at[it.Text()]
+	}
+	return nil
+}
+
+func allocOf(name string, n uint32) *dispatch.Item {
+	conv := &terms.DefaultSpaces()[1]
+	key, _ := conv.NameKey(name)
+	return &dispatch.Item{Space: conv, Key: key, Name: []byte(name), N: n}
+}
 
 // crowd is callers of two nodes and of the old server itself, each with its own counter of calls.
 type crowd struct {
@@ -89,9 +106,10 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	operator := marks.Open(at, 2, time.Minute)
+	here := &counters{at: map[string]terms.Seq{}}
+	operator := marks.Open(at, here, 2, time.Minute)
 	defer operator.Close()
-	if err := operator.Begin(ctx); err != nil {
+	if err := errors.Join(operator.Begin(ctx, "c"), operator.Turn(ctx, false)); err != nil {
 		t.Fatal(err)
 	}
 	direct := goredis.NewClient(&goredis.Options{Addr: old.Addr})
@@ -100,7 +118,6 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	here := &counters{at: map[string]terms.Seq{}}
 	const keys, callers, rounds = 3, 12, 20
 	c := &crowd{got: map[string][]int64{}, calls: make([]atomic.Int64, callers)}
 	var nodes []*cutover
@@ -124,7 +141,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 						c.refused.Add(1)
 					}
 				} else {
-					calls := []*dispatch.Item{{Space: conv, Name: []byte(key), N: 1 + rand.Uint32N(3)}, {Space: conv, Name: []byte(key), N: 1}, {Space: conv, Name: []byte("own"), N: 1}}
+					calls := []*dispatch.Item{allocOf(key, 1+rand.Uint32N(3)), allocOf(key, 1), allocOf("own", 1)}
 					nodes[i%3].Alloc(ctx, calls)
 					for _, k := range calls {
 						if k.Err != nil {
@@ -139,19 +156,13 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 			}
 		})
 	}
-	raise := func(moving []*marks.Count) error {
-		for _, m := range moving {
-			here.Advance(ctx, []*dispatch.Item{{Space: conv, Name: []byte(m.Key), To: terms.Seq(m.Raise)}})
-		}
-		return nil
-	}
 	for round := range rounds {
 		c.onward(t)
 		refused := c.refused.Load()
 		if err := operator.Turn(ctx, round%2 == 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := operator.Follow(ctx, raise, func([]marks.Count) {}); err != nil {
+		if err := operator.ExchangeAll(ctx, marks.Follow, func([]marks.Key) {}); err != nil {
 			t.Fatal(err)
 		}
 		c.onward(t)

@@ -34,10 +34,12 @@ func CutoverKey(what string) string { return cutoverPrefix + what }
 
 // Has tells whether a key of a space is of the cut-over.
 func (c *Cutover) Has(space, key string) bool {
-	return cmp.Or(space, terms.DefaultSpace) == c.SpaceOf(key) && c.Matches(key)
+	// A decimal above the limit of uids is a name.
+	n, _ := strconv.ParseUint(key, 10, 64)
+	return (cmp.Or(space, terms.DefaultSpace) == c.SpaceOf(key) || space == c.Names && n > terms.DefaultMaxUID) && c.Matches(key)
 }
 
-// SpaceOf is where database 0 of a Redis port has a key: a decimal number is a uid, and never a name.
+// SpaceOf is where database 0 of a Redis port has a key: a decimal number is a uid.
 func (c *Cutover) SpaceOf(key string) string {
 	if uid, err := strconv.ParseUint(key, 10, 64); err == nil && strconv.FormatUint(uid, 10) == key {
 		return terms.DefaultSpace
@@ -101,6 +103,15 @@ func (u Users) Begin(c Cutover, key string) (Users, error) {
 	u.Version++
 	u.Key, u.Cutover = cmp.Or(u.Key, key), &c
 	return u, nil
+}
+
+// Reconnect is the list with another address or login for its running cutover.
+func (u Users) Reconnect(c Cutover) (Users, error) {
+	if on := u.Cutover; on == nil || on.ID != c.ID || on.Pattern != c.Pattern || on.Names != c.Names || on.DB != c.DB {
+		return u, errors.New("no cutover with this ID, pattern and database is running")
+	}
+	u.Cutover = nil
+	return u.Begin(c, "")
 }
 
 // End is the list without a cut-over.

@@ -94,11 +94,10 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 		return false, nil
 	}
 	for i := range items {
-		switch key := items[i].Text(); {
-		case !cutover.Has(items[i].Space.Name, key):
-		case serves:
+		switch key := items[i].RedisKey(); {
+		case serves && cutover.Matches(key):
 			return true, nil
-		default:
+		case cutover.Has(items[i].Space.Name, key):
 			return false, &access.DeniedError{
 				Code: seqpb.Code_CODE_INVALID_ARGUMENT,
 				Text: fmt.Sprintf("key %q is part of a cutover from Redis: use the Redis port for it until the cutover ends (see seqctl cutover)", key),

@@ -68,6 +68,14 @@ func (it *Item) Existed() bool { return it.Presence.Exists(it.Before) }
 // Hashed reports whether only the hash of the key's name is known.
 func (it *Item) Hashed() bool { return it.Space.Kind == terms.KindName && len(it.Name) == 0 }
 
+// RedisKey returns the key as a Redis client sent it.
+func (it *Item) RedisKey() string {
+	if it.Derived != nil {
+		return it.Derived.Key
+	}
+	return it.Text()
+}
+
 // Text returns the name, or the uid in decimal.
 func (it *Item) Text() string {
 	if it.Space.Kind == terms.KindUID {

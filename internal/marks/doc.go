@@ -1,17 +1,17 @@
-// Package marks speaks to the old Redis server of a cut-over, which knows of each of its
-// counters where it counts. That is in the counter's own value:
+// Package marks runs a cutover from a Redis server. A counter's value in Redis says which side allocates:
 //
-//	57         it counts there
-//	moving:57  it counts in this cluster, once it is raised to 57 here
-//	moved:57   it counts in this cluster, which has given numbers up to 57
+//	57         Redis
+//	moving:57  this cluster, whose counter may not have reached 57 yet
+//	moved:57   this cluster, which has delivered numbers up to 57
 //
-// One more value there is the turn: with an even one counters count there, with an odd one
-// here. Whoever meets a value of the other turn changes it (scripts.go).
+// One more value is the turn: Redis allocates in even turns, this cluster in odd ones.
+// Each key follows the turn at its next use.
 //
-// Guarantees: every change of a value is one script, so that it happens between the commands
-// of others or not at all. A server without the marks of this very cut-over, as one that was
-// restored or is another one, is never asked for a number: ErrLost. An error says by its code
-// whether a number may have been counted that nobody got.
+// The invariant: whichever side serves a key next continues above everything that either
+// side is known to have issued, or the call is refused. Marks.Exchange enforces it, and
+// nodes and seqctl reach counters only through it.
 //
-// docs/develop/decisions.md#redis-cutover has why nothing is given twice, or left out, on the way and back.
+// Every change of a value is one script, so it is atomic for direct clients. An error's
+// code says whether a number may have been consumed.
+// docs/develop/decisions.md#redis-cutover has the design.
 package marks

@@ -12,26 +12,35 @@ import (
 
 // What seqctl needs to guide a cut-over.
 
-// Begin makes the cut-over's own key. The old server counts until Turn.
-func (m *Marks) Begin(ctx context.Context) error {
-	id, err := beginScript.Run(ctx, m.c, []string{access.CutoverKey("")}, m.at.ID).Text()
+// Begin creates the cutover's state in Redis. Matching keys are refused until the first Turn.
+func (m *Marks) Begin(ctx context.Context, clusterID string) error {
+	fence, err := m.fence(ctx)
+	if err != nil {
+		return err
+	}
+	keys, args := m.batch(0)
+	begun, err := beginScript.Run(ctx, m.c, keys, append(args, int64(fence+fence%2), clusterID)...).Bool()
 	if err != nil {
 		return m.failed(err, false)
 	}
-	if id != m.at.ID {
-		return fmt.Errorf("the Redis server at %s has the marks of another cut-over: if that one is over for good, delete its key %q there", m.at.Addr, access.CutoverKey(""))
+	if !begun {
+		return fmt.Errorf("the Redis server at %s is used by another cluster's cutover: if that one is over, delete the key %q there", m.at.Addr, keys[0])
 	}
 	return nil
 }
 
-// BeginAnew is for a server that has lost marks: keys count here from now on, beyond what
-// either side knows. Nodes take no earlier turn than they have seen, so it is one that no
-// number of changes gets to.
-func (m *Marks) BeginAnew(ctx context.Context) error {
-	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", 2*time.Now().Unix()+1).Err(); err != nil {
+// Recover is for a server that has lost writes. It starts a turn of this cluster above all earlier ones.
+func (m *Marks) Recover(ctx context.Context) error {
+	fence, err := m.fence(ctx)
+	if err != nil {
+		return err
+	}
+	// Nodes of release d9bce59 remember the highest turn but do not record it in the fence.
+	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
+	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
 	}
-	return nil
+	return m.Turn(ctx, true)
 }
 
 // Forget ends what Begin began.
@@ -41,10 +50,11 @@ func (m *Marks) Forget(ctx context.Context) error {
 
 // Join notes that a node asks here from now on.
 func (m *Marks) Join(ctx context.Context, node string) error {
-	if _, err := m.State(ctx); err != nil {
-		return err
+	keys, args := m.batch(0)
+	if err := joinScript.Run(ctx, m.c, keys, append(args, "node:"+node)...).Err(); err != nil {
+		return m.failed(err, false)
 	}
-	return m.c.HSet(ctx, access.CutoverKey(""), "node:"+node, time.Now().Unix()).Err()
+	return nil
 }
 
 // Leave notes that a node asks here no more.
@@ -56,49 +66,56 @@ func (m *Marks) Leave(ctx context.Context, node string) error {
 type State struct {
 	// Here: it is the turn of this cluster.
 	Here bool
+	// Starting: see ErrStarting.
+	Starting bool
 	// Nodes have joined.
 	Nodes map[string]bool
 }
 
 // State answers how far it is.
 func (m *Marks) State(ctx context.Context) (State, error) {
+	fence, err := m.fence(ctx)
+	if err != nil {
+		return State{}, err
+	}
 	all, err := m.c.HGetAll(ctx, access.CutoverKey("")).Result()
 	if err != nil {
 		return State{}, m.failed(err, false)
 	}
-	if all["id"] != m.at.ID {
+	turn, err := strconv.ParseInt(all["turn"], 10, 64)
+	if err != nil || all["id"] != m.at.ID || Turn(turn) < fence {
 		return State{}, m.failed(ErrLost, false)
 	}
-	turn, err := strconv.ParseInt(all["turn"], 10, 64)
-	s := State{Here: turn%2 == 1, Nodes: map[string]bool{}}
+	s := State{Here: Turn(turn).Here(), Starting: all["starting"] != "", Nodes: map[string]bool{}}
 	for field := range all {
 		if node, ok := strings.CutPrefix(field, "node:"); ok {
 			s.Nodes[node] = true
 		}
 	}
-	return s, err
+	return s, nil
 }
 
 // Turn makes it the turn of this cluster, or of the old server. Values follow one by one.
 func (m *Marks) Turn(ctx context.Context, here bool) error {
-	keys, args := m.batch(0)
-	want := 0
-	if here {
-		want = 1
+	fence, err := m.fence(ctx)
+	if err != nil {
+		return err
 	}
-	if err := turnScript.Run(ctx, m.c, keys, append(args, want)...).Err(); err != nil {
+	keys, args := m.batch(0)
+	if err := turnScript.Run(ctx, m.c, keys, append(args, int64(fence), here)...).Err(); err != nil {
 		return m.failed(err, false)
 	}
-	return nil
+	_, err = m.Exchange(ctx, nil) // records the turn in the fence
+	return err
 }
 
 // scanCount is how many keys the server looks at in one go; nobody else is served meanwhile.
 const scanCount = 1000
 
-// Keys hands the keys of the cut-over to each, in pages. A key may come twice.
-func (m *Marks) Keys(ctx context.Context, each func(keys []string) error) error {
+// scan hands the keys of the cut-over to each, in pages. A key may come twice.
+func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error {
 	for cursor := uint64(0); ; {
-		found, next, err := m.c.ScanType(ctx, cursor, m.at.Pattern, scanCount, "string").Result()
+		found, next, err := m.c.Scan(ctx, cursor, m.at.Pattern, scanCount).Result()
 		if err != nil {
 			return m.failed(err, false)
 		}
@@ -119,51 +136,34 @@ func (m *Marks) Keys(ctx context.Context, each func(keys []string) error) error 
 	}
 }
 
-// Follow has all values follow the turn, as the next use of each would. raise is to raise
-// counters of this cluster to what their Raise says, and sets Err where that fails; told has each page.
-func (m *Marks) Follow(ctx context.Context, raise func(moving []*Count) error, told func(page []Count)) error {
-	return m.Keys(ctx, func(keys []string) error {
-		page := make([]Count, len(keys))
-		for i, key := range keys {
-			page[i].Key = key
+// ExchangeAll applies Follow or Copy to every matching key, and reports each page.
+func (m *Marks) ExchangeAll(ctx context.Context, op Op, report func(page []Key)) error {
+	return m.scan(ctx, func(names []string) error {
+		page := make([]Key, len(names))
+		for i, name := range names {
+			page[i] = Key{Name: name, Op: op}
 		}
-		turn, err := m.Count(ctx, page)
+		turn, err := m.Exchange(ctx, page)
 		if err != nil {
 			return err
 		}
-		var moving []*Count
-		for i := range page {
-			if page[i].Raise > 0 {
-				moving = append(moving, &page[i])
+		if report(page); !turn.Here() {
+			return nil
+		}
+		var moved []Number
+		for _, k := range page {
+			if k.Exists {
+				moved = append(moved, Number{Key: k.Name, Last: int64(k.After)})
 			}
 		}
-		var raised []Number
-		if len(moving) > 0 {
-			if err := raise(moving); err != nil {
-				return err
-			}
-		}
-		for _, c := range moving {
-			if c.Err == nil {
-				raised = append(raised, Number{Key: c.Key, Last: c.Raise})
-			}
-		}
-		if len(raised) > 0 {
-			err = m.Confirm(ctx, turn, raised)
-		}
-		told(page)
-		return err
+		ctx, cancel := context.WithTimeout(ctx, m.c.Options().ReadTimeout)
+		defer cancel()
+		return m.Confirm(ctx, turn, moved)
 	})
 }
 
-// Total is how many keys the server has, of any kind.
-func (m *Marks) Total(ctx context.Context) (uint64, error) {
-	n, err := m.c.DBSize(ctx).Result()
-	if err != nil {
-		return 0, m.failed(err, false)
-	}
-	return uint64(n), nil
-}
+// Total is how many keys the server has, of any kind; 0 if it does not tell.
+func (m *Marks) Total(ctx context.Context) uint64 { return uint64(m.c.DBSize(ctx).Val()) }
 
 // Other is a client of the old server's that does not belong to the cut-over.
 type Other struct {
@@ -195,35 +195,4 @@ func (m *Marks) Others(ctx context.Context) ([]Other, error) {
 		others = append(others, Other{Addr: f["addr"], Name: f["name"], Command: f["cmd"], IdleSeconds: idle})
 	}
 	return others, nil
-}
-
-// Dangers are what of the server's settings could lose marks, for people to read.
-func (m *Marks) Dangers(ctx context.Context) (dangers []string, err error) {
-	info, err := m.c.Info(ctx).Result()
-	if err != nil {
-		return nil, m.failed(err, false)
-	}
-	if strings.Contains(info, "cluster_enabled:1") {
-		dangers = append(dangers, "it is a Redis cluster, and marks need a single server")
-	}
-	if strings.Contains(info, "role:slave") {
-		dangers = append(dangers, "it is a replica: name its master")
-	}
-	switch m.setting(ctx, "appendonly") {
-	case "yes":
-	case "":
-		dangers = append(dangers, "its settings cannot be read: it must have maxmemory-policy noeviction and appendonly yes")
-	default:
-		dangers = append(dangers, "it forgets what is new when it crashes: CONFIG SET appendonly yes")
-	}
-	if policy := m.setting(ctx, "maxmemory-policy"); policy != "" && policy != "noeviction" && m.setting(ctx, "maxmemory") != "0" {
-		dangers = append(dangers, "it evicts keys when memory is short: CONFIG SET maxmemory-policy noeviction")
-	}
-	return dangers, nil
-}
-
-// setting is one of the server's; "" if it does not tell.
-func (m *Marks) setting(ctx context.Context, name string) string {
-	all, _ := m.c.ConfigGet(ctx, name).Result()
-	return all[name]
 }

@@ -2,58 +2,72 @@ package marks
 
 import "github.com/redis/go-redis/v9"
 
-// Every script has the cut-over's own key first, and its id as the first argument. Numbers
-// stay texts: those of Lua are exact up to 2^53 only.
-const shared = `
-local at = redis.call('HMGET', KEYS[1], 'id', 'turn')
-if at[1] ~= ARGV[1] then return redis.error_reply('LOSTMARKS') end
-local turn = tonumber(at[2])
-local here = turn % 2 == 1
-local no_integer = 'ERR value is not an integer or out of range'
+// Numbers stay texts: those of Lua are exact up to 2^53 only.
+const values = `
 local function above(a, b)
   if #a ~= #b then return #a > #b end
   return a > b
 end
--- find answers a key's mark and number. It has no mark where it counts there, and no number if it is not there.
+-- find returns a key's marker, its number and an error. A missing key has none of them.
 local function find(key)
   local v = redis.pcall('GET', key)
   if type(v) == 'table' then return nil, nil, v.err end
   if not v then return nil, nil, nil end
   local mark, last = string.match(v, '^(mov%a+):(%d+)$')
-  if mark then return mark, last, nil end
-  if v == '0' or string.match(v, '^[1-9]%d*$') then return nil, v, nil end
-  return nil, nil, no_integer
-end
--- back gives a key back to this server. Numbers up to last that are not confirmed yet still may be.
-local function back(key, last)
-  redis.call('SET', KEYS[1] .. ':back:' .. key, last, 'PX', 10000)
-  redis.call('SET', key, last)
+  last = last or v
+  if last == '0' or string.match(last, '^[1-9]%d*$') and not above(last, '9223372036854775807') then return mark, last, nil end
+  return nil, nil, 'ERR value is not an integer or out of range'
 end
 `
 
-// countScript has keys counted as often as the arguments say, or marks them. With 0 it only
-// has each value follow the turn.
-var countScript = redis.NewScript(shared + `
+// Scripts of a running cutover have its state key first, and its ID as the first argument.
+const shared = values + `
+local at = redis.call('HMGET', KEYS[1], 'id', 'turn', 'starting')
+if at[1] ~= ARGV[1] then return redis.error_reply('LOSTMARKS') end
+local turn = tonumber(at[2])
+local here = turn % 2 == 1
+local function put(key, value) redis.call('SET', key, value, 'KEEPTTL') end
+-- For a few seconds after a key has returned to Redis, this key holds the number at which it did.
+local function returned(key) return KEYS[1] .. ':back:' .. key end
+`
+
+// exchangeScript takes the fence, then for each key: the operation, its argument, this cluster's
+// counter and whether that exists. It returns the turn, then each key's number before and after.
+var exchangeScript = redis.NewScript(shared + `
+if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
+if at[3] then return redis.error_reply('STARTING') end
+-- Changes nothing, but fails on a replica, before any number is consumed.
+redis.call('HSETNX', KEYS[1], 'id', ARGV[1])
+
+local function exchange(key, op, arg, ours, ours_exists)
+  local mark, last, err = find(key)
+  if err then return 'error', err end
+  local value, exists = last or '0', last or ours_exists == '1'
+  -- After a key's return, the cluster's counter is ahead only by numbers that will not be confirmed.
+  local unconfirmed = not here and last and not mark and above(ours, last) and redis.call('EXISTS', returned(key)) == 1
+  if above(ours, value) and not unconfirmed then value = ours end
+  local before = exists and value or ''
+  if op == 'read' or not exists and (op == 'follow' or op == 'copy') then return before, before end
+
+  local raised = (op == 'raise' or op == 'seed' and not exists) and above(arg, value)
+  if raised then value = arg end
+  if here then
+    if not mark then redis.call('DEL', returned(key)) end
+    if raised or not mark then put(key, 'moving:' .. value) end
+    return before, value
+  end
+  if mark then redis.call('SET', returned(key), value, 'PX', 10000) end
+  if mark or value ~= last then put(key, value) end
+  if op ~= 'count' then return before, value end
+  local r = redis.pcall('INCRBY', key, arg)
+  if type(r) == 'table' then return 'error', r.err end
+  return before, redis.call('GET', key)
+end
+
 local out = {at[2]}
 for i = 2, #KEYS do
-  local key, n = KEYS[i], ARGV[i]
-  local mark, last, err = find(key)
-  if not err and here and not mark and (last or n ~= '0') then
-    last = last or '0'
-    mark = last == '0' and 'moved' or 'moving'
-    redis.call('SET', key, mark .. ':' .. last)
-  end
-  if not err and not here then
-    if mark then back(key, last) end
-    mark = 'counted'
-    if n ~= '0' then
-      local r = redis.pcall('INCRBY', key, n)
-      if type(r) == 'table' then err = r.err else last = redis.call('GET', key) end
-    end
-  end
-  if err then mark, last = 'error', err end
-  out[#out + 1] = mark or 'none'
-  out[#out + 1] = last or '0'
+  local before, after = exchange(KEYS[i], unpack(ARGV, 4 * i - 5, 4 * i - 2))
+  out[2 * i - 2], out[2 * i - 1] = before, after
 end
 return out
 `)
@@ -70,12 +84,12 @@ for i = 2, #KEYS do
   if ok and (mark or turn == was) then
     -- Without a mark somebody has overwritten it.
     if not last or not above(last, x) then
-      redis.call('SET', key, 'moved:' .. x)
+      put(key, 'moved:' .. x)
     elseif not mark then
-      redis.call('SET', key, 'moving:' .. last)
+      put(key, 'moving:' .. last)
     end
   elseif ok then
-    local upto = redis.call('GET', KEYS[1] .. ':back:' .. key)
+    local upto = redis.call('GET', returned(key))
     ok = upto and not above(x, upto)
   end
   out[#out + 1] = ok and 1 or 0
@@ -83,46 +97,52 @@ end
 return out
 `)
 
-// readScript answers the last number of each key.
-var readScript = redis.NewScript(shared + `
+// turnScript takes the fence, then 1 for this cluster's turn or 0 for that of Redis.
+var turnScript = redis.NewScript(shared + `
+if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
+redis.call('HDEL', KEYS[1], 'starting')
+if here ~= (ARGV[3] == '1') then redis.call('HINCRBY', KEYS[1], 'turn', 1) end
+return 1
+`)
+
+// joinScript takes a node's field.
+var joinScript = redis.NewScript(shared + `return redis.call('HSETNX', KEYS[1], ARGV[2], 1)`)
+
+// beginScript takes the ID, the first turn and the cluster's ID. It replaces an earlier cutover
+// of the same cluster, or one that no node uses, and returns 0 for any other.
+var beginScript = redis.NewScript(`
+if redis.call('HGET', KEYS[1], 'cluster') ~= ARGV[3] then
+  for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
+    if string.sub(field, 1, 5) == 'node:' then return 0 end
+  end
+end
+redis.call('DEL', KEYS[1])
+redis.call('HSET', KEYS[1], 'id', ARGV[1], 'turn', ARGV[2], 'cluster', ARGV[3], 'starting', 1)
+return 1
+`)
+
+// probeScript tries every command of a cutover on the scratch key KEYS[2], and leaves nothing behind.
+var probeScript = redis.NewScript(`
+redis.call('DEL', KEYS[2])
+for _, c in ipairs({
+  {'SET', 0, 'KEEPTTL'}, {'INCRBY', 1}, {'GET'}, {'EXISTS'}, {'PTTL'}, {'DEL'},
+  {'HSET', 'f', 0}, {'HSETNX', 'f', 0}, {'HINCRBY', 'f', 1}, {'HGET', 'f'}, {'HMGET', 'f'}, {'HKEYS'}, {'HGETALL'}, {'HDEL', 'f'},
+}) do
+  local r = redis.pcall(c[1], KEYS[2], unpack(c, 2))
+  if type(r) == 'table' and r.err then
+    redis.call('DEL', KEYS[2])
+    return redis.error_reply('ERR ' .. c[1] .. ' fails: ' .. r.err)
+  end
+end
+return 1
+`)
+
+// inspectScript returns for each key why it is not a counter, 'expires', or nothing.
+var inspectScript = redis.NewScript(values + `
 local out = {}
-for i = 2, #KEYS do
-  local _, last, err = find(KEYS[i])
-  out[#out + 1] = err and 'error' or 'is'
-  out[#out + 1] = err or last or '0'
+for i, key in ipairs(KEYS) do
+  local _, _, err = find(key)
+  out[i] = err or redis.call('PTTL', key) >= 0 and 'expires' or ''
 end
 return out
-`)
-
-// raiseScript raises a key to the second argument; with a third one only if it has no number.
-var raiseScript = redis.NewScript(shared + `
-local key, to = KEYS[2], ARGV[2]
-local mark, last, err = find(key)
-local raised = not err and above(to, last or '0') and (not ARGV[3] or not last or last == '0')
-if err then return redis.error_reply(err) end
-if raised and here then
-  redis.call('SET', key, 'moving:' .. to)
-elseif raised and mark then
-  back(key, to)
-elseif raised then
-  redis.call('SET', key, to)
-end
-return {last or '0', raised and 1 or 0}
-`)
-
-// turnScript makes it the turn of this cluster with 1, and of the other server with 0.
-var turnScript = redis.NewScript(shared + `
-if here ~= (ARGV[2] == '1') then turn = redis.call('HINCRBY', KEYS[1], 'turn', 1) end
-return turn
-`)
-
-// beginScript answers the id of the cut-over that has its marks there. One that no node has
-// heard of was broken off, and makes room.
-var beginScript = redis.NewScript(`
-local at = redis.call('HMGET', KEYS[1], 'id', 'turn')
-if not at[1] or at[2] == '0' and redis.call('HLEN', KEYS[1]) == 2 then
-  redis.call('HSET', KEYS[1], 'id', ARGV[1], 'turn', 0)
-  return ARGV[1]
-end
-return at[1]
 `)

@@ -79,6 +79,13 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 	c := access.Cutover{
 		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names,
 	}
+	var running *access.Cutover
+	if err := d.group.Read(func(st *state.State) { running = st.Users.Cutover }); err != nil {
+		return rep, err
+	}
+	if running != nil && running.ID == c.ID && *running != c {
+		return rep, d.changeUsers(ctx, state.BeginCutover{Cutover: c, Reconnect: true}, func(u access.Users) (access.Users, error) { return u.Reconnect(c) })
+	}
 	return rep, d.changeUsers(ctx, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
 }
 

@@ -150,6 +150,8 @@ type (
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
+		// Reconnect changes the address or login of the running cutover.
+		Reconnect bool `since:"2"`
 	}
 	EndCutover struct{ ID string }
 	// PutUsers caches a newer list. An older one, or the same, changes nothing.
@@ -184,7 +186,12 @@ func (c DropUser) apply(s *State, _ uint64, rep *Reply) Refusal {
 }
 
 func (c BeginCutover) apply(s *State, _ uint64, rep *Reply) Refusal {
-	return changeUsers(s, rep, func(u access.Users) (access.Users, error) { return u.Begin(c.Cutover, c.Key) })
+	return changeUsers(s, rep, func(u access.Users) (access.Users, error) {
+		if c.Reconnect {
+			return u.Reconnect(c.Cutover)
+		}
+		return u.Begin(c.Cutover, c.Key)
+	})
 }
 
 func (c EndCutover) apply(s *State, _ uint64, rep *Reply) Refusal {

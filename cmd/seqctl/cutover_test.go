@@ -1,0 +1,199 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// cutoverRig is a cluster beside a redis-server.
+type cutoverRig struct {
+	t         *testing.T
+	server    string
+	redis     *redistest.Server
+	old, port *redis.Client
+}
+
+func newCutoverRig(t *testing.T) *cutoverRig {
+	r := &cutoverRig{t: t, redis: redistest.Start(t, "--repl-diskless-sync-delay", "0")}
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sections: 8, Redis: "127.0.0.1:0", LeaseTTL: time.Minute})
+	r.server, r.old, r.port = c.Endpoints().RPC, r.connect(r.redis.Addr, 0), r.connect(c.Endpoints().Redis, 0)
+	return r
+}
+
+func (r *cutoverRig) connect(addr string, db int) *redis.Client {
+	c := redis.NewClient(&redis.Options{Addr: addr, DB: db, MaxRetries: -1, ReadTimeout: time.Minute})
+	r.t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func (r *cutoverRig) args(line string) []string {
+	line = strings.Replace(line, "start", "start --pattern seq:* --redis "+r.redis.Addr, 1)
+	if line != "back" && line != "" {
+		line += " --yes"
+	}
+	return strings.Fields("cutover --timeout 30s " + line)
+}
+
+func (r *cutoverRig) succeeds(lines ...string) (stderr string) {
+	r.t.Helper()
+	for _, line := range lines {
+		var code int
+		if code, _, stderr = ctl(r.server, r.args(line)...); code != 0 {
+			r.t.Fatalf("cutover %s: %s", line, stderr)
+		}
+	}
+	return stderr
+}
+
+func (r *cutoverRig) fails(line, reason string) {
+	r.t.Helper()
+	if code, _, errs := ctl(r.server, r.args(line)...); code == 0 || !strings.Contains(errs, reason) {
+		r.t.Fatalf("cutover %s: exit %d, %q; want %q", line, code, errs, reason)
+	}
+}
+
+// replies checks a value exactly, and an error by a part of its text.
+func (r *cutoverRig) replies(c *redis.Client, command, want string) {
+	r.t.Helper()
+	var args []any
+	for word := range strings.FieldsSeq(command) {
+		args = append(args, word)
+	}
+	got, err := c.Do(r.t.Context(), args...).Result()
+	if err == nil && fmt.Sprint(got) != want || err != nil && (len(want) < 5 || !strings.Contains(err.Error(), want)) {
+		r.t.Fatalf("%s: %v, %v; want %s", command, got, err, want)
+	}
+}
+
+func (r *cutoverRig) await(what string, done func() bool) {
+	r.t.Helper()
+	for end := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			r.t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+func (r *cutoverRig) awaitServed(key string) {
+	r.t.Helper()
+	r.await("the Redis port", func() bool { return r.port.Exists(r.t.Context(), key).Err() == nil })
+}
+
+// rollBack restarts Redis on its last SAVE.
+func (r *cutoverRig) rollBack() {
+	r.redis.Kill()
+	r.redis.Again()
+}
+
+func TestCutoverStartChecksFirst(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.fails("start", "no counter matches")
+	r.replies(r.old, "SET seq:1 57 EX 100000", "OK")
+	r.fails("start", "--ignore-ttl")
+	r.replies(r.old, "HSET seq:hash f 1", "1")
+	r.fails("start", `"seq:hash" (WRONGTYPE`)
+	r.fails("start --db 3", "3=uid+conv")
+	r.fails("start --db 1 --pattern 10*", "1=uid+conv")
+	r.fails("start --redis "+redistest.Start(t, "--replicaof", "127.0.0.1", strings.Split(r.redis.Addr, ":")[1]).Addr, "replica")
+	r.replies(r.old, "ACL SETUSER default -incrby", "OK")
+	r.fails("start", "INCRBY fails")
+	r.fails("", "there is no cutover")
+	r.replies(r.old, "DBSIZE", "2")
+
+	r.replies(r.old, "ACL SETUSER default +incrby -@admin", "OK")
+	if errs := r.succeeds("start --ignore-ttl --skip-unusable"); !strings.Contains(errs, "may lose counters") || !strings.Contains(errs, "seq:hash") {
+		t.Errorf("--yes hid a warning: %q", errs)
+	}
+	r.replies(r.port, "HINCRBY seq:hash f 1", "only string keys")
+	r.fails("here", "--skip-unusable")
+	r.fails("end", "--skip-unusable")
+	r.succeeds("back")
+	if ttl := r.old.TTL(t.Context(), "seq:1").Val(); ttl <= 0 {
+		t.Errorf("the TTL is %v", ttl)
+	}
+	r.fails("end", "--abandon")
+	r.replies(r.old, "INCR seq:1", "58")
+	r.succeeds("end --abandon")
+	r.replies(r.port, "GET seq:1", "58")
+}
+
+func TestCutoverMovesEveryKindOfKey(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	keys := []string{"42", "7000000000", "text", "\xac\xed\x00", strings.Repeat("x", 132)}
+	r.replies(r.old, "MSET zero 0 "+strings.Join(keys, " 57 ")+" 57", "OK")
+	for i, step := range []string{"start --pattern *", "here", "back", "here", "end", "start --pattern *", "here", "end"} {
+		r.succeeds(step)
+		for _, key := range keys {
+			r.replies(r.port, "INCR "+key, fmt.Sprint(58+i))
+		}
+		r.replies(r.port, "SETNX zero 5", "0")
+		r.replies(r.port, "MGET zero none", "[0 <nil>]")
+		r.replies(r.port, fmt.Sprintf("SETNX seeded%d 9", i), "1")
+		r.replies(r.port, fmt.Sprintf("INCR seeded%d", max(0, i-1)), map[bool]string{false: "10", true: "11"}[i == 1])
+	}
+	golden(t, r.server, []struct{ args, want string }{{"gaps 42 --output json", `{"key":"42","gaps":[]}` + "\n"}})
+
+	r.replies(r.connect(r.redis.Addr, 1), "SET seq:1 57", "OK")
+	r.succeeds("start --db 1", "here", "end")
+	r.replies(r.connect(r.port.Options().Addr, 1), "INCR seq:1", "58")
+}
+
+func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start", "here")
+	r.replies(r.old, "SAVE", "OK")
+	r.replies(r.port, "INCRBY seq:1 100", "157")
+	r.rollBack()
+	r.awaitServed("seq:1")
+	r.replies(r.port, "GET seq:1", "157")
+	r.succeeds("back")
+	r.replies(r.old, "INCR seq:1", "158")
+
+	r.replies(r.old, "SAVE", "OK")
+	r.succeeds("here")
+	r.replies(r.port, "INCR seq:1", "159")
+	r.rollBack()
+	for _, step := range []string{"", "back", "here", "end"} {
+		r.fails(step, "has lost writes")
+	}
+	r.replies(r.port, "INCR seq:1", "the Redis server at")
+	r.succeeds("here --lost")
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "160")
+}
+
+func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	host, port, _ := net.SplitHostPort(r.redis.Addr)
+	replica := redistest.Start(t, "--replicaof", host, port)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start", "here")
+	r.await("a failover", func() bool { return r.old.Do(t.Context(), "FAILOVER").Err() == nil })
+	r.await("its end", func() bool { return strings.Contains(r.old.Info(t.Context()).Val(), "no-failover") })
+	r.replies(r.port, "INCR seq:1", "read-only replica")
+	r.redis = replica
+	r.succeeds("start")
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "58")
+
+	replica.Kill()
+	r.fails("end", "--lost")
+	if errs := r.succeeds("end --lost"); !strings.Contains(errs, "were not copied") {
+		t.Errorf("no warning: %q", errs)
+	}
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "59")
+}

@@ -1,0 +1,77 @@
+// Package redisport asks the cluster's Redis ports how they map database numbers.
+package redisport
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+)
+
+const flagName = "redis-databases"
+
+// DeclareFlag adds the flag that replaces the query.
+func DeclareFlag(fs *pflag.FlagSet) {
+	fs.StringSlice(flagName, nil, "the cluster's redis_databases setting, if seqctl cannot query the Redis ports")
+}
+
+// Addrs lists the Redis ports.
+func Addrs(t *client.Table) (addrs []string) {
+	for _, set := range t.Sets {
+		for _, n := range set.Nodes {
+			if n.RedisAddr != "" {
+				addrs = append(addrs, n.RedisAddr)
+			}
+		}
+	}
+	return addrs
+}
+
+// Databases reads redis_databases from every node, since each has its own configuration.
+// They must agree on database db.
+func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table, db int) (dbs rediskey.Databases, err error) {
+	if fs.Changed(flagName) {
+		entries, _ := fs.GetStringSlice(flagName)
+		if dbs, err = rediskey.ParseDatabases(entries); err != nil {
+			return nil, cli.Usagef("--redis-databases: %w", err)
+		}
+		return dbs, nil
+	}
+	addrs := Addrs(t)
+	for i, addr := range addrs {
+		other, err := ask(ctx, a, addr)
+		if err != nil {
+			err = fmt.Errorf("cannot read redis_databases from the Redis port %s: %w: pass the setting with --redis-databases ('' if it is unset)", addr, err)
+			if db != 0 {
+				return nil, err
+			}
+			fmt.Fprintln(a.Err, "warning:", err) // database 0 is rarely remapped, and SDK users may have no access to these ports
+			break
+		}
+		if i > 0 && !slices.Equal(dbs[db], other[db]) {
+			return nil, fmt.Errorf("the Redis ports %s and %s map database %d differently: give all nodes the same redis_databases", addrs[0], addr, db)
+		}
+		dbs = other
+	}
+	return dbs, nil
+}
+
+func ask(ctx context.Context, a *app.App, addr string) (rediskey.Databases, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	c := redis.NewClient(&redis.Options{Addr: addr, Password: a.Token, TLSConfig: a.Dialer.TLS, Protocol: 2, ContextTimeoutEnabled: true})
+	defer c.Close()
+	settings, err := c.ConfigGet(ctx, rediskey.ConfigName).Result()
+	if err != nil {
+		return nil, err
+	}
+	return rediskey.ParseDatabases(strings.Fields(settings[rediskey.ConfigName]))
+}

@@ -1,0 +1,46 @@
+package operations
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// clusterCounters implements marks.Cluster with the SDK.
+type clusterCounters struct{ *client.Client }
+
+func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	cl, err := a.Dial(ctx)
+	return clusterCounters{cl}, err
+}
+
+func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
+	return c.Routes().Spaces, nil
+}
+
+// Current advances to 0, because nodes refuse ordinary reads of keys under cutover.
+func (c clusterCounters) Current(ctx context.Context, items []*dispatch.Item) error {
+	return c.Advance(ctx, items)
+}
+
+func (c clusterCounters) Advance(ctx context.Context, items []*dispatch.Item) error {
+	ctx, cancel := context.WithTimeout(ctx, cutoverPatience)
+	defer cancel()
+	targets := make([]client.Target, len(items))
+	for i, it := range items {
+		targets[i] = client.Target{Key: client.In(it.Space.Name, it.Text()), To: int64(it.To), Issued: it.Issued}
+	}
+	results, err := c.AdvanceMany(ctx, targets)
+	if err != nil {
+		return app.Failed(err)
+	}
+	for i, it := range items {
+		it.Value = terms.Seq(results[i].Current)
+	}
+	return nil
+}

@@ -1,0 +1,198 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// cutoverStart holds the flags of the start command.
+type cutoverStart struct {
+	cutoverFlags
+	at                              access.Cutover
+	ignoreDB, ignoreTTL, allowEmpty bool
+}
+
+func cutoverStartCommand(a *app.App) *cobra.Command {
+	var s cutoverStart
+	c := &cobra.Command{
+		Use:   "start --redis HOST:PORT --pattern 'seq:*'",
+		Short: "Proxy matching keys from the Redis ports to the old Redis server",
+		Long: `Proxy matching keys from the Redis ports to the old Redis server, which keeps allocating.
+The server and every matching key are checked before anything changes. Once this succeeds,
+point applications at any Redis port. Other protocols refuse these keys until the cutover ends.
+
+After a Redis failover or a password change, run it again with the new address or password.`,
+		Example: `  seqctl cutover start --redis 10.0.0.5:6379 --pattern 'seq:*'
+  REDIS_PASSWORD=… seqctl cutover start --redis im.example.org:6380 --redis-tls --pattern '*'`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if s.at.Addr == "" || s.at.Pattern == "" {
+				return cli.Usagef("want --redis HOST:PORT and --pattern")
+			}
+			return s.run(a, c)
+		},
+	}
+	fs := c.Flags()
+	fs.StringVar(&s.at.Addr, "redis", "", "HOST:PORT of the Redis primary; the nodes must reach it too")
+	fs.StringVar(&s.at.Pattern, "pattern", "", "which keys are counters: * for any characters, ? for one")
+	fs.Uint32Var(&s.at.DB, "db", 0, "Redis database number, which applications also select on the Redis ports")
+	fs.StringVar(&s.at.User, "user", "", "Redis user")
+	fs.BoolVar(&s.at.TLS, "redis-tls", false, "connect to Redis with TLS")
+	fs.BoolVar(&s.ignoreDB, "ignore-db", false, "applications will use database 0 on the Redis ports, whatever --db is")
+	fs.BoolVar(&s.ignoreTTL, "ignore-ttl", false, "accept keys with a TTL, although they never expire in seqsvr")
+	fs.BoolVar(&s.allowEmpty, "allow-empty", false, "start although no key matches")
+	redisport.DeclareFlag(fs)
+	s.declare(c)
+	return c
+}
+
+func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
+	ctx, at := c.Context(), s.at
+	running, err := askCutover(ctx, a)
+	if err != nil {
+		return err
+	}
+	cl, err := dialCounters(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	switch {
+	case running == nil:
+		at.ID = uuid.NewString()
+		if at.Names, err = s.nameSpace(a, c, cl.Routes()); err != nil {
+			return err
+		}
+	case running.Pattern != at.Pattern || running.DB != at.DB:
+		return fmt.Errorf("a cutover of %s from database %d of %s is already running: see seqctl cutover", running.Pattern, running.DB, running.Addr)
+	default:
+		at.ID, at.Names = running.ID, running.Names
+	}
+	if err := at.Check(); err != nil {
+		return cli.Usagef("%v", err)
+	}
+	x := openCutover(a, at, cl, s.cutoverFlags)
+	defer x.marks.Close()
+	if err := s.preflight(c, x, running); err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	if running == nil {
+		if err := x.marks.Begin(ctx, cl.Routes().ClusterID); err != nil {
+			return err
+		}
+	}
+	q := &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
+		Id: x.ID, Addr: x.Addr, User: x.User, Password: x.Password, Db: x.DB, Tls: at.TLS, Pattern: x.Pattern, Names: x.Names,
+	}}
+	if _, err := app.Ask(ctx, a, changeOfCutover, (*rpc.AdminConn).CutoverBegin, q); err != nil {
+		return err
+	}
+	state, err := x.marks.State(ctx)
+	if err != nil {
+		return err
+	}
+	return x.turn(ctx, state.Here)
+}
+
+// nameSpace returns the space in which the Redis ports count the applications' text keys.
+func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) (string, error) {
+	n := int(s.at.DB)
+	if s.ignoreDB {
+		n = 0
+	}
+	if redisport.Addrs(t) == nil {
+		return "", fmt.Errorf("no AllocSvr of cluster %s has a Redis port: set redis_listen", t.Cluster)
+	}
+	dbs, err := redisport.Databases(c.Context(), a, c.Flags(), t, n)
+	if err != nil {
+		return "", err
+	}
+	db, err := dbs.Select(n, t.Spaces)
+	// A cutover counts decimal keys in the default uid space.
+	matchesDecimals := strings.Trim(s.at.Pattern, "0123456789*?") == ""
+	if err != nil || db.Names == nil || matchesDecimals && (db.UIDs == nil || db.UIDs.Name != terms.DefaultSpace) {
+		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr, "+
+			"or switch the applications to database 0 and pass --ignore-db", n)
+	}
+	return db.Names.Name, nil
+}
+
+func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.Cutover) error {
+	ctx := c.Context()
+	if err := x.marks.CheckServer(ctx); err != nil || running != nil && running.Addr == x.Addr {
+		return err
+	}
+	if err := s.checkKeys(ctx, x); err != nil {
+		return err
+	}
+	if dangers := x.marks.Dangers(ctx); len(dangers) > 0 {
+		return x.confirm(c, "rely on a server that may lose counters: "+strings.Join(dangers, "; "))
+	}
+	return nil
+}
+
+func (s *cutoverStart) checkKeys(ctx context.Context, x *cutover) error {
+	var counters int
+	var expiring, unusable keyList
+	if err := x.marks.Inspect(ctx, func(key string, expires bool, why error) {
+		if why != nil {
+			unusable.add(key, why)
+		} else if counters++; expires {
+			expiring.add(key, nil)
+		}
+	}); err != nil {
+		return err
+	}
+	switch {
+	case unusable.count > 0 && !s.skipUnusable:
+		return unusable.notCounters()
+	case expiring.count > 0 && !s.ignoreTTL:
+		return fmt.Errorf("matching keys have a TTL, and would never expire in seqsvr: %v: exclude locks and caches from the pattern, or pass --ignore-ttl", expiring)
+	case counters == 0 && !s.allowEmpty:
+		return fmt.Errorf("no counter matches %s in database %d of %s: check --pattern and --db, or pass --allow-empty", x.Pattern, x.DB, x.Addr)
+	}
+	return nil
+}
+
+// keyList counts keys and keeps the first few for a message.
+type keyList struct {
+	count int
+	first []string
+}
+
+func (l *keyList) add(key string, why error) {
+	const shown = 3
+	if l.count++; l.count > shown {
+		return
+	}
+	text := fmt.Sprintf("%.80q", key)
+	if why != nil {
+		text += fmt.Sprintf(" (%v)", why)
+	}
+	l.first = append(l.first, text)
+}
+
+func (l keyList) String() string {
+	text := strings.Join(l.first, ", ")
+	if more := l.count - len(l.first); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+func (l keyList) notCounters() error {
+	return fmt.Errorf("matching keys are not string counters: %v: use a narrower pattern, move hashes with seqctl import, or pass --skip-unusable to leave them in Redis", l)
+}

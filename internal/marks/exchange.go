@@ -1,0 +1,179 @@
+package marks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Cluster is this cluster's side of the counters; a dispatch.Remote is one.
+type Cluster interface {
+	Spaces(context.Context) ([]terms.Space, error)
+	Current(context.Context, []*dispatch.Item) error
+	Advance(context.Context, []*dispatch.Item) error
+}
+
+// Op is what Exchange does with a key.
+type Op string
+
+const (
+	// Read changes nothing.
+	Read Op = "read"
+	// Count adds Arg in Redis' turn. In this cluster's turn the caller allocates, and calls Confirm.
+	Count Op = "count"
+	// Raise raises the key to Arg. Seed does so only if it exists on neither side.
+	Raise Op = "raise"
+	Seed  Op = "seed"
+	// Follow hands the key to the side whose turn it is.
+	Follow Op = "follow"
+	// Copy is Follow, and raises this cluster's counter in Redis' turn too.
+	Copy Op = "copy"
+)
+
+// Key is one Redis key of an exchange.
+type Key struct {
+	Name string
+	Op   Op
+	Arg  terms.Seq
+
+	// Before and After are the higher of both sides' counters.
+	Before, After terms.Seq
+	// Existed and Exists go with them.
+	Existed, Exists bool
+	// Err says why the key is not a counter.
+	Err error
+}
+
+// Turn says which side allocates. It only grows.
+type Turn int64
+
+// Here reports whether it is this cluster's turn.
+func (t Turn) Here() bool { return t%2 == 1 }
+
+// The fence is a counter of this cluster that records the highest turn, so that every node
+// notices a Redis that was rolled back to an earlier one. The turn is shifted because a
+// restore adds its margin to all counters.
+const fenceShift = 30
+
+// Database is where the cutover's keys count in this cluster.
+func (m *Marks) Database(ctx context.Context) (rediskey.Database, error) {
+	spaces, err := m.cluster.Spaces(ctx)
+	if err != nil {
+		return rediskey.Database{}, err
+	}
+	return rediskey.Databases{0: {terms.DefaultSpace, m.at.Names}}.Select(0, spaces)
+}
+
+// Exchange applies operations to keys, and keeps the invariant in three steps. It reads this
+// cluster's counters and the fence. The script continues from the higher of that counter and Redis'
+// value, or refuses an earlier turn. In this cluster's turn, its counters are then raised to the result.
+func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
+	valid, ours, fence, err := m.readOurs(ctx, keys)
+	if err != nil {
+		return 0, err
+	}
+	turn, err := m.runExchange(ctx, valid, ours, Turn(fence.Value>>fenceShift))
+	if err != nil {
+		return 0, err
+	}
+	var behind []*dispatch.Item
+	for i, k := range valid {
+		if it := ours[i]; (turn.Here() && k.Op != Read || k.Op == Copy) && k.Exists && (k.After > it.Value || !it.Exists()) {
+			it.To, it.Issued = k.After, true
+			behind = append(behind, it)
+		}
+	}
+	// Numbers that Redis has already counted do not wait for the fence.
+	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
+		behind = append(behind, fence)
+	}
+	return turn, all(ctx, m.cluster.Advance, behind)
+}
+
+// readOurs returns the keys that can be counters, their counters in this cluster, and the fence.
+func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []*dispatch.Item, fence *dispatch.Item, err error) {
+	db, err := m.Database(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	itemOf := func(name string) (*dispatch.Item, error) {
+		c, err := db.Key([]byte(name))
+		return &dispatch.Item{Space: c.Space, Key: c.Key, Name: c.Text}, err
+	}
+	for i := range keys {
+		var it *dispatch.Item
+		if it, keys[i].Err = itemOf(keys[i].Name); keys[i].Err == nil {
+			valid, ours = append(valid, &keys[i]), append(ours, it)
+		}
+	}
+	if fence, err = itemOf(access.CutoverKey(":" + m.at.ID)); err == nil {
+		err = all(ctx, m.cluster.Current, append(ours, fence))
+	}
+	return valid, ours, fence, err
+}
+
+// fence is the highest turn that this cluster has recorded.
+func (m *Marks) fence(ctx context.Context) (Turn, error) {
+	_, _, fence, err := m.readOurs(ctx, nil)
+	if err != nil {
+		return 0, err
+	}
+	return Turn(fence.Value >> fenceShift), nil
+}
+
+func (m *Marks) runExchange(ctx context.Context, keys []*Key, ours []*dispatch.Item, fence Turn) (Turn, error) {
+	names, args := m.batch(len(keys))
+	args = append(args, int64(fence))
+	counts := false
+	for i, k := range keys {
+		names, args = append(names, k.Name), append(args, string(k.Op), uint64(k.Arg), uint64(ours[i].Value), ours[i].Exists())
+		counts = counts || k.Op == Count
+	}
+	out, err := exchangeScript.Run(ctx, m.c, names, args...).StringSlice()
+	if err != nil || len(out) != 1+2*len(keys) {
+		return 0, m.failed(err, counts)
+	}
+	for i, k := range keys {
+		before, after := out[1+2*i], out[2+2*i]
+		if before == "error" {
+			k.Err = errors.New(strings.TrimPrefix(after, "ERR "))
+			continue
+		}
+		k.Before, k.Existed = counterOf(before)
+		k.After, k.Exists = counterOf(after)
+	}
+	turn, err := strconv.ParseInt(out[0], 10, 64)
+	if err != nil {
+		return 0, m.failed(fmt.Errorf("turn: %w", err), counts)
+	}
+	return Turn(turn), nil
+}
+
+// counterOf reads a number that the script has validated; it is empty for a missing key.
+func counterOf(text string) (value terms.Seq, exists bool) {
+	n, exists := rediskey.Decimal([]byte(text))
+	return terms.Seq(n), exists
+}
+
+// all runs an operation that must succeed for every item.
+func all(ctx context.Context, op func(context.Context, []*dispatch.Item) error, items []*dispatch.Item) error {
+	if len(items) == 0 {
+		return nil
+	}
+	if err := op(ctx, items); err != nil {
+		return err
+	}
+	for _, it := range items {
+		if it.Err != nil {
+			return it.Err
+		}
+	}
+	return nil
+}
