@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -14,7 +15,7 @@ func (r *Request) Admit() error {
 	if r.admitted {
 		return r.err
 	}
-	r.admitted = true
+	r.admitted, r.cutover = true, r.p.cfg.Guard.Cutover()
 	if !r.Independent {
 		r.err = r.admit(r.Items)
 		return r.err
@@ -105,6 +106,22 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 		}
 	}
 	return false, nil
+}
+
+var errOvertaken = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
+
+// dropOvertaken withholds numbers whose keys came under a cutover while they were being
+// allocated. Redis may already have continued from the counter as it was before them.
+func (r *Request) dropOvertaken() {
+	now := r.p.cfg.Guard.Cutover()
+	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {
+		return
+	}
+	for i := range r.Items {
+		if divert, err := r.cutoverPolicy(r.Items[i : i+1]); (divert || err != nil) && r.Items[i].Err == nil {
+			r.Items[i].Finish(errOvertaken)
+		}
+	}
 }
 
 // stillAllowed repeats the checks that a change of users or a new cutover can invalidate.

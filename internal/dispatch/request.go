@@ -59,6 +59,8 @@ type progress struct {
 	strict bool
 	// diverted: all items go to Config.Cutover.
 	diverted bool
+	// cutover is the one that was running before the first item was admitted.
+	cutover *access.Cutover
 
 	admitted, nonBlocking, hasSlot, recorded bool
 }

@@ -33,6 +33,7 @@ func (r *Request) TryRun() (done bool) {
 			return false
 		}
 	}
+	r.dropOvertaken()
 	return true
 }
 
@@ -80,6 +81,7 @@ func (r *Request) run(op *Operation) error {
 		if r.Forwards() {
 			r.forward(op)
 		}
+		r.dropOvertaken()
 	}
 	r.releaseSlot()
 	return r.err
