@@ -73,7 +73,7 @@ func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 	for i := range items {
 		it := &items[i]
 		if it.N == 0 || it.N > cfg.MaxCount {
-			return 0, invalid("count %d is outside [1, %d]", it.N, cfg.MaxCount)
+			return 0, invalid("count %d is outside the allowed range: want 1 to %d", it.N, cfg.MaxCount)
 		}
 		// With a UUID that was never set, every message would get the number of the first.
 		if it.ID != nil && *it.ID == (RequestID{}) {
