@@ -32,7 +32,7 @@ type kind uint16
 const (
 	// open: it needs no password.
 	open kind = 1 << iota
-	// batched: its numbers are taken together with those of its neighbours, and then
+	// batched: it runs together with its neighbours, and then
 	// all their replies are written (turn.go).
 	batched
 	// alone: it is refused in a transaction. Its reply would be large, or change the replies after it.
@@ -67,8 +67,8 @@ func init() {
 		"INCRBYFLOAT": {run: onKeys(incrByFloat), least: 2, most: 2, kind: writes | keyed},
 		"EVAL":        {run: eval, refuses: unknownScript, least: 2, most: -1, kind: writes},
 
-		"GET":    {run: onKeys(get), least: 1, most: 1, kind: reads | keyed},
-		"GETEX":  {run: getExpiring, least: 1, most: 3, kind: reads | keyed},
+		"GET":    {run: onKeys(get), least: 1, most: 1, kind: batched | reads | keyed},
+		"GETEX":  {run: getExpiring, least: 1, most: 3, kind: batched | reads | keyed},
 		"MGET":   {run: onKeys(read(answerValues)), least: 1, most: -1, kind: reads | keys},
 		"EXISTS": {run: onKeys(read(answerCount)), least: 1, most: -1, kind: reads | keys},
 		"STRLEN": {run: onKeys(read(answerLength)), least: 1, most: 1, kind: reads | keyed},
@@ -86,7 +86,7 @@ func init() {
 
 		"HINCRBY":      {run: onFields(incrBy), least: 3, most: 3, kind: batched | writes | keyed},
 		"HINCRBYFLOAT": {run: onFields(incrByFloat), least: 3, most: 3, kind: writes | keyed},
-		"HGET":         {run: onFields(get), least: 2, most: 2, kind: reads | keyed},
+		"HGET":         {run: onFields(get), least: 2, most: 2, kind: batched | reads | keyed},
 		"HMGET":        {run: onFields(read(answerValues)), least: 2, most: -1, kind: reads | keyed},
 		"HEXISTS":      {run: onFields(read(answerCount)), least: 2, most: 2, kind: reads | keyed},
 		"HSTRLEN":      {run: onFields(read(answerLength)), least: 2, most: 2, kind: reads | keyed},

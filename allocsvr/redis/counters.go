@@ -44,8 +44,6 @@ func read(answer func(*client, []dispatch.Item)) handler {
 	}
 }
 
-func answerValue(c *client, reads []dispatch.Item) { c.value(reads[0].Value, reads[0].Exists()) }
-
 func answerValues(c *client, reads []dispatch.Item) {
 	c.t.w.array(len(reads))
 	for i := range reads {
@@ -77,7 +75,7 @@ func digits(it *dispatch.Item) string {
 
 func answerLength(c *client, reads []dispatch.Item) { c.t.w.int(int64(len(digits(&reads[0])))) }
 
-var get = read(answerValue)
+func get(c *client, in scope, a [][]byte) verdict { return c.batch(dispatch.Current, in, a[0], 0) }
 
 // getExpiring is GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
 func getExpiring(c *client, a [][]byte) verdict {

@@ -25,14 +25,14 @@ func increment(text []byte) (n uint32, refusal string) {
 	}
 }
 
-func incr(c *client, a [][]byte) verdict { return c.alloc(scope{}, a[0], 1) }
+func incr(c *client, a [][]byte) verdict { return c.batch(dispatch.Alloc, scope{}, a[0], 1) }
 
 func incrBy(c *client, in scope, a [][]byte) verdict {
 	switch n, refusal := increment(a[1]); {
 	case refusal != "":
 		return c.refuse(refusal)
 	case n > 0:
-		return c.alloc(in, a[0], n)
+		return c.batch(dispatch.Alloc, in, a[0], n)
 	case !c.settle():
 		return redo
 	}
@@ -62,27 +62,6 @@ func incrByFloat(c *client, in scope, a [][]byte) verdict {
 		return c.refuse(refusal)
 	}
 	return c.incrementAlone(in, a[0], n, c.decimal)
-}
-
-// alloc adds an increment to the batch of its neighbours.
-func (c *client) alloc(in scope, text []byte, n uint32) verdict {
-	counter, err := c.counter(in, text)
-	if err != nil {
-		if !c.settle() {
-			return redo
-		}
-		c.begin(dispatch.Alloc)
-		return c.failRequest(err)
-	}
-	t := c.t
-	if !t.batching {
-		c.begin(dispatch.Alloc).Independent, t.batching = true, true
-	}
-	c.addCounter(in, text, &counter).N = n
-	if len(t.req.Items) == batchMax {
-		return c.settled()
-	}
-	return done
 }
 
 // beginIncrement starts an increment outside a batch, and returns the step that runs it.

@@ -16,14 +16,14 @@ type turn struct {
 	op *dispatch.Operation
 	// req is reused by all commands that arrived together; nil before the first.
 	req *dispatch.Request
-	// batching: req holds allocations that have not been answered. Consecutive ones run
-	// together, so that they also wait together.
-	batching bool
+	// batching is the operation of the unanswered commands in req; nil for none. Consecutive
+	// increments, or reads of one key each, run together, so that they also wait together.
+	batching *dispatch.Operation
 	// waits is what has to be done on a goroutine that may wait.
 	waits func(*client)
 }
 
-// batchMax is how many allocations run together.
+// batchMax is how many commands run together.
 const batchMax = 128
 
 // begin starts a request. The previous one must have been recorded.
@@ -42,7 +42,7 @@ func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 func (t *turn) endRequests() {
 	if t.req != nil {
 		t.req.End(nil)
-		t.req, t.batching = nil, false
+		t.req, t.batching = nil, nil
 	}
 }
 
@@ -83,11 +83,32 @@ func (r *replies) raw(s string) { r.b = append(r.b, s...) }
 
 func (r *replies) null() { r.b = redcon.AppendNull(r.b) }
 
-// settle runs the batched allocations and writes their replies. It comes
+// batch adds an increment by n, or a read, to the batch of its neighbours.
+func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) verdict {
+	t := c.t
+	counter, err := c.counter(in, text)
+	if err != nil || t.batching != op {
+		if !c.settle() {
+			return redo
+		}
+		r := c.begin(op)
+		if err != nil {
+			return c.failRequest(err)
+		}
+		r.Independent, t.batching = true, op
+	}
+	c.addCounter(in, text, &counter).N = n
+	if len(t.req.Items) == batchMax {
+		return c.settled()
+	}
+	return done
+}
+
+// settle runs the batched commands and writes their replies. It comes
 // before whatever else is written to the connection. false: some have to wait.
 func (c *client) settle() bool {
 	switch {
-	case !c.t.batching:
+	case c.t.batching == nil:
 	case c.t.req.TryRun():
 		c.answerBatch()
 	default:
@@ -99,20 +120,37 @@ func (c *client) settle() bool {
 
 func (c *client) awaitBatch() {
 	_ = c.t.req.Run() // each item has its own error
+	if c.t.batching == dispatch.Current {
+		keepReadOrder(c.t.req.Items)
+	}
 	c.answerBatch()
+}
+
+// keepReadOrder keeps a read that had to wait from overtaking a later read of the same key.
+func keepReadOrder(items []dispatch.Item) {
+	for i := range items {
+		for j := range i {
+			if earlier, it := &items[j], &items[i]; earlier.Key == it.Key && earlier.Err == nil && earlier.Value > it.Value {
+				it.Value, it.Presence = earlier.Value, earlier.Presence
+			}
+		}
+	}
 }
 
 func (c *client) answerBatch() {
 	r := c.t.req
 	for i := range r.Items {
-		if it := &r.Items[i]; it.Err != nil {
+		switch it := &r.Items[i]; {
+		case it.Err != nil:
 			c.fail(it.Err)
-		} else {
+		case c.t.batching == dispatch.Current:
+			c.value(it.Value, it.Exists())
+		default:
 			c.t.w.int(int64(it.Value))
 		}
 	}
 	r.Record(nil)
-	c.t.batching = false
+	c.t.batching = nil
 }
 
 // await does the waiting, on a goroutine that may.
