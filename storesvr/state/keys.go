@@ -159,12 +159,8 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 // the durable tier knows: the last number issued, unless an owner holds the
 // key now (it knows better) or died holding it.
 func (s *State) Value(k terms.Key) terms.Seq {
-	rec, _ := s.record(k)
-	sec := k.Section(s.Meta.Genesis.Sections)
-	if s.lost(sec, k, rec) {
-		return rec.Bound
-	}
-	return rec.Floor
+	value, _ := s.Lookup(k)
+	return value
 }
 
 // lost: the record's epoch ended without a hand-back of the key, so what it may

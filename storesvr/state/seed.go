@@ -4,8 +4,12 @@ import "github.com/seqsvr/seqsvr/internal/terms"
 
 // Lookup is Value, and also tells whether the key exists.
 func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
-	_, exists := s.Keys.Get(k)
-	value := s.Value(k)
+	rec, exists := s.Keys.Get(k)
+	rec, _ = s.raise(rec, exists)
+	value := rec.Floor
+	if s.lost(k.Section(s.Genesis.Sections), k, rec) {
+		value = rec.Bound
+	}
 	return value, terms.PresenceOf(exists, value)
 }
 
