@@ -1,0 +1,77 @@
+package counterfile
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// The values of Options.KeyFormat.
+const (
+	textKeys    = "text"
+	integerKeys = "integer"
+	escapedKeys = "escaped"
+)
+
+var (
+	// reformatted matches what spreadsheets and data frames make of an integer ID.
+	reformatted = regexp.MustCompile(`^-?(\d+[.,]0+|\d[eE]\+\d+|\d[.,]\d+[eE]\+?\d+|[1-9]\d{0,2}([,'\p{Zs}]\d{3})+(\.0+)?|[1-9]\d{0,2}(\.\d{3}){1,2})$`)
+	// artifact matches missing values, and the ways to mark a spreadsheet cell as text.
+	artifact = regexp.MustCompile(`^(NULL|\\N|NaN|#N/A|#[A-Z/0]+[!?]|=".*"|'\d+|'+[-+=@].*)$`)
+	// formula matches the keys to which Writer adds an apostrophe, negative integers aside.
+	formula  = regexp.MustCompile(`^'*(\s*[-+=@]|[\t\r])`)
+	negative = regexp.MustCompile(`^-\d+$`)
+
+	// unescape reverses mysql --batch and PostgreSQL's COPY.
+	unescape = strings.NewReplacer(`\\`, `\`, `\t`, "\t", `\n`, "\n", `\r`, "\r", `\0`, "\x00", `\b`, "\b", `\f`, "\f", `\v`, "\v")
+)
+
+func isDamage(r rune) bool {
+	return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == '\u200b' || r == '\ufeff' || r == '\ufffd'
+}
+
+// parseKey refuses a key that was probably altered on its way into the file: the real key would restart.
+func (r *Reader) parseKey(c cell, exact bool) (string, error) {
+	key, format := c.text, r.options.KeyFormat
+	switch {
+	case exact && formula.MatchString(key):
+		return strings.TrimPrefix(key, "'"), nil
+	case exact:
+		return key, nil
+	case key == "":
+		return "", errors.New("the key is empty")
+	case format == textKeys, format == "" && r.isList():
+		return key, nil
+	case artifact.MatchString(key):
+		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass --key-format text", key)
+	case format == escapedKeys:
+		return unescape.Replace(key), nil
+	case reformatted.MatchString(key) && format == integerKeys:
+		digits := strings.TrimPrefix(key, "-")
+		n, err := parseNumber(digits, r.options.DecimalMark, false)
+		if err != nil {
+			return "", fmt.Errorf("key %.60q is not an exact integer: export all digits, or check --decimal-mark", key)
+		}
+		return strings.TrimSuffix(key, digits) + strconv.FormatInt(n, 10), nil
+	case reformatted.MatchString(key):
+		return "", fmt.Errorf("key %.60q looks like a reformatted integer: pass --key-format integer to convert it, or --key-format text to keep it", key)
+	case r.delimiter == "\t" && unescape.Replace(key) != key:
+		return "", fmt.Errorf("key %.60q may contain backslash escapes: pass --key-format escaped for mysql -B or COPY, or --key-format text", key)
+	case !r.lines.binary && strings.ContainsFunc(key, isDamage):
+		return "", fmt.Errorf("key %+.60q has an invisible or undecodable character: check --encoding, or pass --key-format text", key)
+	case c.quoted && r.quotesUnusual && !r.explainsQuotes(key):
+		return "", fmt.Errorf("key %.60q is in quotes, unlike other keys: pass --no-quotes if they belong to it, or --key-format text", key)
+	}
+	return key, nil
+}
+
+// explainsQuotes reports whether a key needs its quotes. One with both a delimiter
+// and a line break is more likely two rows between stray quotes.
+func (r *Reader) explainsQuotes(key string) bool {
+	if strings.Contains(key, r.delimiter) {
+		return !strings.ContainsAny(key, "\r\n")
+	}
+	return strings.ContainsAny(key, "\",\r\n") || key != strings.TrimSpace(key)
+}

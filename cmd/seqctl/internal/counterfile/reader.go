@@ -1,0 +1,166 @@
+// Package counterfile reads and writes tables of keys and their last numbers.
+//
+// Reader detects the encoding, the delimiter and the columns. A counter cannot be lowered,
+// and a misread key restarts, so input with two readings is an error that names the flag
+// which settles it. Reader returns exactly what Writer wrote. Memory use is bounded.
+package counterfile
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/text/encoding/htmlindex"
+)
+
+// Options override detection. Except for KeysOnly, each is the flag of the same name.
+type Options struct {
+	Encoding, Delimiter    string
+	KeyColumn, ValueColumn string
+	KeyFormat, DecimalMark string
+	SkipLines              uint
+	NoQuotes, RoundUp      bool
+	// KeysOnly reads no numbers. Without KeyColumn, each line is then one key.
+	KeysOnly bool
+}
+
+// Check validates the options.
+func (o Options) Check() error {
+	_, unknown := htmlindex.Get(o.Encoding)
+	switch {
+	case unknown != nil && o.Encoding != "" && o.Encoding != binaryEncoding:
+		return fmt.Errorf("--encoding %q: want a name such as utf-8, utf-16le, gbk, big5, windows-1252 or binary", o.Encoding)
+	case o.Delimiter != "" && delimiterOf(o.Delimiter) == "":
+		return fmt.Errorf("--delimiter %q: want comma, tab, semicolon or pipe", o.Delimiter)
+	case !slices.Contains([]string{"", textKeys, integerKeys, escapedKeys}, o.KeyFormat):
+		return fmt.Errorf("--key-format %q: want text, integer or escaped", o.KeyFormat)
+	case o.DecimalMark != "" && notations[o.DecimalMark] == nil:
+		return fmt.Errorf(`--decimal-mark %q: want "." or ","`, o.DecimalMark)
+	}
+	return nil
+}
+
+// Row is a counter: a key or, with IsField, a field of a Redis hash.
+type Row struct {
+	Key, Field string
+	IsField    bool
+	Number     int64
+	// Line is 0 for a row that does not come from a file.
+	Line int
+	// Err says why the row is invalid.
+	Err error
+}
+
+// Reader reads the rows of a file.
+type Reader struct {
+	options  Options
+	encoding string
+	lines    *lines
+	dialect
+
+	titles []line
+	// shape is the header or, without one, the first data row.
+	header, shape record
+	// key, field and value are column indexes, or -1.
+	key, field, value int
+	// wide: there are more than two columns. exported: the header is Writer's.
+	wide, exported, quotesUnusual bool
+
+	padded bool
+	sum    int64
+}
+
+// NewReader detects the layout from the first lines.
+func NewReader(in io.Reader, o Options) (*Reader, error) {
+	text, encoding, err := decode(in, o.Encoding)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding), field: -1, value: -1}
+	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys}
+	for range o.SkipLines {
+		if _, ok := r.lines.next(); !ok {
+			break
+		}
+	}
+	head := r.lines.peek()
+	if r.lines.err != nil || r.isList() {
+		return r, r.lines.err
+	}
+	return r, r.findLayout(head)
+}
+
+func (r *Reader) isList() bool { return r.options.KeysOnly && r.options.KeyColumn == "" }
+
+// HasFields reports whether the table has a column of hash fields.
+func (r *Reader) HasFields() bool { return r.field >= 0 }
+
+// Each calls visit for every row, valid or not. Input without rows is an error.
+func (r *Reader) Each(visit func(Row) error) error {
+	empty := errNoRows
+	for rec, ok := r.next(r.lines); ok; rec, ok = r.next(r.lines) {
+		repeatsHeader := !r.options.KeysOnly && slices.Equal(rec.cells, r.header.cells)
+		if rec.number == r.header.number || repeatsHeader || slices.Contains(r.titles, rec.line) {
+			continue
+		}
+		row, err := r.parse(rec)
+		row.Line, row.Err, empty = rec.number, err, nil
+		if err := visit(row); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(r.lines.err, empty)
+}
+
+var totalLabel = regexp.MustCompile(`(?i)^((grand )?totals?|sum|合计|总计):?$`)
+
+func (r *Reader) parse(rec record) (row Row, err error) {
+	switch {
+	case rec.err != nil:
+		return row, rec.err
+	case r.isList(), r.options.KeysOnly && r.HasFields() && len(rec.cells) == 1:
+	case rec.number < r.shape.number:
+		return row, fmt.Errorf("%.60q may be a title, a header or a data row: correct it, or pass --skip-lines %d", strings.TrimSpace(rec.text), r.shape.number-1)
+	case len(rec.cells) != len(r.shape.cells) && (r.wide || rec.width() != r.shape.width()), !r.wide && r.hasStrayCell(rec):
+		return row, fmt.Errorf("%.60q does not have the columns of line %d: quote text that contains a %s, or check --delimiter",
+			strings.TrimSpace(rec.text), r.shape.number, delimiterNames[r.delimiter])
+	}
+	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
+	exported := r.exported && !value.quoted
+	r.padded = r.padded || key.padded
+	if row.Key, err = r.parseKey(key, exported && key.quoted); err != nil {
+		return row, err
+	}
+	if row.IsField = field.text != "" || exported && field.quoted; row.IsField {
+		if row.Field, err = r.parseKey(field, exported && field.quoted); err != nil {
+			return row, err
+		}
+	}
+	if r.options.KeysOnly {
+		return row, nil
+	}
+	if row.Number, err = parseNumber(strings.TrimSpace(value.text), r.options.DecimalMark, r.options.RoundUp); err != nil {
+		if r.header.cells == nil && isPosition(key.text) && letter.MatchString(value.text) {
+			err = fmt.Errorf("%w: if the columns are swapped, pass --key-column %d", err, r.value+1)
+		}
+		return row, fmt.Errorf("key %.60q has %.40q, which %w", row.Key, value.text, err)
+	}
+	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && r.options.KeyFormat != textKeys && !(exported && key.quoted) {
+		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or pass --key-format text if it is a key", row.Key)
+	}
+	r.sum += row.Number
+	return row, nil
+}
+
+// hasStrayCell reports text in a column that should be empty.
+func (r *Reader) hasStrayCell(rec record) bool {
+	for i, c := range rec.cells {
+		if c.text != "" && i != r.key && i != r.value && r.shape.at(i).text == "" {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,217 @@
+package counterfile
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"unicode/utf8"
+)
+
+// readAll stops at the first invalid row.
+func readAll(in io.Reader, o Options) (rows []Row, err error) {
+	r, err := NewReader(in, o)
+	if err != nil {
+		return nil, err
+	}
+	err = r.Each(func(row Row) error {
+		if row.Err != nil {
+			return fmt.Errorf("line %d: %w", row.Line, row.Err)
+		}
+		row.Line = 0
+		rows = append(rows, row)
+		return nil
+	})
+	return rows, err
+}
+
+func expectRows(t *testing.T, text string, o Options, want string) {
+	t.Helper()
+	rows, err := readAll(iotest.OneByteReader(strings.NewReader(text)), o)
+	var got []string
+	for _, r := range rows {
+		got = append(got, fmt.Sprintf("%s=%d", r.Key, r.Number))
+	}
+	if err != nil || strings.Join(got, " ") != want {
+		t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+	}
+}
+
+var equivalentFiles = []string{
+	"a,1200\nb,7",
+	"\ufeffa,1200\r\nb,7\r\n",
+	"a,1200\rb,7\r",
+	"\xff\xfe" + strings.Join(strings.Split("a\t1200\r\nb\t7", ""), "\x00") + "\x00",
+	"\x00" + strings.Join(strings.Split("a,1200\nb,7", ""), "\x00"),
+	"sep=;\nKey;Max Seq\na;1 200,00\nb;7\n;\n",
+	" a | 1200 \n\n  \n b\u00a0| 7",
+	"Counters of June\nExported,2026-06-01\n\nkey,max_seq\na,1200.0\nb,7.0\n,\n",
+	"Counters of June\na,1200\nb,7\n",
+	"maxSeq,conversationID\n1200,a\n7,b\n",
+	"conversation_id,min_seq,max_seq,member_count\na,1,1200,3\nb,,7,\n",
+	",key,seq\n0,a,1200\n1,b,7\n",
+	"seq,slug\n1200,a\n7,b\n",
+	"slug,last_id\na,1200\nb,7\n",
+	"room,position\na,1200\nb,7\n",
+	"会话ID,最大序号\na,1200\nb,7\n",
+	"\"key\", \"seq\",\n\"a\", \"1,200.00\",\n\"b\", \"7\",\n",
+	"\ufeffkey,seq\na,1.200000e+03\n\ufeffkey,seq\nb,7\n",
+	"```\n| key | seq |\n|---|--:|\n| a | 1200 |\n| b | 7 |\n```\n",
+}
+
+func TestCommonLayoutsReadAlike(t *testing.T) {
+	for _, text := range equivalentFiles {
+		expectRows(t, text, Options{}, "a=1200 b=7")
+	}
+}
+
+// Each file is the unedited output of the client and options in its name (MariaDB 10.11, PostgreSQL 15, SQLite 3).
+func TestOutputOfDatabaseClients(t *testing.T) {
+	paths, _ := filepath.Glob("testdata/*.txt")
+	if len(paths) == 0 {
+		t.Fatal("no fixtures")
+	}
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		expectRows(t, string(text), Options{}, "si_1_2=1200 群 7=9007199254740993 a,b;c=0 42=57")
+	}
+}
+
+var ambiguousFiles = []struct {
+	text    string
+	line    int
+	flag    string
+	settled Options
+	want    string
+}{
+	{"a;1.200", 1, "--decimal-mark", Options{DecimalMark: ","}, "a=1200"},
+	{"a;1.000", 1, "--decimal-mark", Options{DecimalMark: "."}, "a=1"},
+	{"a,\"1,200\"\nb,9", 1, "--decimal-mark", Options{DecimalMark: "."}, "a=1200 b=9"},
+	{"a,1.2E+15", 1, "--round-up", Options{RoundUp: true}, "a=1300000000000000"},
+	{"a,9007199254740992.0", 1, "--round-up", Options{RoundUp: true}, "a=9007199254741002"},
+	{"key,number\n42.0,5", 2, "--key-format", Options{KeyFormat: "integer"}, "42=5"},
+	{`"42.0","5"`, 1, "--key-format", Options{KeyFormat: "text"}, "42.0=5"},
+	{`"-1,234,567",5`, 1, "--key-format", Options{KeyFormat: "integer"}, "-1234567=5"},
+	{"1.38E+10,5", 1, "--key-format", Options{KeyFormat: "text"}, "1.38E+10=5"},
+	{"NULL\t5", 1, "--key-format", Options{KeyFormat: "text"}, "NULL=5"},
+	{"a\\tb\\\\c\t5", 1, "--key-format", Options{KeyFormat: "escaped"}, "a\tb\\c=5"},
+	{"a\u200b,5", 1, "--key-format", Options{KeyFormat: "text"}, "a\u200b=5"},
+	{"a,1\nb,2\nTotal,3", 3, "--key-format", Options{KeyFormat: "text"}, "a=1 b=2 Total=3"},
+	{"a|1\n\"b\"|2", 2, "--no-quotes", Options{NoQuotes: true}, `a=1 "b"=2`},
+	{"a,1\n\"b,2\nc,3", 2, "--no-quotes", Options{NoQuotes: true}, `a=1 "b=2 c=3`},
+	{"\"b,2\nc,3", 1, "--no-quotes", Options{NoQuotes: true}, `"b=2 c=3`},
+	{"a|1\n\"b|2\nc\"|3", 2, "--no-quotes", Options{NoQuotes: true}, `a=1 "b=2 c"=3`},
+	{"a,1\n\xc8\xba\xc1\xc4,5", 2, "--encoding", Options{Encoding: "gbk"}, "a=1 群聊=5"},
+	{"a;1,200", 1, "--delimiter", Options{Delimiter: "comma"}, "a;1=200"},
+	{"id,conversation_id,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "Conversation ID"}, "a=5"},
+	{"id,slug,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "slug"}, "a=5"},
+	{"user_id,group_id\n1,5", 1, "--key-column", Options{KeyColumn: "1"}, "1=5"},
+	{"account,message_id\n1,5", 1, "--key-column", Options{KeyColumn: "account"}, "1=5"},
+	{"max_seq,min_seq\n5,1", 1, "--key-column", Options{KeyColumn: "min_seq"}, "1=5"},
+	{"5,a", 1, "--key-column 2", Options{KeyColumn: "2"}, "a=5"},
+	{"key,seq,max_seq\na,1,5", 1, "--value-column", Options{ValueColumn: "max_seq"}, "a=5"},
+	{"key,min_seq\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
+	{"key,member_count\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
+	{"a,1,5", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "3"}, "a=5"},
+	{"foo,bar\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
+	{"Rows,1\nkey,seq\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
+}
+
+func TestAmbiguityNamesTheLineAndTheFlagThatSettlesIt(t *testing.T) {
+	for _, c := range ambiguousFiles {
+		rows, err := readAll(strings.NewReader(c.text), Options{})
+		if err == nil || !strings.HasPrefix(err.Error(), fmt.Sprint("line ", c.line)) || !strings.Contains(err.Error(), c.flag) {
+			t.Errorf("%q: got %v, %v; want line %d and %s", c.text, rows, err, c.line, c.flag)
+		}
+		expectRows(t, c.text, c.settled, c.want)
+	}
+}
+
+func TestInvalidInputIsNeverDropped(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "no data rows", "key,seq\n": "no data rows", "PK\x03\x04": "workbook",
+		"a,12OO\nb,1": "line 1", "user,NULL\nb,1": "line 1", "a,\nb,1": "line 1", "a\nb,1": "line 1", "a 5\nb,1": "line 1",
+		"room b,\nb,1": "line 1", "a;5\nb,1\nc,1": "line 1", "a,-1": "line 1", "a,1.5": "line 1", "a,9223372036854775808": "line 1",
+		"a;5\nkey,seq\nb,1": "line 1", "a,5\nkey,min_seq,seq\nb,1,2": "line 1",
+		"a,1\nb,1,200": "line 2", "key,seq,note\na,1,200,": "line 2", "a,1\n,5": "line 2", "a,1\nb": "line 2", "a,1\nb,1e99": "line 2",
+	} {
+		if rows, err := readAll(strings.NewReader(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, %v; want %q", text, rows, err, want)
+		}
+	}
+}
+
+func TestOversizedRowIsRefusedWithoutReadingIt(t *testing.T) {
+	for _, filler := range []string{"x", strings.Repeat("x", 999) + "\n"} {
+		in := strings.NewReader("a,1\n\"" + strings.Repeat(filler, 4*MaxRowBytes/len(filler)))
+		if _, err := readAll(in, Options{}); err == nil || !strings.Contains(err.Error(), "line 2") || in.Len() < 2*MaxRowBytes {
+			t.Errorf("%v, with %d bytes unread", err, in.Len())
+		}
+	}
+}
+
+func TestKeyLists(t *testing.T) {
+	expectRows(t, "\ufeffkey\r\na,b\n\n\" c\nd\"\n42.0\n", Options{KeysOnly: true}, "key=0 a,b=0  c\nd=0 42.0=0")
+	expectRows(t, "n\tid\n1\ta\n2\tid\n", Options{KeysOnly: true, KeyColumn: "id"}, "a=0 id=0")
+	expectRows(t, "a,1\nb,2\n", Options{KeysOnly: true, KeyColumn: "1"}, "a=0 b=0")
+}
+
+func expectRoundTrip(t *testing.T, rows []Row) string {
+	t.Helper()
+	var file bytes.Buffer
+	w := NewWriter(&file, slices.ContainsFunc(rows, func(r Row) bool { return r.IsField }))
+	for _, row := range rows {
+		w.Write(row)
+	}
+	w.Flush()
+	text, o := file.String(), Options{}
+	if !utf8.ValidString(text) {
+		o.Encoding = binaryEncoding
+	}
+	if got, err := readAll(&file, o); err != nil || !slices.Equal(got, rows) {
+		t.Fatalf("%q: got %+v, %v; want %+v", text, got, err, rows)
+	}
+	return text
+}
+
+func TestFormulasAreWrittenAsText(t *testing.T) {
+	got := expectRoundTrip(t, []Row{{Key: "=1+1"}, {Key: "'=1"}, {Key: "@a"}, {Key: "-100"}, {Key: "a"}})
+	if want := "key,number\n\"'=1+1\",0\n\"''=1\",0\n\"'@a\",0\n-100,0\na,0\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func FuzzReader(f *testing.F) {
+	for _, text := range equivalentFiles {
+		f.Add(text, uint8(0))
+	}
+	for i, c := range ambiguousFiles {
+		f.Add(c.text, uint8(i))
+	}
+	f.Fuzz(func(t *testing.T, text string, options uint8) {
+		for _, o := range []Options{{}, {KeysOnly: true}, {KeysOnly: true, KeyColumn: "key"}, ambiguousFiles[int(options)%len(ambiguousFiles)].settled} {
+			if rows, err := readAll(strings.NewReader(text), o); err == nil {
+				expectRoundTrip(t, rows) // fails for no rows, and for a negative number
+			}
+		}
+	})
+}
+
+func FuzzRoundTrip(f *testing.F) {
+	for _, key := range []string{"", "key", "42.0", " a ", "a\r\nb", `"`, "\ufeffa", "\xac\xed\x00", "NULL", "Total", "'5", "'-5", "1;2\n3;4\n5;6", strings.Repeat("\nx", 300)} {
+		f.Add(key, "field", uint64(7))
+	}
+	f.Fuzz(func(t *testing.T, a, b string, bits uint64) {
+		n := int64(bits >> 1)
+		expectRoundTrip(t, []Row{{Key: a, Number: n}, {Key: a, Number: n}, {Key: b}})
+		expectRoundTrip(t, []Row{{Key: a}, {Key: b, Field: a, IsField: true, Number: n}})
+	})
+}

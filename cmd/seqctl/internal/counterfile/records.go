@@ -1,0 +1,131 @@
+package counterfile
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// encoding/csv cannot be used here: it turns CRLF inside a key into LF, does not
+// report which fields were quoted, and has no limit on the size of a record.
+
+type cell struct {
+	text           string
+	quoted, padded bool
+}
+
+type record struct {
+	line
+	cells []cell
+	err   error
+}
+
+// at returns an empty cell for a column that the record lacks.
+func (r record) at(column int) cell {
+	if column < 0 || column >= len(r.cells) {
+		return cell{}
+	}
+	return r.cells[column]
+}
+
+// width does not count empty cells at the end.
+func (r record) width() int {
+	n := len(r.cells)
+	for n > 0 && r.cells[n-1].text == "" {
+		n--
+	}
+	return n
+}
+
+func (r record) hasNumber() bool {
+	return slices.ContainsFunc(r.cells, func(c cell) bool { return numberLike.MatchString(c.text) })
+}
+
+func (r record) looksLikeData() bool { return r.err == nil && r.width() >= 2 && r.hasNumber() }
+
+var (
+	// ruleLine is a horizontal line in the tables of psql, mysql and Markdown.
+	ruleLine = regexp.MustCompile(`^[-+|: ]*-[: ]*[+|][: ]*-[-+|: ]*\s*$`)
+	// frameLine is a row count, a code fence, or Excel's declaration of the delimiter.
+	frameLine = regexp.MustCompile("^(\\(\\d+ (rows?|行记录)\\)|\\d+ rows? in set \\(.*\\)|```\\w*|sep=.)\\s*$")
+)
+
+// dialect splits lines into records.
+type dialect struct {
+	// delimiter is "\n" for a list with a single column.
+	delimiter string
+	quotes    bool
+}
+
+// next returns the next record that has content.
+func (d dialect) next(l *lines) (record, bool) {
+	for {
+		ln, ok := l.next()
+		if !ok {
+			return record{}, false
+		}
+		ln.text = strings.TrimPrefix(ln.text, byteOrderMark) // concatenated files have several
+		if d.delimiter != "\n" && (ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text)) {
+			continue
+		}
+		if r := d.split(ln, l); r.err != nil || r.width() > 0 {
+			return r, l.err == nil
+		}
+	}
+}
+
+func (d dialect) all(head []line) (records []record) {
+	l := &lines{pending: head}
+	for r, ok := d.next(l); ok; r, ok = d.next(l) {
+		records = append(records, r)
+	}
+	return records
+}
+
+func (d dialect) isPadding(r rune) bool { return unicode.IsSpace(r) && r != rune(d.delimiter[0]) }
+
+// split takes further lines from l while a quote is open.
+func (d dialect) split(first line, l *lines) record {
+	r := record{line: first, cells: make([]cell, 0, 2)}
+	rest, size := first.text, len(first.text)
+	for more := true; more; {
+		var text string
+		inside, quoted := strings.CutPrefix(strings.TrimLeftFunc(rest, d.isPadding), `"`)
+		if !quoted || !d.quotes {
+			text, rest, more = strings.Cut(rest, d.delimiter)
+			trimmed := strings.TrimSpace(text)
+			r.cells = append(r.cells, cell{text: trimmed, padded: trimmed != strings.TrimRight(text, "\r\n")})
+			continue
+		}
+		var content strings.Builder
+		for {
+			var closed bool
+			text, inside, closed = strings.Cut(inside, `"`)
+			content.WriteString(text)
+			if closed && !strings.HasPrefix(inside, `"`) {
+				break
+			}
+			if closed {
+				content.WriteByte('"')
+				inside = inside[1:]
+				continue
+			}
+			ln, ok := l.next()
+			if inside, size = ln.text, size+len(ln.text); !ok || size > MaxRowBytes {
+				r.err = fmt.Errorf("line %d: a quote is not closed within the limit of %d MiB: if it is part of the text, pass --no-quotes", first.number, MaxRowBytes>>20)
+				if l.err == nil {
+					l.err = r.err
+				}
+				return r
+			}
+		}
+		if text, rest, more = strings.Cut(inside, d.delimiter); strings.TrimSpace(text) != "" {
+			r.err = errors.New("text follows a closing quote: if quotes are part of the text, pass --no-quotes")
+		}
+		r.cells = append(r.cells, cell{text: content.String(), quoted: true})
+	}
+	return r
+}
