@@ -35,9 +35,9 @@ func TestCallsAsTablesByDefault(t *testing.T) {
 		{"alloc 9 --request-id " + messageID, "KEY  FIRST  LAST  COUNT  PREV  NOTE\n9        1     1      1     0  replayed\n"},
 		{"alloc 9 --output json --request-id " + messageID, `{"key":"9","first":1,"count":1,"prev":0,"discontinuity":false,"replayed":true,"window_since":"1970-01-01T00:00:01Z"}` + "\n"},
 		{"current 42", "KEY  CURRENT\n42       100\n"},
-		{"gaps 42", "key 42 has no declared holes\n"},
+		{"gaps 42", "key 42 has no gaps\n"},
 		{"advance 42 --to 110", "42  raised from 100 to 110\n"},
-		{"diff 42=100 42=111", "KEY  LAST  CURRENT  MISSING  NOTE\n42    100      110       10  10 of them in declared holes: most were never issued\n42    111      110        0  ahead by 1: such numbers were never issued\n"},
+		{"diff 42=100 42=111", "KEY  LAST  CURRENT  MISSING  NOTE\n42    100      110       10  10 of them in gaps: most were never issued\n42    111      110        0  ahead by 1: such numbers were never issued\n"},
 		{"gaps 42", "KEY  FROM   TO  CAUSE\n42    101  110  advance\n"},
 	})
 	if _, out, _ := ctl(server, "--space", "conv", "current", "a\x1b[31m\nb"); !strings.Contains(out, `"a\x1b[31m\nb"`) || strings.Count(out, "\n") != 2 {

@@ -36,7 +36,7 @@ func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
 	t.Run("a file with a heading and bad lines", func(t *testing.T) {
 		file := write(t, "c.csv", "id,seq\nsi_1_2,500\n\"with,comma\",7\n42,300\nlock,abc\nsi_3,-1\nonly\n")
 		want := `{"imported":3,"raised":3,"unchanged":0,"rejected":3}` + "\n"
-		for _, args := range [][]string{{"import", file, "--dry-run"}, {"import", file}} {
+		for _, args := range [][]string{{"import", file, "--skip-invalid", "--dry-run"}, {"import", file, "--skip-invalid"}} {
 			if code, out, errs := ctl(server, append(args, "--output", "json")...); code != 1 || out != want || !strings.Contains(errs, `"lock" has "abc"`) {
 				t.Errorf("%q: exit %d, %s%s", args, code, out, errs)
 			}
@@ -45,7 +45,7 @@ func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
 			{"current 42 --output json", `{"key":"42","current":300}` + "\n"},
 			{"--space conv current si_1_2 --output json", `{"key":"si_1_2","current":500}` + "\n"},
 		})
-		if _, out, _ := ctl(server, "import", file, "--output", "json"); out != `{"imported":3,"raised":0,"unchanged":3,"rejected":3}`+"\n" {
+		if _, out, _ := ctl(server, "import", file, "--skip-invalid", "--output", "json"); out != `{"imported":3,"raised":0,"unchanged":3,"rejected":3}`+"\n" {
 			t.Errorf("the second import: %s", out)
 		}
 	})
@@ -68,8 +68,18 @@ func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
 	t.Run("a backup", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "b")
 		const snowflake = "7159999999999999999"
-		ctl(server, "space", "add", "member:uid:18446744073709551615")
-		ctl(server, "--space", "member", "alloc", snowflake, "-n", "70")
+		expectRun(t, server, "", "space add member:uid:18446744073709551615", 0)
+		// A new space reaches the AllocSvrs asynchronously.
+		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+			code, _, errs := ctl(server, "--space", "member", "current", snowflake)
+			if code == 0 {
+				break
+			}
+			if t.Log(errs); time.Now().After(deadline) {
+				t.FailNow()
+			}
+		}
+		expectRun(t, server, "", "--space member alloc -n 70 "+snowflake, 0)
 		if code, _, errs := ctl(server, "backup", file); code != 0 {
 			t.Fatal(errs)
 		}

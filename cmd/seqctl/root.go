@@ -56,7 +56,7 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
-		numbers.AllocCommand(a), numbers.CurrentCommand(a), numbers.DiffCommand(a), numbers.GapsCommand(a), numbers.AdvanceCommand(a), numbers.ImportCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), numbers.WatchKeysCommand(a),
+		numbers.AllocCommand(a), numbers.CurrentCommand(a), numbers.DiffCommand(a), numbers.GapsCommand(a), numbers.AdvanceCommand(a), numbers.ImportCommand(a), numbers.ExportCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), numbers.WatchKeysCommand(a),
 		operations.StatusCommand(a), operations.NodesCommand(a), operations.VersionCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a), operations.RebalanceCommand(a), operations.LeaseCommand(a),
 		recovery.BackupCommand(a), recovery.VerifyCommand(a), recovery.RestoreCommand(a), recovery.ReopenCommand(a),
 		operations.SetCommand(a), operations.SpaceCommand(a), operations.CutoverCommand(a), security.CertsCommand(a), security.UserCommand(a), security.AuditCommand(a), numbers.IDCommand(a),

@@ -3,6 +3,7 @@ package numbers
 import (
 	"context"
 	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -20,22 +21,33 @@ type advanceJSON struct {
 	ImportJSON
 }
 
+// nearlyExhausted reports a value in the last 2.5% of a counter's range.
+func nearlyExhausted(n int64) bool { return n >= 9e18 }
+
 func AdvanceCommand(a *app.App) *cobra.Command {
 	var to string
+	var yes bool
 	c := &cobra.Command{
 		Use:   "advance KEY --to N",
-		Short: "Raise the counter of a key to N, so that the next number is above it",
-		Long: `Raise the counter of a key to N, so that the next number is above it.
+		Short: "Advance the counter of a key to N, so that the next number is above it",
+		Long: `Advance the counter of a key to N, so that the next number is above it.
 
-A counter is never lowered: one that is at N or beyond stays as it is. So the call
-can be repeated. The numbers in between count as a declared hole (see seqctl gaps).`,
+A counter is never lowered, so the command is safe to repeat. The skipped numbers are
+recorded as a gap (see seqctl gaps). On a terminal, an N from 9000000000000000000
+needs confirmation, because it nearly exhausts the key.`,
 		Example: `  seqctl advance 42 --to 100000
   seqctl --space conv advance si_1001_1002 --to 57`,
 		Args: app.OneKey,
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.ParseInt(to, 10, 64)
 			if err != nil || n < 0 {
-				return cli.Usagef("--to %q: want the number that is to count as the last one issued", to)
+				return cli.Usagef("--to %q: want an integer from 0 to %d", to, int64(math.MaxInt64))
+			}
+			if nearlyExhausted(n) && app.IsTerminalReader(c.InOrStdin()) {
+				what := fmt.Sprintf("advance %s to %d, which cannot be undone and leaves %d numbers before the key is exhausted", app.KeyText(args[0]), n, math.MaxInt64-n)
+				if err := a.Confirm(c, yes, what); err != nil {
+					return err
+				}
 			}
 			return a.WithClient(c.Context(), args, func(ctx context.Context, cl *client.Client, keys []client.Key) error {
 				r, err := cl.Advance(ctx, keys[0], n)
@@ -56,7 +68,8 @@ can be repeated. The numbers in between count as a declared hole (see seqctl gap
 			})
 		},
 	}
-	c.Flags().StringVar(&to, "to", "", "the number that is to count as the last one issued")
+	c.Flags().StringVar(&to, "to", "", "new value of the counter")
+	app.YesFlag(c, &yes)
 	_ = c.MarkFlagRequired("to")
 	return c
 }

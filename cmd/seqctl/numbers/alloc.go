@@ -20,9 +20,9 @@ func AllocCommand(a *app.App) *cobra.Command {
 		Short: "Allocate the next number, or COUNT consecutive ones, of each key",
 		Long: `Allocate the next number, or COUNT consecutive ones, of each key.
 
-With --request-id the call can be repeated: the same id for the same key gets
-the same numbers; with another COUNT it is refused, and for another key it is
-another request. Use the UUID of the message that the number is for.`,
+With --request-id the call is idempotent: the same request ID and key return the
+same numbers, and a different COUNT is an error. Request IDs are scoped to their
+key. Use the UUID of the message that the number is for.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100
   seqctl alloc 1 2 3 --output json
@@ -44,7 +44,7 @@ another request. Use the UUID of the message that the number is for.`,
 		},
 	}
 	c.Flags().VarP(&n, "count", "n", "how many consecutive numbers of each key")
-	c.Flags().Var(&id, "request-id", "makes the call repeatable: the same id gets the same numbers")
+	c.Flags().Var(&id, "request-id", "request ID; a retry with the same ID returns the same numbers")
 	return c
 }
 

@@ -1,2 +1,2 @@
-// Package numbers has the commands of seqctl that take, read, watch and raise numbers.
+// Package numbers has the commands of seqctl that allocate, read, watch, advance, import and export numbers.
 package numbers

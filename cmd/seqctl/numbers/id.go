@@ -18,7 +18,7 @@ import (
 func IDCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "id",
-		Short: "Make and read ids that are no stream's numbers: Snowflake, UUID and others",
+		Short: "Generate and parse Snowflake IDs, UUIDs and other unique IDs",
 		Example: `  seqctl id new snowflake -n 3
   seqctl id parse uuid7 01890a5d-ac96-774b-bcce-b302099a8057`,
 	}, idNewCommand(a), idParseCommand(a))
@@ -31,12 +31,12 @@ func idNewCommand(a *app.App) *cobra.Command {
 	f := &idFlags{}
 	c := &cobra.Command{
 		Use:   "new KIND [-n COUNT]",
-		Short: "Make ids of a kind: " + strings.Join(idkinds.Names(), ", "),
-		Long: `Make ids of a kind: ` + strings.Join(idkinds.Names(), ", ") + `.
+		Short: "Generate IDs of a kind: " + strings.Join(idkinds.Names(), ", "),
+		Long: `Generate IDs of a kind: ` + strings.Join(idkinds.Names(), ", ") + `.
 
-They are made here, from what the cluster's counters give; those are in the space
-` + idkinds.DefaultSpace + `, unless --space names another one of names. UUIDs need no cluster. Each run takes a
-worker number of its own, so many ids are better made in one run.`,
+IDs are generated locally from counters in the cluster. The counters are in the space
+` + idkinds.DefaultSpace + `, or in the name space given with --space. UUIDs need no cluster. Each run uses
+up a worker number, so generate many IDs in one run.`,
 		Example: `  seqctl id new snowflake
   seqctl id new session --conversation si_1001_1002 --output json
   seqctl id new timeslot --time 2026-09-15T10:00:00+08:00 -n 100
@@ -54,8 +54,8 @@ worker number of its own, so many ids are better made in one run.`,
 			return newIDs(c.Context(), a, kind, f, int(n))
 		},
 	}
-	c.Flags().VarP(&n, "count", "n", "how many ids")
-	c.Flags().StringVar(&f.name, "name", idkinds.DefaultName, "ids of one name do not repeat; others may")
+	c.Flags().VarP(&n, "count", "n", "number of IDs")
+	c.Flags().StringVar(&f.name, "name", idkinds.DefaultName, "generator name; IDs are unique only within one name")
 	c.Flags().StringVar(&f.message, "time", "", "time of the message for timeslot, like 2026-09-15T10:00:00+08:00 (now if empty)")
 	c.Flags().StringVar(&f.conversation, "conversation", "", "conversation of the message for session")
 	return c
@@ -116,7 +116,7 @@ func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n in
 func idParseCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "parse KIND ID",
-		Short: "Check an id and take it apart; asks no server",
+		Short: "Validate an ID and show its fields, without contacting a server",
 		Example: `  seqctl id parse session BD8U-FCOJ-LDC5-L789
   seqctl id parse snowflake 1541815603606036480 --output json`,
 		Args: func(c *cobra.Command, args []string) error {

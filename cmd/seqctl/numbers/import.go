@@ -1,250 +1,277 @@
 package numbers
 
 import (
+	"cmp"
 	"context"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strconv"
-	"strings"
+	"maps"
+	"slices"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/logging"
-	"github.com/redis/go-redis/v9/maintnotifications"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// nameSpace is where the Redis port has text keys; see docs/reference/redis.md.
-const nameSpace = "conv"
-
+// importing reads and validates all input into a spool, and only then advances counters.
 type importing struct {
 	*app.App
-	redis, pattern, user string
-	db                   int
-	dry, yes             bool
-	// given: all keys are of --space. Else it depends on the key, as on the Redis port.
-	given bool
+	file                                       counterfile.Options
+	redis                                      redisInput
+	keys                                       keyMap
+	dry, yes, skipInvalid, ifMissing, ignoreDB bool
+
+	raiser         *Raiser
+	firstRejection error
+	spool          spool
+	spaces         map[string]*spaceSummary
+	// seen has the numbers read with --if-missing, where the first of two rows would win.
+	seen map[client.Key]int64
+}
+
+type spaceSummary struct {
+	count   int
+	samples []counterfile.Row
+	largest counterfile.Row
 }
 
 func ImportCommand(a *app.App) *cobra.Command {
-	im := &importing{App: a}
+	im := &importing{App: a, spaces: map[string]*spaceSummary{}, seen: map[client.Key]int64{}}
+	var fileFlags, redisFlags pflag.FlagSet
 	c := &cobra.Command{
-		Use:   "import FILE.csv|- | import --redis HOST:PORT --pattern 'seq:*'",
-		Short: "Bring counters from another system",
-		Long: `Bring counters from another system: from a file with lines KEY,LAST-NUMBER ("-" is
-standard input), or from a Redis server.
+		Use:   "import FILE.csv|- | import --redis HOST:PORT|URL --pattern 'seq:*'",
+		Short: "Import counters from a file or from Redis",
+		Long: `Import counters from a table of keys and last issued numbers ("-" is standard input),
+or from a Redis server, Cluster or Sentinel.
 
-Each counter is raised to at least its number, and none is ever lowered. So an
-import can be repeated, and goes on where it was interrupted. Keys are of --space;
-without it a decimal number is a uid and any other text a name of the space conv, as
-on the Redis port. Make a backup afterwards: an older one does not know how far the
-counters were raised. The password of the Redis server is taken from REDIS_PASSWORD.`,
+All input is validated before the first write. A line may have up to 1 MiB. Counters
+are never lowered, so an import can be repeated. Take a backup afterwards.
+
+Keys belong to --space. Without it, a decimal key is a uid and any other key is a name
+in the space conv; with --redis or --db, keys map as they do on the Redis port.
+Passwords come from the URL, REDIS_PASSWORD and REDIS_SENTINEL_PASSWORD.
+The exit status is 1 if anything was rejected or there was nothing to import.`,
 		Example: `  seqctl --space conv import counters.csv --dry-run
-  mysql -BN -e "SELECT CONCAT(id,',',seq) FROM conversations" im | seqctl --space conv import -
-  seqctl import --redis 10.0.0.5:6379 --pattern 'seq:*'`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if (len(args) == 1) == (im.redis != "") || len(args) > 1 {
+  mysql -B -e 'SELECT id, max_seq FROM conversations' im | seqctl --space conv import -
+  seqctl import --redis redis://10.0.0.5:6379/0 --pattern 'seq:*' --hashes`,
+		Args: func(_ *cobra.Command, args []string) (err error) {
+			if (len(args) == 1) == im.fromRedis() || len(args) > 1 {
 				return cli.Usagef("want one FILE.csv, or - for standard input, or --redis HOST:PORT")
 			}
-			return nil
+			unused, source := &redisFlags, "a file"
+			if im.fromRedis() {
+				unused, source = &fileFlags, "--redis"
+			}
+			unused.VisitAll(func(f *pflag.Flag) {
+				if f.Changed {
+					err = cli.Usagef("--%s does not apply to %s", f.Name, source)
+				}
+			})
+			return err
 		},
-		RunE: func(c *cobra.Command, args []string) error {
-			im.given = c.Flags().Changed("space")
-			return im.run(c, args)
-		},
+		RunE: im.run,
 	}
+	declareKeyFileFlags(&fileFlags, &im.file)
+	fileFlags.StringVar(&im.file.ValueColumn, "value-column", "", "column of the last issued numbers: a header name, or a position from 1")
+	fileFlags.StringVar(&im.file.DecimalMark, "decimal-mark", "", `"." or ","; the other one separates thousands`)
+	fileFlags.BoolVar(&im.file.RoundUp, "round-up", false, "import a rounded number as its upper bound: 1.2E+15 as 1.3E+15")
+	fileFlags.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the valid rows of a file that has invalid ones")
+	im.redis.declare(&redisFlags)
+	redisFlags.BoolVar(&im.ignoreDB, "ignore-db", false, "map Redis keys like those of a file, because no client will SELECT their database")
 	fs := c.Flags()
-	fs.StringVar(&im.redis, "redis", "", "HOST:PORT of the Redis server that has the counters")
-	fs.StringVar(&im.pattern, "pattern", "*", "which keys of the Redis server, as for SCAN")
-	fs.IntVar(&im.db, "db", 0, "database of the Redis server")
-	fs.StringVar(&im.user, "user", "", "user of the Redis server")
-	fs.BoolVar(&im.dry, "dry-run", false, "change nothing, and say what would be raised")
+	fs.AddFlagSet(&fileFlags)
+	fs.AddFlagSet(&redisFlags)
+	im.keys.declare(fs)
+	fs.StringVar(&im.redis.address, "redis", "", "HOST:PORT, redis:// or rediss:// URL of a Redis server, Cluster node or Sentinel")
+	fs.StringVar(&im.redis.selection.Pattern, "pattern", "*", "Redis keys to import, as for SCAN")
+	fs.StringVar(&im.redis.user, "user", "", "Redis user name")
+	fs.BoolVar(&im.ifMissing, "if-missing", false, "leave existing counters unchanged, even if they are lower")
+	fs.BoolVar(&im.dry, "dry-run", false, "show how the input is read and what would change")
 	app.YesFlag(c, &im.yes)
+	c.MarkFlagsMutuallyExclusive("hashes", "hash-field")
 	return c
 }
 
+func (im *importing) fromRedis() bool { return im.redis.address != "" }
+
 func (im *importing) run(c *cobra.Command, args []string) error {
-	ctx := c.Context()
-	source, what := im.fromRedis, im.redis
-	if im.redis == "" {
-		what = args[0]
-		f, size, err := openCSV(c, what)
+	ctx, fs := c.Context(), c.Flags()
+	read := im.redis.read
+	if im.fromRedis() {
+		if err := im.redis.configure(fs, &im.keys.db); err != nil {
+			return err
+		}
+		im.redis.source.Options.DialTimeout, im.redis.source.Options.ReadTimeout = im.Timeout, im.Timeout
+	} else {
+		if err := im.file.Check(); err != nil {
+			return cli.Usage(err)
+		}
+		in, err := openInput(c, args[0])
 		if err != nil {
 			return err
 		}
-		defer f.Close()
-		source = func(ctx context.Context, r *Raiser) error { return im.fromCSV(ctx, r, f, size) }
-	}
-	// Only a person can be asked; a script has said what it wants.
-	if !im.dry && what != "-" && app.IsTerminalReader(c.InOrStdin()) {
-		if err := im.Confirm(c, im.yes, "raise the counters that "+what+" has; a raised counter cannot be lowered again (--dry-run shows what would change)"); err != nil {
-			return err
+		defer in.Close()
+		read = func(_ context.Context, visit func(counterfile.Row) error) (string, error) {
+			return im.readFile(in, inputName(args[0]), visit)
 		}
 	}
-	dctx, cancel := context.WithTimeout(ctx, im.Timeout)
-	defer cancel()
-	cl, err := im.Dial(dctx)
+	cl, err := dial(ctx, im.App)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if _, known := cl.Routes().Space(im.Space); im.given && !known {
-		_, err := im.KeysOf(cl.Routes(), nil)
+	// Renamed keys are not the ones that existing Redis clients use.
+	ignoreDB := im.ignoreDB || im.redis.rename && fs.Changed("space")
+	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
 	}
-	r := NewRaiser(im.App, cl, "import", im.dry)
-	err = source(ctx, r)
-	j, endErr := r.End(ctx)
-	im.report(&j)
-	if err = errors.Join(err, endErr); err != nil {
-		return fmt.Errorf("%w: run it again to go on: what was raised stays so", app.OneLine(err))
+	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
+	defer im.spool.close()
+	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
+	if ctx.Err() != nil { // the signal may also have cut a pipe short
+		err = errors.New("interrupted")
+	}
+	if err == nil {
+		im.describe(description)
+		err = im.checkInput()
+	}
+	if err != nil {
+		im.AsJSON(im.raiser.ImportJSON)
+		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
+	}
+	im.warnOfOldNodes(ctx)
+	if !im.dry && !slices.Contains(args, "-") && app.IsTerminalReader(c.InOrStdin()) {
+		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.count)); err != nil {
+			return err
+		}
+	}
+	return im.write(ctx)
+}
+
+func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.Row) error) (string, error) {
+	r, err := counterfile.NewReader(in, im.file)
+	if err == nil {
+		err = r.Each(visit)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return name + ": " + r.Describe(), nil
+}
+
+// add validates a row, and spools or rejects it.
+func (im *importing) add(row counterfile.Row) error {
+	key, err := im.keys.key(row)
+	if err != nil {
+		im.reject(row, err)
+		return nil
+	}
+	if space := im.keys.servedElsewhere(row, key); space != "" {
+		conflict := fmt.Sprintf("Redis clients of database %d would restart %s, because they count it in space %s", im.keys.db, rowName(row), space)
+		if im.keys.db != 0 {
+			return fmt.Errorf("%s: omit --space, change redis_databases, or pass --ignore-db if there are no such clients", conflict)
+		}
+		warn(im.App, "%s", conflict)
+		im.keys.served = nil // one warning is enough
+	}
+	if im.ifMissing {
+		if n, ok := im.seen[key]; ok && n != row.Number {
+			return fmt.Errorf("key %s has both %d and %d: --if-missing needs one number per key", rowName(row), n, row.Number)
+		}
+		im.seen[key] = row.Number
+	}
+	s := im.spaces[key.Space()]
+	if s == nil {
+		s = &spaceSummary{largest: row}
+		im.spaces[key.Space()] = s
+	}
+	if s.count++; s.count <= sampleRows {
+		s.samples = append(s.samples, row)
+	}
+	if row.Number > s.largest.Number {
+		s.largest = row
+	}
+	return im.spool.add(spooled{key.Space(), key.Text(), row.Number})
+}
+
+func (im *importing) reject(row counterfile.Row, why error) {
+	if im.fromRedis() {
+		why = fmt.Errorf("key %s: %w", rowName(row), why)
+	} else {
+		why = fmt.Errorf("line %d: %w", row.Line, why)
+	}
+	im.firstRejection = cmp.Or(im.firstRejection, why)
+	im.raiser.reject("%v", why)
+}
+
+func (im *importing) describe(source string) {
+	var out io.Writer = &im.Out
+	if im.JSON() {
+		out = im.Err
+	}
+	fmt.Fprintf(out, "read %s\n", source)
+	for _, name := range slices.Sorted(maps.Keys(im.spaces)) {
+		s := im.spaces[name]
+		fmt.Fprintf(out, "%d for space %s:\n", s.count, name)
+		for _, row := range s.samples {
+			fmt.Fprintf(out, "  %s = %d\n", rowName(row), row.Number)
+		}
+		if s.count > sampleRows {
+			fmt.Fprintf(out, "  … largest: %s = %d\n", rowName(s.largest), s.largest.Number)
+		}
+		if nearlyExhausted(s.largest.Number) {
+			warn(im.App, "%d nearly exhausts key %s", s.largest.Number, rowName(s.largest))
+		}
+	}
+}
+
+// checkInput refuses a file with invalid rows, since they suggest that the others were misread too.
+func (im *importing) checkInput() error {
+	switch rejected := im.raiser.Rejected; {
+	case im.spool.count == 0:
+		return cmp.Or(im.firstRejection, errors.New("no counter was found"))
+	case rejected > 0 && !im.fromRedis() && !im.skipInvalid:
+		return fmt.Errorf("%w (%d of %d rows are invalid; --skip-invalid imports the others)", im.firstRejection, rejected, rejected+im.spool.count)
+	}
+	return nil
+}
+
+// warnOfOldNodes is best effort: an import needs no admin RPC.
+func (im *importing) warnOfOldNodes(ctx context.Context) {
+	const issuedSince = 2
+	status, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
+	for _, s := range status.GetSets() {
+		if s.Sections > 0 && s.ClusterVersion < issuedSince {
+			warn(im.App, "Set %s is not fully upgraded, so it records imported numbers as gaps", s.Name)
+		}
+	}
+}
+
+func (im *importing) write(ctx context.Context) error {
+	im.raiser.Total = im.spool.count + im.raiser.Rejected
+	err := im.spool.each(func(c spooled) error {
+		return im.raiser.Add(ctx, client.Target{Key: client.In(c.Space, c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing})
+	})
+	j, endErr := im.raiser.End(ctx)
+	if !im.AsJSON(j) {
+		verb := "raised"
+		if im.dry {
+			verb = "would be raised"
+		}
+		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected\n", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
+	}
+	if err = cmp.Or(err, endErr); err != nil {
+		return fmt.Errorf("the import is incomplete, and safe to repeat: %w", app.OneLine(err))
 	}
 	if j.Rejected > 0 {
 		return cli.Silent(cli.ExitFailed)
 	}
 	return nil
-}
-
-func (im *importing) report(j *ImportJSON) {
-	if im.AsJSON(j) {
-		return
-	}
-	verb := "raised"
-	if im.dry {
-		verb = "would be raised"
-	}
-	fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected\n", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
-}
-
-// key is the counter of a key of the other system.
-func (im *importing) key(text string) client.Key {
-	switch {
-	case im.given:
-		return client.In(im.Space, text)
-	case text == "0" || text != "" && text[0] != '0' && strings.Trim(text, "0123456789") == "":
-		return client.In(client.DefaultSpace, text)
-	}
-	return client.In(nameSpace, text)
-}
-
-// add raises one counter, or rejects it: a bad one does not hold up the others.
-func (im *importing) add(ctx context.Context, r *Raiser, where, key, number string) error {
-	to, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-	if err != nil || to < 0 {
-		r.reject("%s: key %q has %q, which is no counter", where, key, number)
-		return nil //nolint:nilerr // it is in the report
-	}
-	t := client.Target{Key: im.key(key), To: to}
-	space, ok := r.Cl.Routes().Space(t.Key.Space())
-	if !ok {
-		r.reject("%s: the cluster has no space %q for key %q: name one with --space", where, t.Key.Space(), key)
-		return nil
-	}
-	if _, err := space.Parse(key); err != nil {
-		r.reject("%s: %v", where, err)
-		return nil
-	}
-	return r.Add(ctx, t)
-}
-
-func openCSV(c *cobra.Command, name string) (io.ReadCloser, int64, error) {
-	if name == "-" {
-		return io.NopCloser(c.InOrStdin()), 0, nil
-	}
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, 0, fmt.Errorf("%w: name a file with lines KEY,NUMBER, or - for standard input", err)
-	}
-	st, err := f.Stat()
-	if err != nil {
-		f.Close()
-		return nil, 0, err
-	}
-	return f, st.Size(), nil
-}
-
-// fromCSV reads lines KEY,NUMBER. A first line without a number is a heading.
-func (im *importing) fromCSV(ctx context.Context, r *Raiser, f io.Reader, size int64) error {
-	lines := csv.NewReader(f)
-	lines.FieldsPerRecord, lines.ReuseRecord, lines.LazyQuotes = -1, true, true
-	for n := uint64(1); ; n++ {
-		fields, err := lines.Read()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil && !errors.As(err, new(*csv.ParseError)) {
-			return err
-		}
-		if n%raiserBatch == 0 && size > 0 {
-			// How many there are is told by how long they are so far.
-			r.mu.Lock()
-			r.Total = n * uint64(size) / uint64(lines.InputOffset())
-			r.mu.Unlock()
-		}
-		if err != nil {
-			r.reject("%v", err)
-			continue
-		}
-		line, _ := lines.FieldPos(0)
-		switch {
-		case len(fields) != 2:
-			r.reject("line %d has %d fields, want KEY,NUMBER", line, len(fields))
-		case n == 1 && strings.Trim(fields[1], " -0123456789") != "":
-		default:
-			if err := im.add(ctx, r, fmt.Sprintf("line %d", line), fields[0], fields[1]); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-// scanCount is how many keys the Redis server looks at for one reply.
-const scanCount = 5000
-
-// fromRedis reads the keys that match, and their numbers. What is no number, a lock for
-// instance, is rejected.
-func (im *importing) fromRedis(ctx context.Context, r *Raiser) error {
-	redis.SetLogger(&logging.VoidLogger{}) // each call has its error
-	rdb := redis.NewClient(&redis.Options{
-		Addr: im.redis, DB: im.db, Username: im.user, Password: os.Getenv("REDIS_PASSWORD"),
-		DialTimeout: im.Timeout, ReadTimeout: im.Timeout + raiserPatience,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
-	defer rdb.Close()
-	size, err := rdb.DBSize(ctx).Result()
-	if err != nil {
-		return fmt.Errorf("the Redis server at %s did not answer: %w: check --redis, --db, --user and REDIS_PASSWORD", im.redis, err)
-	}
-	if im.pattern == "*" {
-		r.Total = uint64(size)
-	}
-	for cursor := uint64(0); ; {
-		keys, next, err := rdb.ScanType(ctx, cursor, im.pattern, scanCount, "string").Result()
-		if err != nil {
-			return fmt.Errorf("reading the keys of %s: %w", im.redis, err)
-		}
-		if len(keys) > 0 {
-			values, err := rdb.MGet(ctx, keys...).Result()
-			if err != nil {
-				return fmt.Errorf("reading the counters of %s: %w", im.redis, err)
-			}
-			for i, v := range values {
-				if v == nil {
-					continue // it is gone by now
-				}
-				if err := im.add(ctx, r, im.redis, keys[i], fmt.Sprint(v)); err != nil {
-					return err
-				}
-			}
-		}
-		if cursor = next; cursor == 0 {
-			return nil
-		}
-	}
 }

@@ -81,7 +81,7 @@ func (r *Raiser) send(ctx context.Context) error {
 	select {
 	case r.slots <- struct{}{}:
 	case <-ctx.Done():
-		return errors.New("interrupted: what was raised stays so: run it again to go on")
+		return errors.New("interrupted: run the command again to finish")
 	}
 	if err := r.failure(); err != nil {
 		<-r.slots
@@ -147,6 +147,9 @@ func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Adva
 	out := make([]client.Advanced, len(batch))
 	for i, k := range readings {
 		out[i] = client.Advanced{Key: k.Key, Before: k.Current, Current: max(k.Current, batch[i].To), Err: k.Err}
+		if batch[i].IfNone && k.Exists() {
+			out[i].Current = k.Current
+		}
 	}
 	return out, nil
 }
@@ -163,7 +166,7 @@ func (r *Raiser) rejectedLocked(format string, args ...any) {
 	case r.Rejected <= saidMax:
 		cli.Print(r.App.Err, fmt.Errorf("rejected: "+format, args...))
 	case r.Rejected == saidMax+1:
-		cli.Print(r.App.Err, errors.New("rejected: more, which are only counted"))
+		cli.Print(r.App.Err, errors.New("further rejections are counted but not listed"))
 	}
 }
 

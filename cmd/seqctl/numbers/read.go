@@ -47,9 +47,9 @@ func missingNote(d *answers.Difference) string {
 	case d.Ahead != 0:
 		return fmt.Sprintf("ahead by %d: such numbers were never issued", d.Ahead)
 	case d.InHoles > 0:
-		return fmt.Sprintf("%d of them in declared holes: most were never issued", d.InHoles)
+		return fmt.Sprintf("%d of them in gaps: most were never issued", d.InHoles)
 	case d.InHoles < 0:
-		return "the stores could not say how many of them are in declared holes"
+		return "the stores could not say how many of them are in gaps"
 	}
 	return ""
 }
@@ -57,7 +57,7 @@ func missingNote(d *answers.Difference) string {
 func DiffCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "diff KEY=LAST…",
-		Short: "Tell how far behind a client is that has everything up to LAST",
+		Short: "Show how many numbers were issued after LAST",
 		Example: `  seqctl diff 42=100
   seqctl diff 42=100 43=7 --output json
   seqctl --space conv diff si_1001_1002=57`,
@@ -104,7 +104,7 @@ func DiffCommand(a *app.App) *cobra.Command {
 func GapsCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "gaps KEY",
-		Short: "List the declared holes of a key, bounds inclusive",
+		Short: "List the gaps of a key, bounds inclusive",
 		Example: `  seqctl gaps 42
   seqctl --space conv gaps si_1001_1002 --output json`,
 		Args: app.OneKey,
@@ -122,7 +122,7 @@ func GapsCommand(a *app.App) *cobra.Command {
 				switch {
 				case a.AsJSON(j):
 				case len(gaps) == 0:
-					fmt.Fprintf(&a.Out, "key %s has no declared holes\n", app.KeyText(j.Key))
+					fmt.Fprintf(&a.Out, "key %s has no gaps\n", app.KeyText(j.Key))
 				default:
 					a.PrintTable(t)
 				}
@@ -135,7 +135,7 @@ func GapsCommand(a *app.App) *cobra.Command {
 func RouteCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "route KEY",
-		Short: "Tell who serves a key",
+		Short: "Show which node serves a key",
 		Example: `  seqctl route 42
   seqctl --space conv route si_1001_1002 --output json`,
 		Args: app.OneKey,
@@ -150,7 +150,7 @@ func RouteCommand(a *app.App) *cobra.Command {
 					return nil
 				}
 				t := app.NewTable("KEY", "SET", ">SECTION", ">EPOCH", "OWNER", "ADDR", ">VERSION")
-				t.Row(app.KeyText(j.Key), j.Set, j.Section, j.Epoch, a.BadIf(j.Owner == "", app.OrText(j.Owner, "nobody")), j.Addr, j.Version)
+				t.Row(app.KeyText(j.Key), j.Set, j.Section, j.Epoch, a.BadIf(j.Owner == "", app.OrText(j.Owner, "none")), j.Addr, j.Version)
 				a.PrintTable(t)
 				return nil
 			})

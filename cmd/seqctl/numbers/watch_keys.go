@@ -26,13 +26,13 @@ func WatchKeysCommand(a *app.App) *cobra.Command {
 	json := false
 	c := &cobra.Command{
 		Use:   "watch-keys KEY…",
-		Short: "Print the last number of each key, and then each time that it has grown, until interrupted",
-		Long: `Print the last number of each key, and then each time that it has grown, until
-interrupted, one a line. Values that come within some milliseconds of each other
-are told as one, the newest. Keys are followed to other owners. Nothing is
-allocated, and an output that is not read holds up nobody: what it missed is
-marked, and the next line has the newest. A key that cannot be watched for some
-seconds is told on stderr, and goes on being tried.`,
+		Short: "Print the last number of each key whenever it changes, until interrupted",
+		Long: `Print the last number of each key whenever it changes, until interrupted.
+
+Changes within a few milliseconds are coalesced into the newest value. The watch follows
+keys to new owners and allocates nothing. A slow reader does not block the server: the
+next line has the newest value and notes that some were missed. A key that cannot be
+watched for several seconds is reported on stderr and retried.`,
 		Example: `  seqctl watch-keys 42
   seqctl --space conv watch-keys si_1001_1002 sg_7
   seqctl watch-keys 1 2 3 --json

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -79,7 +80,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		}
 		err := backup.File(path, func(w io.Writer) error {
 			return operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-				return fetchBackup(ctx, conn, w)
+				return backupstream.Fetch(ctx, conn, w)
 			})
 		})
 		if err != nil {
@@ -90,34 +91,6 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		}
 	}
 	return nil
-}
-
-// fetchBackup writes what a leader sends. A refusal comes before anything else.
-func fetchBackup(ctx context.Context, conn *rpc.AdminConn, w io.Writer) (*seqpb.Refusal, error) {
-	s, err := conn.Backup(ctx, &seqpb.BackupRequest{})
-	if err != nil {
-		return nil, err
-	}
-	defer s.Close()
-	for begun := false; ; begun = true {
-		chunk, err := s.Recv()
-		if begun && err != nil && !errors.Is(err, io.EOF) {
-			return nil, errors.New(err.Error()) // what was written is there: this is not for another store to go on with
-		}
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil, errors.New("the leader stopped in the middle: try again")
-		case err != nil:
-			return nil, err
-		case chunk.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE:
-			return chunk.Refusal, nil
-		case chunk.Done:
-			return nil, nil
-		}
-		if _, err := w.Write(chunk.Data); err != nil {
-			return nil, err
-		}
-	}
 }
 
 // backedUp reads a new file once more, as a restore would.

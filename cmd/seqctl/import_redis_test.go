@@ -1,0 +1,205 @@
+package main
+
+import (
+	"fmt"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func startImportTarget(t *testing.T) cluster.Endpoints {
+	return cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", Alloc: func(a *node.AllocConfig) {
+		a.RedisDatabases = map[int][]string{3: {"uid", "conv"}}
+	}}).Endpoints()
+}
+
+// redisReply runs a command and returns its reply, or its error, as text.
+func redisReply(t *testing.T, addr string, db int, command string) string {
+	c := redis.NewClient(&redis.Options{Addr: addr, DB: db, ReadTimeout: time.Minute})
+	defer c.Close()
+	var args []any
+	for _, arg := range strings.Fields(command) {
+		args = append(args, arg)
+	}
+	reply, err := c.Do(t.Context(), args...).Result()
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint(reply)
+}
+
+func expectReply(t *testing.T, addr string, db int, command, want string) {
+	t.Helper()
+	if got := redisReply(t, addr, db, command); got != want {
+		t.Fatalf("%.80q: got %q, want %q", command, got, want)
+	}
+}
+
+func awaitReply(t *testing.T, addr, command, phrase string) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(redisReply(t, addr, 0, command), phrase); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("%s at %s never returned %q", command, addr, phrase)
+		}
+	}
+}
+
+func unusedPort(t *testing.T) string {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	return fmt.Sprint(ln.Addr().(*net.TCPAddr).Port)
+}
+
+func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1) }
+
+func TestImportFromRedisMatchesTheRedisPort(t *testing.T) {
+	t.Parallel()
+	old := redistest.Start(t).Addr
+	to := startImportTarget(t)
+	command := "import --redis redis://" + old
+
+	t.Run("database numbers", func(t *testing.T) {
+		for _, db := range []int{1, 3, 5} {
+			expectReply(t, old, db, fmt.Sprintf("SET 100%d 57", db), "OK")
+		}
+		expectRun(t, to.RPC, "", command, 1, "0 keys match", "--db 1, --db 3, --db 5")
+		expectRun(t, to.RPC, "", command+"/1 --db 3", 2, "contradicts")
+		expectRun(t, to.RPC, "", command+"/1 --space uid", 1, "would restart", "--ignore-db")
+		expectRun(t, to.RPC, "", command+"/5", 1, "redis_databases")
+		expectRun(t, to.RPC, "", command+" --db 1", 0)
+		expectRun(t, to.RPC, "", command+"/3", 0)
+		expectRun(t, to.RPC, "", command+"/5 --ignore-db", 0)
+		expectReply(t, to.Redis, 1, "INCR 1001", "58")
+		expectReply(t, to.Redis, 3, "INCR 1003", "58")
+		expectReply(t, to.Redis, 0, "INCR 1005", "58")
+	})
+
+	t.Run("any key and hash fields, in and out again", func(t *testing.T) {
+		keys := []string{"42", "13800000000", "\xac\xed\x00k", strings.Repeat("k", 1024)}
+		expectReply(t, old, 0, "MSET zero 0 "+strings.Join(keys, " 57 ")+" 57", "OK")
+		fields := ""
+		for i := range 2500 {
+			fields += fmt.Sprintf(" f%d %d", i, i)
+		}
+		expectReply(t, old, 0, "HSET h"+fields, "2500")
+		expectReply(t, old, 0, "LPUSH queue 1", "1")
+		expectRun(t, to.RPC, "", command, 1, "skipped 1: type hash (pass --hashes", "skipped 1: type list", "2 rejected")
+		expectRun(t, to.RPC, "", command+" --pattern h --hash-field f7", 0, "1 raised")
+		expectReply(t, to.Redis, 0, "HGET h f7", "7")
+		expectRun(t, to.RPC, "", command+" --pattern h --hashes", 0, "2498 raised")
+
+		next := startImportTarget(t)
+		list := "key,field\nh,f2499\nzero\n" + strings.Join(keys, ",\n") + ",\n"
+		file := expectRun(t, to.RPC, list, "export --db 0 --keys - --key-column key --encoding binary", 0, "key,field,number\nh,f2499,2499\nzero,,0\n")
+		expectRun(t, next.RPC, file, "import - --db 0 --encoding binary", 0)
+		for _, addr := range []string{to.Redis, next.Redis} {
+			for _, key := range keys {
+				expectReply(t, addr, 0, "INCR "+key, "58")
+			}
+			expectReply(t, addr, 0, "HINCRBY h f2499 1", "2500")
+			expectReply(t, addr, 0, "GET zero", "0")
+		}
+	})
+
+	t.Run("OpenIM", func(t *testing.T) {
+		const recipe = " --space conv --hash-field CURR --strip-prefix MALLOC_SEQ:"
+		expectReply(t, old, 0, "HSET MALLOC_SEQ:si_1_2 CURR 7 LAST 51", "2")
+		expectRun(t, to.RPC, "", command+recipe, 0, "1 raised")
+		expectReply(t, old, 0, "HSET MALLOC_SEQ:sg_9 LOCK 1", "1")
+		expectRun(t, to.RPC, "", command+recipe, 1, "hash without that field")
+		expectRun(t, to.RPC, "conversation_id,max_seq\nsi_1_2,51\nsg_9,101\n", "--space conv import - --if-missing", 0)
+		expectReply(t, to.Redis, 0, "MGET si_1_2 sg_9", "[7 101]")
+	})
+}
+
+func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
+	t.Parallel()
+	dir, port := t.TempDir()+"/pki", unusedPort(t)
+	to := startImportTarget(t)
+	expectRun(t, to.RPC, "", "certs init "+dir+" --cluster old", 0)
+	expectRun(t, to.RPC, "", "certs node r 127.0.0.1 --dir "+dir, 0)
+	old := redistest.Start(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-ca-cert-file", dir+"/ca.crt").Addr
+	expectReply(t, old, 0, "ACL SETUSER reader on >s3cret ~* +@read", "OK")
+	expectReply(t, old, 0, "SET a 57", "OK")
+	command := "import --redis rediss://reader:s3cret@127.0.0.1:" + port
+	expectRun(t, to.RPC, "", command, 1, "certificate")
+	out := expectRun(t, to.RPC, "", command+fmt.Sprintf(" --redis-ca %s/ca.crt --redis-cert %[1]s/r.crt --redis-key %[1]s/r.key", dir), 0)
+	expectReply(t, to.Redis, 0, "INCR a", "58")
+	if _, _, errs := ctl(to.RPC, strings.Fields(command+"x")...); strings.Contains(out+errs, "s3cret") {
+		t.Errorf("the password was printed: %s%s", out, errs)
+	}
+}
+
+func TestImportFromRedisReplicaAndSentinel(t *testing.T) {
+	t.Parallel()
+	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr
+	port := unusedPort(t)
+	config := fmt.Sprintf("bind 127.0.0.1\nport %s\nsentinel monitor chat %s 1\n", port, hostAndPort(primary.Addr))
+	process := exec.CommandContext(t.Context(), "redis-server", write(t, "sentinel.conf", config), "--sentinel")
+	if err := process.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { process.Wait() })
+	sentinel := "127.0.0.1:" + port
+	expectReply(t, replica, 0, "REPLICAOF "+hostAndPort(primary.Addr), "OK")
+	to := startImportTarget(t)
+	awaitReply(t, sentinel, "PING", "PONG")
+	awaitReply(t, replica, "INFO", "master_link_status:up")
+
+	for i, source := range []string{sentinel, sentinel + " --sentinel-master chat", replica} {
+		expectReply(t, primary.Addr, 3, "INCR a", fmt.Sprint(i+1))
+		expectRun(t, to.RPC, "", "import --db 3 --redis "+source, 0, "Redis at "+primary.Addr)
+		expectReply(t, to.Redis, 3, "GET a", fmt.Sprint(i+1))
+	}
+	expectRun(t, to.RPC, "", "import --sentinel-master other --redis "+sentinel, 1, `monitors ["chat"]`)
+	primary.Kill()
+	expectRun(t, to.RPC, "", "import --db 3 --redis "+replica, 1, "may be stale", "nothing was imported")
+}
+
+func TestImportFromRedisCluster(t *testing.T) {
+	t.Parallel()
+	var nodes []*redistest.Server
+	for _, slots := range []string{"0 5000", "5001 11000", "11001 16383"} {
+		bus := unusedPort(t)
+		n := redistest.Start(t, "--cluster-enabled", "yes", "--cluster-port", bus)
+		expectReply(t, n.Addr, 0, "CLUSTER ADDSLOTSRANGE "+slots, "OK")
+		for _, other := range nodes {
+			expectReply(t, other.Addr, 0, "CLUSTER MEET "+hostAndPort(n.Addr)+" "+bus, "OK")
+		}
+		nodes = append(nodes, n)
+	}
+	to := startImportTarget(t)
+	for _, n := range nodes {
+		awaitReply(t, n.Addr, "CLUSTER INFO", "cluster_state:ok")
+	}
+	seed := nodes[0].Addr
+	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed}})
+	defer c.Close()
+	for i := range 30 {
+		if err := c.Set(t.Context(), fmt.Sprint("seq:", i), i+1, 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range nodes {
+		expectRun(t, to.RPC, "", "import --redis "+n.Addr, 0, "3 primaries", "30 counters")
+	}
+	for i := range 30 {
+		expectReply(t, to.Redis, 0, fmt.Sprint("INCR seq:", i), fmt.Sprint(i+2))
+	}
+	expectReply(t, seed, 0, "CLUSTER SETSLOT 1 MIGRATING "+redisReply(t, nodes[1].Addr, 0, "CLUSTER MYID"), "OK")
+	expectRun(t, to.RPC, "", "import --redis "+nodes[2].Addr, 1, "resharding")
+	expectReply(t, seed, 0, "CLUSTER SETSLOT 1 STABLE", "OK")
+	nodes[2].Kill()
+	expectRun(t, to.RPC, "", "import --redis "+seed, 1, nodes[2].Addr, "nothing was imported")
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// expectRun checks the exit status and that the output has every phrase. It returns standard output.
+func expectRun(t *testing.T, server, stdin, args string, status int, phrases ...string) string {
+	t.Helper()
+	var out, errs strings.Builder
+	code := runUntil(t.Context(), strings.Fields("--timeout 30s --server "+server+" "+args), strings.NewReader(stdin), &out, &errs)
+	if code != status {
+		t.Fatalf("%s: exit %d, want %d\n%.2000s%s", args, code, status, &out, &errs)
+	}
+	for _, phrase := range phrases {
+		if !strings.Contains(out.String()+errs.String(), phrase) {
+			t.Errorf("%s: want %q in\n%.2000s%s", args, phrase, &out, &errs)
+		}
+	}
+	return out.String()
+}
+
+func TestImportOfFiles(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	expectCurrent := func(key string, want int) {
+		t.Helper()
+		expectRun(t, server, "", "--space conv --output json current "+key, 0, fmt.Sprintf(`"current":%d}`, want))
+	}
+
+	expectRun(t, server, strings.Repeat("a,5\n", 5000)+"b,1.200\n", "import -", 1, "line 5001", "--decimal-mark", "nothing was imported")
+	expectRun(t, server, "", "import -", 1, "no data rows")
+	expectRun(t, server, "a,5", "import - --strip-prefix x", 2, "does not apply")
+	expectRun(t, server, "a,5", "import - --dry-run", 0, "1 would be raised")
+	expectCurrent("a", 0)
+
+	expectRun(t, server, "June\n\nmax_seq;id\n9;a\n57;a\n8;a\n0;zero\n3;42\n", "import -", 0,
+		"semicolon-separated, header on line 3", `keys in column 2 "id"`, `title on line 1: "June"`, `"a" = 57`, "1 for space uid")
+	expectRun(t, server, "", "--space conv --output json diff a=50", 0, `"current":57,"missing":7`)
+	expectRun(t, server, "", "--space conv --output json gaps a", 0, `"gaps":[]`)
+
+	expectRun(t, server, "b,1\nb,2\n", "import - --if-missing", 1, "both 1 and 2")
+	expectRun(t, server, "a,100\nzero,50\nb,100\n", "import - --if-missing --dry-run", 0, "1 would be raised, 2 unchanged")
+	expectRun(t, server, "a,100\nzero,50\nb,100\n", "import - --if-missing", 0, "1 raised, 2 unchanged")
+	expectCurrent("a", 57)
+	expectCurrent("b", 100)
+
+	expectRun(t, server, "43,5", "import - --db 1", 0, "1 for space uid", "set redis_databases to 1=uid+conv")
+	expectRun(t, server, "43,5", "import - --db 1 --redis-databases=", 0, "1 for space conv")
+}
+
+func TestExportedKeysContinueExactlyInANewCluster(t *testing.T) {
+	t.Parallel()
+	start := func(sets int) (string, *client.Client) {
+		spaces := terms.DefaultSpaces()
+		spaces = append(spaces, terms.Space{ID: spaces[1].ID + 1, Name: "member", Kind: terms.KindUID, MaxUID: 1<<64 - 1})
+		server := cluster.StartFor(t, cluster.Options{Sets: sets, Stores: 1, Allocs: 1, Spaces: spaces}).Endpoints().RPC
+		cl, err := client.Dial(t.Context(), []string{server})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { cl.Close() })
+		return server, cl
+	}
+	source, from := start(2)
+	target, to := start(1)
+	expectRun(t, source, "", "export", 1, "no counter")
+
+	var requests []client.Request
+	add := func(key client.Key) {
+		requests = append(requests, client.Request{Key: key, N: int64(len(requests) + 1)})
+	}
+	for uid := range uint64(2100) {
+		add(client.UID(uid))
+	}
+	add(client.In("member", "18446744073709551615"))
+	add(client.In("member", "7159999999999999999"))
+	list := ""
+	for _, name := range []string{"key", "key,number", "a,b", `"q"`, " a ", "a\nb", "a\r\nb", "42", "42.0", "1.2E+15", "007", "=1+1", "'=1+1", "@me", "-5", "NULL", "群"} {
+		add(client.Name("conv", name))
+		list += `"` + strings.ReplaceAll(name, `"`, `""`) + "\"\n"
+	}
+	allocate := func(cl *client.Client) []client.Result {
+		results, err := cl.AllocMany(t.Context(), requests)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return results
+	}
+	allocate(from)
+	expectRun(t, source, "", "set move --from s1 --to s2 --range 0-1024 --yes", 0)
+	last := allocate(from) // the stores now hold only reserved ranges
+	expectRun(t, source, "9999,0\nzero,0\n", "import -", 0)
+
+	expectRun(t, source, "", "--space conv export", 2, "--keys")
+	expectRun(t, source, "user_id\n1\n", "--space uid export --keys - --output json", 0, `{"key":"1","number":4}`)
+	expectRun(t, source, "1\nx\n", "--space uid export --keys -", 1, "line 2")
+	for _, c := range []struct{ space, flags, phrase string }{
+		{"uid", "", "\n9999,0\n"}, {"member", "", "key,number\n"}, {"conv", "--keys -", `left out 1 keys that have no counter, such as "unused"`},
+	} {
+		export := "export --space " + c.space + " " + c.flags
+		file := expectRun(t, source, list+"zero\nunused\n", export, 0, c.phrase)
+		if c.space == "member" {
+			expectRun(t, target, file, "import -", 1, "--space")
+		}
+		expectRun(t, target, file, "import - --space "+c.space, 0)
+		expectRun(t, target, file, "import - --space "+c.space, 0, " 0 raised")
+		expectRun(t, target, list+"zero\nunused\n", export, 0, file)
+	}
+	for i, r := range allocate(to) {
+		if r.First != last[i].Last()+1 || r.Discontinuity != nil {
+			t.Fatalf("%q continues at %d after %d, gap %v", r.Key, r.First, last[i].Last(), r.Discontinuity)
+		}
+	}
+}

@@ -1,0 +1,178 @@
+package redisscan
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+)
+
+// scanCount is how many keys or fields Redis examines for one reply.
+const scanCount = 2000
+
+// Selection says which counters to read.
+type Selection struct {
+	Pattern string
+	// Hashes reads all fields of hashes, besides strings. HashField reads only that field, and no strings.
+	Hashes    bool
+	HashField string
+}
+
+// Scan calls visit at least once for each selected counter, and with Row.Err for each matching
+// key that it skips. It returns a description of what it read. Finding no key is an error.
+func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.Row) error) (string, error) {
+	before, err := s.discover(ctx)
+	if err != nil {
+		return "", err
+	}
+	sc := scanner{Selection: sel, visit: visit, skipped: map[string]int{}}
+	var otherDBs []string
+	for _, addr := range before.primaries {
+		info, err := s.info(ctx, addr)
+		if err != nil {
+			return "", err
+		}
+		if isReplica(info) {
+			return "", fmt.Errorf("%s is a replica that may be stale: import from the primary", addr)
+		}
+		for _, name := range slices.Sorted(maps.Keys(info)) {
+			if n, ok := strings.CutPrefix(name, "db"); ok && strings.HasPrefix(info[name], "keys=") && n != strconv.Itoa(s.Options.DB) {
+				otherDBs = append(otherDBs, "--db "+n)
+			}
+		}
+		sc.client = s.dial(addr, s.Options.DB)
+		if err := errors.Join(sc.scan(ctx), sc.client.Close()); err != nil {
+			return "", fmt.Errorf("reading %s: %w", addr, err)
+		}
+	}
+	after, err := s.discover(ctx)
+	if err != nil {
+		return "", err
+	}
+	if !slices.Equal(before.primaries, after.primaries) || !slices.Equal(before.slots, after.slots) {
+		return "", errors.New("a Redis failover or resharding happened during the scan: run the import again")
+	}
+	text := fmt.Sprintf("%s, database %d: %d keys match %q", before.description, s.Options.DB, sc.matched, sel.Pattern)
+	if otherDBs != nil {
+		text += "; other databases have keys: " + strings.Join(otherDBs, ", ")
+	}
+	if sc.matched == 0 {
+		return "", fmt.Errorf("%s: check --pattern and --db", text)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(sc.skipped)) {
+		text += fmt.Sprintf("\nskipped %d: %s", sc.skipped[reason], reason)
+	}
+	return text, nil
+}
+
+type scanner struct {
+	Selection
+	client  *redis.Client
+	visit   func(counterfile.Row) error
+	matched int
+	// skipped counts by reason.
+	skipped map[string]int
+}
+
+func (s *scanner) scan(ctx context.Context) error {
+	for cursor := uint64(0); ; {
+		keys, next, err := s.client.Scan(ctx, cursor, s.Pattern, scanCount).Result()
+		if err == nil {
+			err = s.read(ctx, keys)
+		}
+		if cursor = next; err != nil || cursor == 0 {
+			return err
+		}
+	}
+}
+
+// read pipelines single-key commands, because a cluster refuses MGET across slots.
+func (s *scanner) read(ctx context.Context, keys []string) error {
+	const longestValue = 40 // enough to tell that a cached document is no counter
+	s.matched += len(keys)
+	pipe := s.client.Pipeline()
+	types := make([]*redis.StatusCmd, len(keys))
+	for i, key := range keys {
+		types[i] = pipe.Type(ctx, key)
+	}
+	if _, err := pipe.Exec(ctx); err != nil {
+		return err
+	}
+	values := make([]redis.Cmder, len(keys))
+	for i, key := range keys {
+		switch kind := types[i].Val(); {
+		case kind == "string" && s.HashField == "":
+			values[i] = pipe.GetRange(ctx, key, 0, longestValue)
+		case kind == "hash" && s.HashField != "":
+			values[i] = pipe.HGet(ctx, key, s.HashField)
+		case kind == "hash" && s.Hashes:
+			values[i] = pipe.HScan(ctx, key, 0, "", scanCount)
+		}
+	}
+	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
+		return err
+	}
+	for i, key := range keys {
+		if err := s.report(ctx, key, types[i].Val(), values[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *scanner) report(ctx context.Context, key, kind string, value redis.Cmder) error {
+	row := counterfile.Row{Key: key, Field: s.HashField, IsField: s.HashField != ""}
+	switch cmd := value.(type) {
+	case *redis.ScanCmd:
+		return s.fields(ctx, key, cmd)
+	case *redis.StringCmd:
+		text, err := cmd.Result()
+		if errors.Is(err, redis.Nil) {
+			return s.skip(row, "hash without that field")
+		} else if err != nil {
+			return err
+		}
+		return s.counter(row, text)
+	}
+	switch kind {
+	case "none":
+		return s.skip(row, "expired or deleted during the scan")
+	case "hash":
+		return s.skip(row, "type hash (pass --hashes or --hash-field)")
+	}
+	return s.skip(row, "type "+kind)
+}
+
+func (s *scanner) fields(ctx context.Context, key string, page *redis.ScanCmd) error {
+	for {
+		pairs, cursor, err := page.Result()
+		for i := 0; err == nil && i+1 < len(pairs); i += 2 {
+			err = s.counter(counterfile.Row{Key: key, Field: pairs[i], IsField: true}, pairs[i+1])
+		}
+		if err != nil || cursor == 0 {
+			return err
+		}
+		page = s.client.HScan(ctx, key, cursor, "", scanCount)
+	}
+}
+
+func (s *scanner) counter(row counterfile.Row, value string) (err error) {
+	value = strings.TrimSpace(value)
+	if row.Number, err = strconv.ParseInt(value, 10, 64); err != nil || row.Number < 0 {
+		return s.skip(row, "value is not a non-negative integer")
+	}
+	return s.visit(row)
+}
+
+func (s *scanner) skip(row counterfile.Row, reason string) error {
+	s.skipped[reason]++
+	row.Err = errors.New(reason)
+	return s.visit(row)
+}

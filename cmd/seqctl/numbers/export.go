@@ -1,0 +1,209 @@
+package numbers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+)
+
+type exportJSON struct {
+	Key    string  `json:"key"`
+	Field  *string `json:"field,omitempty"`
+	Number int64   `json:"number"`
+}
+
+// exporting reads each number from the key's owner: the stores know only the end of its reserved range.
+type exporting struct {
+	*app.App
+	list string
+	file counterfile.Options
+	keys keyMap
+
+	client *client.Client
+	csv    *counterfile.Writer
+	// rows and batch are the pending rows and their counters.
+	rows  []counterfile.Row
+	batch []client.Key
+
+	exported, missing int
+	missingSamples    []string
+}
+
+// ExportCommand returns seqctl export.
+func ExportCommand(a *app.App) *cobra.Command {
+	ex := &exporting{App: a, file: counterfile.Options{KeysOnly: true}}
+	c := &cobra.Command{
+		Use:   "export [--keys FILE]",
+		Short: "Write counters as CSV that import reads",
+		Long: `Write the last issued numbers to standard output, as key,number CSV that import reads.
+Stop the writers first, and import with the same --space or --db.
+
+Without --keys, all uids of --space are exported, which needs the admin role. Names are
+stored as fingerprints, so they need --keys: one key per line, or a table with
+--key-column. A table with the header key,field lists fields of Redis hashes.
+Keys that were never used are reported and left out.`,
+		Example: `  seqctl export > uids.csv
+  seqctl --space conv export --keys conversations.txt > conversations.csv
+  seqctl export --db 0 --keys hash-fields.csv --key-column key > hashes.csv`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return ex.run(c) },
+	}
+	c.Flags().StringVar(&ex.list, "keys", "", `file that lists the keys to export ("-" is standard input)`)
+	declareKeyFileFlags(c.Flags(), &ex.file)
+	ex.keys.declare(c.Flags())
+	return c
+}
+
+func (ex *exporting) run(c *cobra.Command) (err error) {
+	ctx, fs := c.Context(), c.Flags()
+	if err := ex.file.Check(); err != nil {
+		return cli.Usage(err)
+	}
+	if fs.Changed("db") && fs.Changed("space") {
+		return cli.Usagef("pass either --space or --db")
+	}
+	if ex.client, err = dial(ctx, ex.App); err != nil {
+		return err
+	}
+	defer ex.client.Close()
+	if err := ex.keys.resolve(ctx, ex.App, fs, ex.client.Routes(), fs.Changed("db")); err != nil {
+		return err
+	}
+	switch {
+	case fs.Changed("keys"):
+		err = ex.addListed(c)
+	case ex.keys.target.UIDs == nil:
+		return cli.Usagef("space %s stores only fingerprints of its names: list the names with --keys FILE", ex.keys.target.Names.Name)
+	default:
+		err = ex.addUIDs(ctx)
+	}
+	if err == nil {
+		err = ex.flush(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("the export is incomplete: %w", app.OneLine(err))
+	}
+	if ex.missing > 0 {
+		warn(ex.App, "left out %d keys that have no counter, such as %s", ex.missing, strings.Join(ex.missingSamples, ", "))
+	}
+	if ex.exported == 0 {
+		return errors.New("no counter was found: check --space and --db, and pass --key-column if the key list is a table")
+	}
+	for _, flag := range []string{"space", "db"} {
+		if fs.Changed(flag) { // the file does not record it
+			fmt.Fprintf(ex.Err, "exported %d counters: import them with --%s %s\n", ex.exported, flag, fs.Lookup(flag).Value)
+		}
+	}
+	return nil
+}
+
+func (ex *exporting) addListed(c *cobra.Command) error {
+	in, err := openInput(c, ex.list)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	r, err := counterfile.NewReader(in, ex.file)
+	if err != nil {
+		return fmt.Errorf("%s: %w", inputName(ex.list), err)
+	}
+	ex.csv = counterfile.NewWriter(&ex.Out, r.HasFields())
+	return r.Each(func(row counterfile.Row) error {
+		key, err := ex.keys.key(row)
+		if err == nil {
+			return ex.add(c.Context(), row, key)
+		}
+		if isListHeader(row) {
+			return nil
+		}
+		return fmt.Errorf("%s: line %d: %w", inputName(ex.list), row.Line, err)
+	})
+}
+
+// isListHeader is asked only about a row without a counter, so a key named "id" is still exported.
+func isListHeader(row counterfile.Row) bool { return row.Line == 1 && counterfile.IsKeyHeader(row.Key) }
+
+func (ex *exporting) addUIDs(ctx context.Context) error {
+	space := ex.keys.target.UIDs.Name
+	found, err := listUIDs(ctx, ex.App, space)
+	if err != nil {
+		return err
+	}
+	if found.others > 0 && !ex.keys.spaceGiven {
+		warn(ex.App, "exporting space %s only: %d keys in other spaces need --space or --keys", space, found.others)
+	}
+	if found.floor > 0 {
+		warn(ex.App, "after a restore, unlisted uids may have issued numbers up to %d: use --keys to include them", found.floor)
+	}
+	ex.csv = counterfile.NewWriter(&ex.Out, false)
+	for _, uid := range found.uids {
+		text := strconv.FormatUint(uid, 10)
+		if err := ex.add(ctx, counterfile.Row{Key: text}, client.In(space, text)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (ex *exporting) add(ctx context.Context, row counterfile.Row, key client.Key) error {
+	if ex.rows, ex.batch = append(ex.rows, row), append(ex.batch, key); len(ex.batch) < raiserBatch {
+		return nil
+	}
+	return ex.flush(ctx)
+}
+
+// flush writes whole rows, so that a failed export does not end in a truncated number.
+func (ex *exporting) flush(ctx context.Context) error {
+	if len(ex.batch) == 0 {
+		return ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(raiserPatience, ex.Timeout))
+	defer cancel()
+	readings, err := ex.client.CurrentMany(ctx, ex.batch)
+	if err != nil {
+		return err
+	}
+	for i, row := range ex.rows {
+		// An unused key is left out: once imported at 0, it could no longer be seeded.
+		if row.Number = readings[i].Current; row.Number > 0 || readings[i].Exists() {
+			if err := ex.write(row); err != nil {
+				return err
+			}
+		} else if row.Line > 0 && !isListHeader(row) {
+			if ex.missing++; ex.missing <= sampleRows {
+				ex.missingSamples = append(ex.missingSamples, rowName(row))
+			}
+		}
+	}
+	ex.rows, ex.batch = ex.rows[:0], ex.batch[:0]
+	if ex.JSON() {
+		return ex.Out.Err
+	}
+	return ex.csv.Flush()
+}
+
+func (ex *exporting) write(row counterfile.Row) error {
+	ex.exported++
+	if !ex.JSON() {
+		return ex.csv.Write(row)
+	}
+	if !utf8.ValidString(row.Key) || !utf8.ValidString(row.Field) {
+		return fmt.Errorf("JSON cannot represent the binary key %s: omit --output json", rowName(row))
+	}
+	j := exportJSON{Key: row.Key, Number: row.Number}
+	if row.IsField {
+		j.Field = &row.Field
+	}
+	ex.AsJSON(j)
+	return nil
+}

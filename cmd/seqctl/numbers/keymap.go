@@ -1,0 +1,130 @@
+package numbers
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// nameSpace is the default space for text keys in files.
+const nameSpace = "conv"
+
+// keyMap finds the counter of a row, in the same way for import and export.
+type keyMap struct {
+	db int
+
+	target rediskey.Database
+	// served is what the Redis port selects for db, if --space overrides it.
+	served *rediskey.Database
+	// larger is a uid space with a higher limit than the default one, if no flag chose the target.
+	larger *terms.Space
+	// spaceGiven allows leading zeros in uids.
+	spaceGiven bool
+}
+
+func (m *keyMap) declare(fs *pflag.FlagSet) {
+	fs.IntVar(&m.db, "db", 0, "Redis database number; keys map to the counters that the Redis port serves after SELECT of it")
+	redisport.DeclareFlag(fs)
+}
+
+// resolve chooses the spaces from --space or, if byDB is set, from the database number.
+func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table, byDB bool) (err error) {
+	if m.spaceGiven = fs.Changed("space"); m.spaceGiven {
+		if _, err := a.KeysOf(t, nil); err != nil {
+			return err
+		}
+		m.target, err = rediskey.Databases{0: {a.Space}}.Select(0, t.Spaces)
+	} else if m.target, err = (rediskey.Databases{0: {client.DefaultSpace, nameSpace}}).Select(0, t.Spaces); err != nil {
+		m.target, err = rediskey.Databases{}.Select(0, t.Spaces)
+	}
+	if err != nil {
+		return err
+	}
+	if byDB {
+		return m.selectDatabase(ctx, a, fs, t)
+	}
+	for i, s := range t.Spaces {
+		if !m.spaceGiven && s.Kind == terms.KindUID && m.target.UIDs != nil && s.MaxUID > m.target.UIDs.MaxUID {
+			m.larger = &t.Spaces[i]
+		}
+	}
+	return nil
+}
+
+func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table) error {
+	if !fs.Changed("redis-databases") && redisport.Addrs(t) == nil {
+		if m.db != 0 {
+			warn(a, "no node has a Redis port; before you enable one, set redis_databases to %d=%s", m.db, spacesOf(m.target))
+		}
+		return nil
+	}
+	dbs, err := redisport.Databases(ctx, a, fs, t, m.db)
+	if err != nil {
+		return err
+	}
+	served, err := dbs.Select(m.db, t.Spaces)
+	switch {
+	case err != nil && m.spaceGiven:
+		warn(a, "the Redis port refuses SELECT %d; to serve it, set redis_databases to %[1]d=%s", m.db, a.Space)
+	case err != nil:
+		return fmt.Errorf("the Redis port refuses SELECT %d: %w; for SDK clients, pass --space or import with --ignore-db", m.db, err)
+	case m.spaceGiven:
+		m.served = &served
+	case served != m.target:
+		warn(a, "database %d maps to %s instead of %s: SDK clients must use the same space", m.db, spacesOf(served), spacesOf(m.target))
+		m.target = served
+	}
+	return nil
+}
+
+// spacesOf names a database's spaces as redis_databases does.
+func spacesOf(db rediskey.Database) string {
+	if db.UIDs != nil && db.Names != nil {
+		return db.UIDs.Name + "+" + db.Names.Name
+	}
+	return cmp.Or(db.UIDs, db.Names).Name
+}
+
+func counterIn(db rediskey.Database, row counterfile.Row) (rediskey.Counter, error) {
+	if row.IsField {
+		return db.Field([]byte(row.Key), []byte(row.Field))
+	}
+	return db.Key([]byte(row.Key))
+}
+
+func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
+	if row.Err != nil {
+		return client.Key{}, row.Err
+	}
+	if uids := m.target.UIDs; m.spaceGiven && uids != nil && !row.IsField {
+		_, err := uids.Parse(row.Key)
+		return client.In(uids.Name, row.Key), err
+	}
+	c, err := counterIn(m.target, row)
+	if err != nil {
+		return client.Key{}, err
+	}
+	if _, decimal := rediskey.Decimal(c.Text); decimal && m.larger != nil && c.Space == m.target.Names {
+		return client.Key{}, fmt.Errorf("key %s may be a name or a uid of space %s: pass --space, or --db 0 for Redis keys", row.Key, m.larger.Name)
+	}
+	return client.In(c.Space.Name, string(c.Text)), nil
+}
+
+// servedElsewhere returns the space in which the Redis port counts a row, if that is not the key's.
+func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
+	if m.served != nil {
+		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {
+			return c.Space.Name
+		}
+	}
+	return ""
+}
