@@ -2,7 +2,7 @@
 // Sequences has the methods of OpenIM's database.SeqConversation, and those of its
 // cache.SeqConversationCache that need none of its types. Use it as the latter, in
 // place of OpenIM's Redis cache. Beneath that cache Redis would go on giving out the
-// numbers. The guide "In a chat system" shows the wiring.
+// numbers. docs/use/openim.md shows the wiring.
 //
 // The numbers are this cluster's. A conversation's min_seq is none of them: it says
 // from where on readers may see messages, and can be set to anything at any time, which
@@ -23,8 +23,9 @@ type Sequences struct {
 	mins   MinSeqs
 }
 
-// MinSeqs keeps from where on each conversation can be read: OpenIM's
-// mgo.NewSeqConversationMongo does, with what it has already.
+// MinSeqs stores the lowest readable number of each conversation. Pass OpenIM's
+// redis.NewSeqConversationCacheRedis: its min_seq cache is shared by all OpenIM services, so a
+// change invalidates it everywhere. Its MongoDB store also works, at one query per read.
 type MinSeqs interface {
 	GetMinSeq(ctx context.Context, conversationID string) (int64, error)
 	SetMinSeq(ctx context.Context, conversationID string, seq int64) error
@@ -72,8 +73,12 @@ func (s *Sequences) GetMaxSeqs(ctx context.Context, conversationIDs []string) (m
 
 // SetMaxSeq has a conversation go on after seq, for one that comes from elsewhere. It
 // never takes numbers back: one that is further stays where it is, without an error.
+// The numbers up to seq count as issued, not as a gap.
 func (s *Sequences) SetMaxSeq(ctx context.Context, conversationID string, seq int64) error {
-	_, err := s.client.Advance(ctx, client.Name(s.space, conversationID), seq)
+	results, err := s.client.AdvanceMany(ctx, []client.Target{{Key: client.Name(s.space, conversationID), To: seq, Issued: true}})
+	if len(results) == 1 {
+		return results[0].Err
+	}
 	return err
 }
 
@@ -87,8 +92,14 @@ func (s *Sequences) SetMinSeq(ctx context.Context, conversationID string, seq in
 	return s.mins.SetMinSeq(ctx, conversationID, seq)
 }
 
-// SetMinSeqs sets each by itself. After an error some are set; it can be repeated.
+// SetMinSeqs uses the method of that name if MinSeqs has one, and otherwise sets each in turn.
+// After an error some are set; it can be repeated.
 func (s *Sequences) SetMinSeqs(ctx context.Context, seqs map[string]int64) error {
+	if batch, ok := s.mins.(interface {
+		SetMinSeqs(context.Context, map[string]int64) error
+	}); ok {
+		return batch.SetMinSeqs(ctx, seqs)
+	}
 	for id, seq := range seqs {
 		if err := s.mins.SetMinSeq(ctx, id, seq); err != nil {
 			return err

@@ -135,3 +135,36 @@ func TestAFailureIsNoNumber(t *testing.T) {
 		}
 	})
 }
+
+// batchingCache has SetMinSeqs, like OpenIM's Redis cache.
+type batchingCache struct {
+	mongo
+	batches int
+}
+
+func (c *batchingCache) SetMinSeqs(_ context.Context, seqs map[string]int64) error {
+	c.batches++
+	maps.Copy(c.mongo, seqs)
+	return nil
+}
+
+func TestMinSeqsGoToTheCacheInOneBatch(t *testing.T) {
+	cache := &batchingCache{mongo: mongo{}}
+	s := openim.New(nil, "conv", cache)
+	if err := s.SetMinSeqs(t.Context(), map[string]int64{"a": 1, "b": 2}); err != nil || cache.batches != 1 {
+		t.Errorf("%d batches, %v", cache.batches, err)
+	}
+	expect(t, "min_seq", 2)(s.GetMinSeq(t.Context(), "b"))
+}
+
+func TestSetMaxSeqLeavesNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := sequences(t)
+		if err := s.SetMaxSeq(t.Context(), "sg_1", 57); err != nil {
+			t.Fatal(err)
+		}
+		if gaps, err := c.Client(t).Gaps(t.Context(), client.Name("conv", "sg_1")); err != nil || len(gaps) > 0 {
+			t.Errorf("%v, %v", gaps, err)
+		}
+	})
+}
