@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -23,7 +24,7 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 	}
 	var todo []state.Command
 	if cfg.FoundClosed {
-		g.Closed = "it was bootstrapped with found_closed and waits for a restore"
+		g.Closed = leader.AwaitsRestore
 	}
 	if len(cfg.Directory) == 0 {
 		if g.ClusterID == "" {

@@ -44,10 +44,10 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	switch {
 	case !shows:
 		// Before anything is believed: some of what follows would close the Set.
-		return rep, notResumedf("node %q does not show the pass of session %d", h.Node, id)
+		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case ses != nil && ses.Node != h.Node:
 		if h.Founding == "" || h.BatchAcked == 0 {
-			return rep, notResumedf("session %d is of node %q", id, ses.Node)
+			return rep, notResumedf("session %d belongs to node %q", id, ses.Node)
 		}
 		// A Set gives each session out once. It has forgotten this one, and given it out again.
 		reason := fmt.Sprintf("node %q had session %d, which the stores have given to node %q since: an old copy of their data was put back", h.Node, id, ses.Node)
@@ -98,13 +98,25 @@ func (t *term) closed(reason string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "%s", closedText(reason))
 }
 
+// AwaitsRestore is the stored reason of a Set bootstrapped with found_closed.
+const AwaitsRestore = "it was bootstrapped with found_closed and waits for a restore"
+
+// awaitsRestoreV1 is the same reason as stored by d9bce59.
+const awaitsRestoreV1 = "it was founded closed, for a backup to be restored"
+
 // closedText says why a Set is closed, and what to do.
 func closedText(reason string) string {
-	return "the Set is closed: " + reason + "; put the newest data back that there is, then open it with seqctl reopen, which raises all counters above what may have been issued"
+	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
+		"run seqctl reopen, which advances all counters past what may have been issued"
+	if reason == AwaitsRestore || reason == awaitsRestoreV1 {
+		// Reopening would start the Set without its counters.
+		advice = "load the newest backup with seqctl restore, which also opens the Set"
+	}
+	return "the Set is closed: " + reason + "; " + advice
 }
 
 func oldArena(what string) error {
-	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: an old copy of it was put back", what)
+	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: it was replaced by a stale copy", what)
 }
 
 // lastBeat is the last heartbeat that this leader has heard of a session.

@@ -1,0 +1,19 @@
+package leader
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestClosedSetSuggestsReopenOnlyIfItHasData(t *testing.T) {
+	for reason, reopen := range map[string]bool{
+		AwaitsRestore: false,
+		"it was founded closed, for a backup to be restored": false,
+		"an operator closed it":                              true,
+	} {
+		text := closedText(reason)
+		if !strings.Contains(text, "seqctl restore") || strings.Contains(text, "seqctl reopen") != reopen {
+			t.Errorf("%q: want seqctl restore, and seqctl reopen: %v", text, reopen)
+		}
+	}
+}
