@@ -36,7 +36,7 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 		log.Warn("starting without cached routes", zap.Error(err))
 		return nil, nil
 	case t.Cluster != cfg.Cluster:
-		return nil, fmt.Errorf("allocsvr %s: data directory %s is of cluster %q, not %q: give this node a directory of its own",
+		return nil, fmt.Errorf("allocsvr %s: data directory %s belongs to cluster %q, not %q: give this node a directory of its own",
 			cfg.Node, cfg.DataDir, t.Cluster, cfg.Cluster)
 	}
 	return t, nil
@@ -94,7 +94,7 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	if err == nil {
 		g.Learn(u)
 	} else if !errors.Is(err, os.ErrNotExist) {
-		log.Warn("starting without the users of the last time: a store will tell them", zap.Error(err))
+		log.Warn("starting without the cached user list; it will be fetched from a store", zap.Error(err))
 	}
 	return g
 }

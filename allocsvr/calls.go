@@ -88,11 +88,12 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("this is node %q, not %q", s.cfg.Node, req.Node)}, nil
 	}
 	if s.cfg.Restart == nil {
-		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q shares its process with others: end that, and start it again", s.cfg.Node)}, nil
+		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q shares its process with others: restart that process instead", s.cfg.Node)}, nil
 	}
 	handsBack, err := s.cfg.Restart(ctx)
 	if err != nil {
-		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q goes on as it was, since the program on its disk is not fit: %v", s.cfg.Node, err)}, nil
+		return &seqpb.SuccessorReply{Refusal: status.Invalid("restart of %q cancelled, the old binary is still "+
+			"running; the new one failed its check: %v", s.cfg.Node, err)}, nil
 	}
 	return &seqpb.SuccessorReply{HandsBack: handsBack}, nil
 }

@@ -220,7 +220,7 @@ func (c *Config) knowsSpaces(spaces []terms.Space) error {
 	}
 	for name := range c.Spaces {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("the configuration of allocsvr %s speaks of space %q, and the cluster has %v: correct its spaces", c.Node, name, known)
+			return fmt.Errorf("the configuration of allocsvr %s names space %q, but the cluster has %v: correct its spaces", c.Node, name, known)
 		}
 	}
 	return nil

@@ -239,7 +239,7 @@ func TestNobodyServesWhereEachStoreWasFoundedOnItsOwn(t *testing.T) {
 		if _, err := n.AllocOne(context.Background(), uid(1), 1, nil); err == nil {
 			t.Fatal("it serves")
 		}
-		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "several foundings") {
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "different bootstrap IDs") {
 			t.Errorf("it says of itself: %v", err)
 		}
 		r.store.Found("store-2", "")

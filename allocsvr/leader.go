@@ -99,7 +99,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 // Admitted implements storelink.Handler.
 func (l *leader) Admitted(users []byte) {
 	if err := l.takeUsers(users, false); err != nil {
-		l.log.Error("the list of users was not taken; the last one counts", zap.Error(err))
+		l.log.Error("user list rejected; the previous one stays in effect", zap.Error(err))
 	}
 }
 
@@ -158,12 +158,12 @@ func (l *leader) Lost(reason string) {
 // Outdated implements storelink.Handler. The arena goes at once: should this process die
 // before it has another session, and another store lead, nobody would remember any more.
 func (l *leader) Outdated(reason string) {
-	l.log.Error("the arena is an old copy and is not used: this node starts as after the loss of its machine, and the numbers that it may have issued are declared as holes",
+	l.log.Error("the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps",
 		zap.String("reason", reason))
 	l.outdated = true
 	l.serving.Load().close()
 	if err := l.setAside(); err != nil {
-		l.log.Warn("the old copy of the arena is still in its place: it is tried again before this node serves", zap.Error(err))
+		l.log.Warn("the stale arena could not be set aside; retrying before this node serves", zap.Error(err))
 	}
 }
 
@@ -174,9 +174,10 @@ func (l *leader) Outlived(foundings string) error {
 	if keys == 0 {
 		return nil
 	}
-	return fmt.Errorf("the arena %s has %d keys of a founding of this set that is gone; now its stores are of founding %s: "+
-		"if the old cluster is still there, correct stores; if it lost its data, do as \"All stores are lost\" in the operations guide says; "+
-		"only if nobody has use for what it numbered, remove that file and start again",
+	return fmt.Errorf("the arena %s has %d keys from an earlier bootstrap of this set; its stores now have bootstrap "+
+		"ID %s: if the old cluster still exists, correct the stores setting; if it lost its data, follow \"All "+
+		"stores are lost\" in docs/operate/recovery.md; only if its numbers are no longer in use, remove that "+
+		"file and start again",
 		l.arena.Name(), keys, foundings)
 }
 
@@ -190,7 +191,7 @@ func (l *leader) setAside() error {
 		return err
 	}
 	l.outdated = false
-	l.log.Warn("the old copy of the arena was set aside; remove it when nobody wants to look at it any more", zap.String("file", name))
+	l.log.Warn("the stale arena was set aside; remove it when it is no longer needed for diagnosis", zap.String("file", name))
 	return nil
 }
 
@@ -234,7 +235,7 @@ func (l *leader) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failure == nil || l.failure.Error() != err.Error() {
-		l.log.Error("this node cannot serve as it is", zap.Error(err))
+		l.log.Error("this node cannot serve in its current state", zap.Error(err))
 	}
 	l.failure = err
 	if sv := l.serving.Load(); sv != nil && !sv.Lost() && l.session.Alive() {

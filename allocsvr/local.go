@@ -97,7 +97,7 @@ func (v *serving) check(a *Ask) error {
 func (l Local) presentFor(keys int) (*serving, error) {
 	sv, err := l.s.present()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {
-		sv, err = nil, invalid("%d keys in one request, at most %d are taken: split it", keys, l.s.cfg.MaxBatchKeys)
+		sv, err = nil, invalid("%d keys in one request, at most %d are allowed: split it", keys, l.s.cfg.MaxBatchKeys)
 	}
 	return sv, err
 }

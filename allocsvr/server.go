@@ -169,7 +169,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		notify.Pause(ctx, s.cfg.StopLinger)
 	case <-s.down:
 	case <-ctx.Done():
-		err := fmt.Errorf("sections not handed back (%w); the arena is kept: restart this node on the same machine before its lease ends, to lose no number", ctx.Err())
+		err := fmt.Errorf("sections not released (%w); the arena is kept: restart this node on the same machine before its lease ends, to lose no number", ctx.Err())
 		return errors.Join(err, s.shutdown(false))
 	}
 	return s.shutdown(true)
@@ -208,7 +208,7 @@ func (s *Server) Ready() error {
 	case isClosed(s.dying):
 		return fmt.Errorf("%w: stopping", ErrNotReady)
 	case s.leaving.Load():
-		return fmt.Errorf("%w: leaving, sections are being handed back", ErrNotReady)
+		return fmt.Errorf("%w: leaving, sections are being released", ErrNotReady)
 	case sv == nil || sv.Lost():
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -370,7 +370,7 @@ func (k *moveKills) told(r *ctlRun, m *seqpb.MoveStatus) {
 			k.t.Errorf("seqctl says %q of move %d, which ended %s: %v", r.out.String(), m.Id, m.State, err)
 		}
 	case m.State == "aborted" && strings.Contains(text, "was aborted"):
-	case strings.Contains(text, "the move goes on"), strings.Contains(text, "the move may have started"):
+	case strings.Contains(text, "the move continues"), strings.Contains(text, "the move may have started"):
 		k.t.Logf("seqctl gave up: %s", text)
 	default:
 		k.t.Errorf("seqctl ended with %v, move %d with %s: %s", err, m.Id, m.State, text)

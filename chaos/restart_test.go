@@ -116,7 +116,7 @@ func (s *stage) unfitPrograms(in installed, p *cluster.Process) {
 	for _, unfit := range []string{no, filepath.Join(in.dir, "nothing"), "/bin/false"} {
 		in.install(p.ID, unfit)
 		s.planned("refused restart", p.ID, func() {
-			if _, err := s.f.restart(t, p.ID); err == nil || !strings.Contains(err.Error(), "goes on as it was") {
+			if _, err := s.f.restart(t, p.ID); err == nil || !strings.Contains(err.Error(), "the old binary is still running") {
 				t.Errorf("with %s: %v", unfit, err)
 			}
 		})

@@ -120,7 +120,7 @@ type raisingConn interface {
 func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, targets []Target, out []Advanced) error {
 	raising, ok := conn.(raisingConn)
 	if !ok {
-		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot raise counters")
+		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot advance counters")
 	}
 	first := batch[0]
 	req := &seqpb.AdvanceRequest{Space: first.space.Name, IfNone: targets[first.index].IfNone, Issued: targets[first.index].Issued, To: make([]uint64, len(batch))}

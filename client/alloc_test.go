@@ -283,7 +283,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 		kind client.Kind
 		want string
 	}{
-		{client.KindUnknownResult, "it may or may not have been allocated; use a request id to be able to repeat such a call"},
+		{client.KindUnknownResult, "it may or may not have been allocated; use a request id to make such a call safe to retry"},
 		{client.Kind(77), "this client does not know the error; a newer one might"},
 	} {
 		if text := (&client.Error{Kind: c.kind}).Error(); !strings.HasSuffix(text, ": "+c.want) || strings.Contains(text, "nothing") {

@@ -229,7 +229,7 @@ func (k *call) aim(o *op, prev *node) *node {
 	addr := o.aim(&r)
 	if addr == "" {
 		k.c.routes.refreshFor(r.Set)
-		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: fmt.Errorf("nobody owns section %d of set %s yet", r.Section, r.Set)})
+		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: fmt.Errorf("section %d of set %s has no owner yet", r.Section, r.Set)})
 		return nil
 	}
 	if o.node = prev; prev == nil || prev.addr != addr {

@@ -118,7 +118,7 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 			opt(&o)
 		}
 		if o.hasRequestID && o.requestID == ([16]byte{}) {
-			return Result{}, invalid(key, "the request id is zero: use the UUID of what the number is for")
+			return Result{}, invalid(key, "the request id is zero: use the UUID of the message")
 		}
 		req.RequestID = o.requestID
 	}

@@ -61,11 +61,11 @@ func (k Kind) outcome() string {
 func (k Kind) Remedy() string {
 	switch k {
 	case KindNotOwner, KindStaleEpoch, KindLeaseExpired, KindNotReady, KindUnavailable:
-		return "try again, with a longer deadline if it lasts"
+		return "try again, with a longer deadline if this persists"
 	case KindBusy:
 		return "try again later, or with fewer calls at once"
 	case KindUnknownResult:
-		return "use a request id to be able to repeat such a call"
+		return "use a request id to make such a call safe to retry"
 	case KindInvalidArgument:
 		return "correct the call"
 	case KindExhausted:
@@ -101,7 +101,7 @@ func (e *Error) Error() string {
 	b.WriteString(e.Detail())
 	b.WriteString(": ")
 	if e.watch {
-		b.WriteString("it goes on being tried")
+		b.WriteString("retrying in the background")
 		return b.String()
 	}
 	if !e.reads {

@@ -79,7 +79,7 @@ func (s *keyStream) take(m *seqpb.KeyValues) error {
 	}
 	for _, f := range m.Failures {
 		if f == nil || int(f.Index) >= len(s.keys) || f.Code == seqpb.Code_CODE_OK {
-			return fmt.Errorf("%w: a failure of no key", errMalformed)
+			return fmt.Errorf("%w: a failure for an unknown key", errMalformed)
 		}
 	}
 	w := s.w

@@ -238,11 +238,11 @@ func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 	}
 	for _, d := range rep.Discontinuities {
 		if d == nil || int(d.Index) >= len(batch) {
-			return fmt.Errorf("%w: a discontinuity of no key", errMalformed)
+			return fmt.Errorf("%w: a gap for an unknown key", errMalformed)
 		}
 		r := &batch[d.Index].reply
 		if d.From < 1 || d.From > d.To || r.code == seqpb.Code_CODE_OK && d.To != uint64(r.value)-1 {
-			return fmt.Errorf("%w: hole %d..%d before number %d", errMalformed, d.From, d.To, r.value)
+			return fmt.Errorf("%w: gap %d..%d before number %d", errMalformed, d.From, d.To, r.value)
 		}
 		r.hole = &Hole{From: int64(d.From), To: int64(d.To)}
 	}
@@ -274,7 +274,7 @@ func failures(batch []*op, answered int, list []*seqpb.Failure) error {
 	}
 	for _, f := range list {
 		if f == nil || int(f.Index) >= n || f.Code == seqpb.Code_CODE_OK {
-			return fmt.Errorf("%w: a failure of no key", errMalformed)
+			return fmt.Errorf("%w: a failure for an unknown key", errMalformed)
 		}
 		batch[f.Index].reply = reply{
 			code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message},

@@ -126,7 +126,7 @@ func (o *options) validate() error {
 		{o.queue < 1, "queue"},
 	} {
 		if c.bad {
-			return invalid(Key{}, "option %s must be set to more than nothing", c.name)
+			return invalid(Key{}, "option %s must be positive or non-empty", c.name)
 		}
 	}
 	return nil

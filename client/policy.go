@@ -187,7 +187,7 @@ const strandedAfter = 500 * time.Millisecond
 
 var (
 	errNoAnswer = errors.New("no answer yet")
-	errStranded = errors.New("the node was asked, and has lost the key since")
+	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
 
 // wake does what is due: delayed ops become ready, stranded ones are repeated or fail.

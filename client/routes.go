@@ -343,7 +343,7 @@ func loadCache(opts *options) *router.Table {
 		opts.logger.Warn("route cache not used", "error", err)
 		return nil
 	case opts.cluster != "" && t.Cluster != opts.cluster:
-		opts.logger.Warn("route cache not used: it is of another cluster",
+		opts.logger.Warn("route cache not used: it belongs to another cluster",
 			"path", opts.cache, "cluster", t.Cluster, "want", opts.cluster)
 		return nil
 	}

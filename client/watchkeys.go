@@ -354,7 +354,7 @@ func (k *watchedKey) told() (unwatched bool) {
 	return unwatched
 }
 
-var errNoOwner = errors.New("nobody owns its section yet")
+var errNoOwner = errors.New("its section has no owner yet")
 
 // errSilent: a stream that should have shown that it lives did not.
-var errSilent = errors.New("the node's stream has been silent for long")
+var errSilent = errors.New("the node's stream has been silent for too long")

@@ -269,7 +269,7 @@ func TestAWatchTellsOfKeysThatAFullNodeDoesNotTake(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		_, why := w.refused()
 		err := why[full]
-		want := "key " + full.String() + ": busy at " + node + ": 3 keys are watched here at most: watch fewer, or add nodes: it goes on being tried"
+		want := "key " + full.String() + ": busy at " + node + ": 3 keys are watched here at most: watch fewer, or add nodes: retrying in the background"
 		if !errors.Is(err, client.ErrBusy) || err.Error() != want {
 			t.Errorf("got  %v\nwant %s", err, want)
 		}

@@ -99,7 +99,7 @@ func ParseSessionID(text string) (SessionID, error) {
 	for i := range len(text) {
 		if i%5 == 4 {
 			if text[i] != '-' {
-				return bad(fmt.Sprintf("character %d is no dash", i+1))
+				return bad(fmt.Sprintf("character %d is not a dash", i+1))
 			}
 			continue
 		}

@@ -138,7 +138,7 @@ func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) 
 }
 
 func (l *timeline) outOfReach(tick int64) error {
-	return fmt.Errorf("%w: the clock says %s, and these ids can tell times from %s to %s: set the clock, or take another layout and name",
+	return fmt.Errorf("%w: the clock says %s, and these ids cover times from %s to %s: set the clock, or use another layout and name",
 		ErrOutOfReach, l.time(tick), l.time(0), l.time(l.ticks-1))
 }
 

@@ -118,7 +118,7 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 			}
 		}
 	}
-	return 0, noSlot(own, fmt.Errorf("%w: it and the %v after it are full: make fewer of one time, or on more nodes", ErrUsedUp, OverflowMax))
+	return 0, noSlot(own, fmt.Errorf("%w: it and the %v after it are full: generate fewer IDs per timestamp, or use more nodes", ErrUsedUp, OverflowMax))
 }
 
 func (g *TimeSlots) slot(second int64) *atomic.Uint64 { return &g.slots[uint64(second)%reachSeconds] }

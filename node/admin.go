@@ -173,7 +173,7 @@ func passOn[Q, T any, M message[T]](ctx context.Context, f *adminForwarder, open
 			return nil, err
 		}
 		if m, err = w.Recv(); errors.Is(err, io.EOF) {
-			err = fmt.Errorf("the leader's stream ended without a word")
+			err = fmt.Errorf("the leader's stream ended without a reply")
 		}
 		if err != nil {
 			return nil, err

@@ -16,7 +16,7 @@ type CacheError struct {
 }
 
 func (e *CacheError) Error() string {
-	return fmt.Sprintf("route cache %s: %v: it is replaced at the next change of routes; delete it if this comes again", e.Path, e.Err)
+	return fmt.Sprintf("route cache %s: %v: it is replaced at the next change of routes; delete it if this recurs", e.Path, e.Err)
 }
 
 func (e *CacheError) Unwrap() error { return e.Err }

@@ -44,7 +44,7 @@ func Decode(b []byte) (*Table, error) {
 		return nil, errors.New("not a route cache")
 	}
 	if v := binary.LittleEndian.Uint16(b[len(cacheMagic):]); v != cacheFormat {
-		return nil, fmt.Errorf("format version %d, this program reads %d", v, cacheFormat)
+		return nil, fmt.Errorf("format version %d, this binary reads %d", v, cacheFormat)
 	}
 	n := binary.LittleEndian.Uint32(b[len(cacheMagic)+2:])
 	if uint64(n) != uint64(len(b)-cacheHeader-cacheChecksum) {

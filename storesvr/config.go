@@ -173,7 +173,7 @@ func (c *Config) validate() error {
 		return &ConfigError{Key: "sections", Reason: fmt.Sprintf("%d, at most %d are allowed", c.Sections, state.SectionsMax)}
 	}
 	if c.LeaseTTL < lease.TTLMin {
-		return &ConfigError{Key: "lease_ttl", Reason: fmt.Sprintf("%v is below the least of %v", c.LeaseTTL, lease.TTLMin)}
+		return &ConfigError{Key: "lease_ttl", Reason: fmt.Sprintf("%v is below the minimum of %v", c.LeaseTTL, lease.TTLMin)}
 	}
 	if err := c.validateSets(); err != nil {
 		return err
@@ -209,7 +209,7 @@ func (c *Config) validate() error {
 
 func (c *Config) validateSets() error {
 	if c.FreezeTimeout < sets.FreezeTimeoutMin {
-		return &ConfigError{Key: "freeze_timeout", Reason: fmt.Sprintf("%v is below the least of %v", c.FreezeTimeout, sets.FreezeTimeoutMin)}
+		return &ConfigError{Key: "freeze_timeout", Reason: fmt.Sprintf("%v is below the minimum of %v", c.FreezeTimeout, sets.FreezeTimeoutMin)}
 	}
 	if c.PartKeys < sets.PartKeysMin || c.PartKeys > sets.PartKeysMax {
 		return &ConfigError{Key: "part_keys", Reason: fmt.Sprintf("%d is outside [%d, %d]", c.PartKeys, sets.PartKeysMin, sets.PartKeysMax)}
@@ -220,7 +220,7 @@ func (c *Config) validateSets() error {
 	for i, a := range c.Directory {
 		switch {
 		case a == "" || len(a) > raftnet.TextMax:
-			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%q is no address", a)}
+			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%q is not an address", a)}
 		case a == c.RPCAddr:
 			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%s is this node itself: leave directory empty on the Set that has the directory", a)}
 		case slices.Contains(c.Directory[:i], a):

@@ -26,11 +26,11 @@ func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
 			answer func(*seqpb.PartStateReply)
 			want   string
 		}{
-			"a leader of an older version":   {leader, older, `store ` + leader + ` of set "s2" speaks version 1 of moves, this one needs 2: upgrade it first`},
-			"a follower of an older version": {follower, older, `store ` + follower + ` of set "s2" speaks version 1 of moves, this one needs 2: upgrade it first`},
+			"a leader of an older version":   {leader, older, `store ` + leader + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
+			"a follower of an older version": {follower, older, `store ` + follower + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
 			"a follower that cannot tell": {follower, func(r *seqpb.PartStateReply) {
 				*r = seqpb.PartStateReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER}}
-			}, `store ` + realmAddr("s2", follower) + ` of set "s2" speaks version 0 of moves`},
+			}, `store ` + realmAddr("s2", follower) + ` of set "s2" uses migration protocol 0`},
 			"a full disk at the leader": {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 			"a full disk at a follower": {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 		} {
@@ -90,7 +90,7 @@ func TestAMoveIntoTheDirectorysSetAsksItsStoresToo(t *testing.T) {
 			return nil
 		})
 		q := &seqpb.SetMoveRequest{From: "s2", To: "s1", DryRun: true}
-		if rep, err := leader.admin.SetMove(t.Context(), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "of set \"s1\" speaks version 1") {
+		if rep, err := leader.admin.SetMove(t.Context(), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "of set \"s1\" uses migration protocol 1") {
 			t.Errorf("%v %v", rep, err)
 		}
 	})

@@ -200,6 +200,6 @@ func (n *Node) handOn(ctx context.Context) {
 	}
 	if err := n.group.Transfer(ctx); err != nil {
 		// No harm: the others notice and elect. When the whole Set stops at once there is nobody to notice.
-		n.log.Info("leadership was not handed on, the peers have to elect", zap.Error(err))
+		n.log.Info("leadership transfer failed; the peers will hold an election", zap.Error(err))
 	}
 }

@@ -24,10 +24,10 @@ func (n *Node) Ready() error {
 	}
 	id := n.group.Status().Leader
 	if why := n.group.Waits(); id == "" && why != "" {
-		return fmt.Errorf("%w: it does not found the Set from its empty directory: %s", ErrNotReady, why)
+		return fmt.Errorf("%w: it does not bootstrap the Set from its empty directory: %s", ErrNotReady, why)
 	}
 	if id == "" && !n.isMember() {
-		return fmt.Errorf("%w: it is no member of the Set: let it in with seqctl nodes add-store", ErrNotReady)
+		return fmt.Errorf("%w: it is not a member of the Set: add it with seqctl nodes add-store", ErrNotReady)
 	}
 	if id == "" {
 		return fmt.Errorf("%w: there is no leader: are a majority of the peers up?", ErrNotReady)

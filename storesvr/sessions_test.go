@@ -108,7 +108,7 @@ func TestANodeIsWhoItsCertificateSays(t *testing.T) {
 			p := dialSessionAs(g.leader(), access.Caller{TLS: true, Node: name})
 			p.up <- &seqpb.SessionUp{Hello: hello("a1")}
 			m := <-p.down
-			if (m.Welcome != nil) != welcome || !welcome && !strings.Contains(m.GetRefusal().GetMessage(), `its certificate is of "`+name) {
+			if (m.Welcome != nil) != welcome || !welcome && !strings.Contains(m.GetRefusal().GetMessage(), `its certificate names "`+name) {
 				t.Errorf("a hello of a1 with the certificate of %s: %v", name, m)
 			}
 			p.cancel()

@@ -204,7 +204,7 @@ func readHeader(r region.Region) (h header, err error) {
 		if version > FormatVersion {
 			reason = ReasonNewFormat
 		}
-		return bad(reason, 8, 4, "format %d, this program has %d", version, FormatVersion)
+		return bad(reason, 8, 4, "format %d, this binary has %d", version, FormatVersion)
 	}
 	h.bytes = int64(v >> 32)
 	if h.bytes < pageBytes || h.bytes%pageBytes != 0 || h.bytes > size {
@@ -219,11 +219,11 @@ func readHeader(r region.Region) (h header, err error) {
 	}
 	inc, ok := unsealCount(words[wordIncarnation].Load(), wordIncarnation)
 	if !ok {
-		return bad(ReasonHeader, wordIncarnation*8, 8, "incarnation does not match its check")
+		return bad(ReasonHeader, wordIncarnation*8, 8, "incarnation does not match its checksum")
 	}
 	h.incarnation = terms.Incarnation(inc)
 	if h.extents, ok = unsealCount(words[wordExtents].Load(), wordExtents); !ok {
-		return bad(ReasonHeader, wordExtents*8, 8, "extent count does not match its check")
+		return bad(ReasonHeader, wordExtents*8, 8, "extent count does not match its checksum")
 	}
 	if word, err := checkProgress(words); err != nil {
 		return bad(ReasonHeader, int64(word)*8, 8, "%v", err)
@@ -240,7 +240,7 @@ func readHeader(r region.Region) (h header, err error) {
 func checkProgress(words []atomic.Uint64) (word int, err error) {
 	for _, word := range progressWords {
 		if _, flag, ok := unseal(words[word].Load(), progressSalt(word)); !ok || flag {
-			return word, fmt.Errorf("word %d of the session's progress does not match its check", word)
+			return word, fmt.Errorf("word %d of the session's progress does not match its checksum", word)
 		}
 	}
 	return 0, nil

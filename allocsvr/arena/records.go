@@ -208,7 +208,7 @@ func (r *Records) settle(m *memory) {
 		}
 		if c, ok := m.find(in.Key); ok {
 			if err := c.settle(in, r.commit); err != nil {
-				r.arena.log.Warn("a request id could not be kept, its numbers are issued anew", zap.Stringer("key", in.Key), zap.Error(err))
+				r.arena.log.Warn("a request ID could not be recorded; new numbers are issued for it", zap.Stringer("key", in.Key), zap.Error(err))
 			}
 		}
 		w[0].Store(0)

@@ -36,7 +36,7 @@ func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	stored, _ := sec.state()
 	if epoch <= stored {
 		if !a.opts.Bugs.KeepSectionOpenable {
-			return fmt.Errorf("section %d cannot open at epoch %d: it was already open at %d; wait for StoreSvr to assign it anew", s, epoch, stored)
+			return fmt.Errorf("section %d cannot open at epoch %d: it was already open at %d; wait for StoreSvr to reassign it", s, epoch, stored)
 		}
 		m.list(sec).each(m, func(_ terms.Key, c Cell) bool { c.unclose(); return true })
 	} else {

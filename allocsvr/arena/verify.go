@@ -68,7 +68,7 @@ func (v *verifier) sections() error {
 		if w := s.since.Load(); w != 0 {
 			if _, flag, ok := unseal(w, sinceSalt(s.no)); !ok || flag {
 				if !v.lenient {
-					return v.bad(ReasonSections, off+8, 8, "the records of section %d have a date that does not match its check", i)
+					return v.bad(ReasonSections, off+8, 8, "the records of section %d have a date that does not match its checksum", i)
 				}
 				s.since.Store(0)
 			}
@@ -82,7 +82,7 @@ func (v *verifier) sections() error {
 				s.set(terms.Epoch(epoch), w&flagBit != 0)
 				continue
 			}
-			return v.bad(ReasonSections, off, 8, "section %d does not match its check", i)
+			return v.bad(ReasonSections, off, 8, "section %d does not match its checksum", i)
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (v *verifier) intents() error {
 			w[0].Store(0)
 		case !ok:
 			off := v.m.header.frontBytes() - intentBytes + int64(i)*intentWords*8
-			return v.bad(ReasonIntent, off, intentWords*8, "intent %d does not match its check", i)
+			return v.bad(ReasonIntent, off, intentWords*8, "intent %d does not match its checksum", i)
 		case in.N != 0:
 			v.pending[in.Key] = true
 		}
@@ -119,7 +119,7 @@ func (v *verifier) slots() error {
 				p.free = append(p.free, slot)
 				continue
 			}
-			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d does not match its check", slot)
+			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d does not match its checksum", slot)
 		}
 		if d.kind == 0 {
 			p.free = append(p.free, slot)
@@ -285,7 +285,7 @@ func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (us
 		ok = true
 	}
 	if !ok {
-		return false, v.bad(ReasonCell, off, 8, "the number of key %s does not match its check", k)
+		return false, v.bad(ReasonCell, off, 8, "the number of key %s does not match its checksum", k)
 	}
 	if !maxOK(bound) && !v.lenient {
 		return false, v.bad(ReasonCell, off+8, 8, "the bound of key %s does not match its parity", k)

@@ -62,7 +62,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 		switch {
 		case a.settle():
 		case a.begun != nil:
-			a.Err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the store group did not raise the key in time, and may do so yet: ask again")
+			a.Err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the store group did not advance the key in time, but may still do so: retry")
 		default:
 			a.Err = why
 		}

@@ -127,9 +127,9 @@ func (s *Issuer) tooLate(late *status.Failure, err error) *status.Failure {
 	case late != nil:
 		return late
 	case s.cfg.Store.Leader() == "":
-		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the key has no numbers here and the store group has no reachable leader: %v", err)
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the key has no reserved numbers and the store group has no reachable leader: %v", err)
 	}
-	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not raise the key's bound in time: %v", err)
+	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not reserve a range for the key in time: %v", err)
 }
 
 // Those without particulars are shared: a node that lost its lease says so many times a second.

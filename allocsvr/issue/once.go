@@ -39,7 +39,7 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 func (s *Issuer) declareAgain(ctx context.Context, a *Ask, first terms.Seq) {
 	gaps, err := s.cfg.Store.ReadGaps(ctx, a.Key)
 	if err != nil {
-		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "the hole before an earlier answer cannot be read: %v", err)
+		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "the gap before an earlier answer cannot be read: %v", err)
 		return
 	}
 	a.Result = Result{First: first, Count: a.N, Replayed: true}

@@ -66,7 +66,7 @@ func (c *client) release() {
 	c.held = 0
 }
 
-var errNoRoom = protocolErrorf("too much is sent in parts, or not read, by all clients together: try again")
+var errNoRoom = protocolErrorf("client buffers are full of partial commands or unread replies: try again")
 
 // verdict is what became of a command.
 type verdict uint8

@@ -53,8 +53,8 @@ var commands map[string]*command
 
 const (
 	neverBack    = "numbers are never taken back"
-	neverRemoved = "a counter is never removed, or its numbers would come again"
-	notListed    = "keys are not listed: of names only a fingerprint is kept"
+	neverRemoved = "a counter is never removed, or its numbers would be issued again"
+	notListed    = "keys are not listed: only a fingerprint of each name is stored"
 	noScripts    = "there are no scripts: INCR, INCRBY and SETNX are atomic by themselves"
 )
 

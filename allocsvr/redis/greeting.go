@@ -247,7 +247,7 @@ func (c *client) describe(name string, cmd *command) {
 // configGet answers what programs ask for before they trust a server.
 func configGet(c *client, a [][]byte) {
 	if !strings.EqualFold(string(a[0]), "GET") || len(a) == 1 {
-		c.t.w.error("ERR only CONFIG GET is served: the node's configuration file says the rest")
+		c.t.w.error("ERR only CONFIG GET is served: change settings in the node's configuration file")
 		return
 	}
 	var found []string

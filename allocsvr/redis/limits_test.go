@@ -26,7 +26,7 @@ func TestMalformedInputEndsTheConnectionWithAReason(t *testing.T) {
 			"negative bulk":       {"*1\r\n$-1\r\n", "-ERR Protocol error: invalid bulk length"},
 			"a billion arguments": {"*1000000000\r\n", "-ERR Protocol error: invalid multibulk length"},
 			"no bulk":             {"*1\r\nINCR\r\n", "-ERR Protocol error: expected '$'"},
-			"bulk without end":    {"*1\r\n$4\r\nPINGxx", "-ERR Protocol error: bulk string without"},
+			"bulk without end":    {"*1\r\n$4\r\nPINGxx", "-ERR Protocol error: unterminated bulk string"},
 			"endless line":        {strings.Repeat("a", 20_000), "-ERR Protocol error: too big inline"},
 			"binary":              {"\x16\x03\x01\x02\x00\n", "-ERR Protocol error"},
 		} {
@@ -183,7 +183,7 @@ func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
 		for range cap(refused) {
 			c := raw(t, s)
 			go func() {
-				if line, _ := bufio.NewReader(c).ReadString('\n'); strings.Contains(line, "all clients together") {
+				if line, _ := bufio.NewReader(c).ReadString('\n'); strings.Contains(line, "client buffers are full") {
 					refused <- struct{}{}
 				}
 			}()

@@ -112,7 +112,7 @@ func (p *parser) bulk(b []byte) (from, n int, err error) {
 		return 0, -1, nil
 	}
 	if b[from+n] != '\r' || b[from+n+1] != '\n' {
-		return 0, -1, protocolErrorf("bulk string without its end")
+		return 0, -1, protocolErrorf("unterminated bulk string")
 	}
 	return from, n, nil
 }
@@ -126,7 +126,7 @@ func inline(line []byte, args [][]byte) ([][]byte, error) {
 		from := i
 		for i < len(line) && line[i] != ' ' {
 			if line[i] < ' ' || line[i] == 0x7f || line[i] == '"' || line[i] == '\'' {
-				return args[:0], protocolErrorf("an inline command of other than plain words")
+				return args[:0], protocolErrorf("inline commands may contain only plain words")
 			}
 			i++
 		}

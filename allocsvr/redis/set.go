@@ -78,7 +78,7 @@ func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
 	for i := range values {
 		to, ok := rediskey.Decimal(a[2*i+1])
 		if !ok || to > uint64(terms.MaxSeq) {
-			return c.refuse(notInteger + ": a counter is set to a number from 0 on")
+			return c.refuse(notInteger + ": a counter cannot be negative")
 		}
 		values[i] = terms.Seq(to)
 	}

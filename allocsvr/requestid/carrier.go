@@ -195,7 +195,7 @@ func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
 	}
 	c.cfg.Sent(len(t.items)-len(left)-t.unfit, len(lost)+t.unfit)
 	if failed {
-		c.cfg.Logger.Warn("windows of request ids not carried along; without one the next owner's begins anew", zap.String("to", t.addr),
+		c.cfg.Logger.Warn("deduplication caches not transferred; the next owner starts with empty ones", zap.String("to", t.addr),
 			zap.Uint64("to_session", uint64(t.to)), zap.Int("given_up", len(lost)), zap.Int("go_elsewhere", len(turned)), zap.Error(err))
 	}
 	c.letGo(lost)
@@ -280,7 +280,7 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	e, err := c.cfg.Window.Parting(it.Section, it.Held, now)
 	encoded := split(e)
 	if err != nil || encoded == nil {
-		c.cfg.Logger.Warn("window of request ids not carried along", zap.Uint32("section", uint32(it.Section)),
+		c.cfg.Logger.Warn("deduplication cache not transferred", zap.Uint32("section", uint32(it.Section)),
 			zap.Int("records", len(e.Entries)), zap.Error(err))
 		return nil
 	}

@@ -77,7 +77,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	}
 	if full == nil {
 		full = &region.FullError{
-			Path: "request-id window", Need: int64(t.pagesMax+1) * arena.PageWords * 8, Limit: int64(t.pagesMax) * arena.PageWords * 8,
+			Path: "deduplication cache", Need: int64(t.pagesMax+1) * arena.PageWords * 8, Limit: int64(t.pagesMax) * arena.PageWords * 8,
 		}
 	}
 	return nil, full

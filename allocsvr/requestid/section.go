@@ -117,7 +117,7 @@ func (s *section) load() {
 	found, s.life = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
 	if err := s.read(found); err != nil {
-		s.t.log.Warn("request ids are forgotten", zap.Uint32("section", uint32(s.no)), zap.Error(err))
+		s.t.log.Warn("deduplication cache discarded", zap.Uint32("section", uint32(s.no)), zap.Error(err))
 		for _, p := range s.pages {
 			s.t.unlist(p)
 		}
@@ -136,7 +136,7 @@ func (s *section) read(found []*arena.Page) error {
 	for i, mem := range found {
 		base, serial, salt, space, used, ok := readHead(mem.Words, s.no)
 		if !ok {
-			return fmt.Errorf("page %d: the head does not match its check", i)
+			return fmt.Errorf("page %d: the head does not match its checksum", i)
 		}
 		if !used {
 			s.t.records.Give(mem)
@@ -150,7 +150,7 @@ func (s *section) read(found []*arena.Page) error {
 		for i := range pageEntries {
 			e, used, ok := readEntry(entryAt(p.mem.Words, i), p.base, p.salt)
 			if !ok {
-				return fmt.Errorf("page %d, record %d: it does not match its check", n, i)
+				return fmt.Errorf("page %d, record %d: it does not match its checksum", n, i)
 			}
 			if !used {
 				continue

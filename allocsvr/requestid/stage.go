@@ -77,7 +77,7 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		}
 		// Only the owner that the leader told to give the section up can show this.
 		if !hmac.Equal(p.Permit, state.Permit(s.pass, terms.SessionID(req.FromSession), terms.Section(p.Section), terms.Epoch(p.Epoch))) {
-			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not session %d's to give at epoch %d", p.Section, req.FromSession, p.Epoch)
+			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not owned by session %d at epoch %d", p.Section, req.FromSession, p.Epoch)
 		}
 	}
 	s.mu.Lock()
@@ -91,7 +91,8 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		s.dropOwnLocked()
 	}
 	if s.bytes+need > s.limit {
-		return refuse(seqpb.RefusalCode_REFUSAL_BUSY, "windows of %d bytes wait for their sections, at most %d are kept", s.bytes, s.limit)
+		return refuse(seqpb.RefusalCode_REFUSAL_BUSY, "deduplication caches of %d bytes wait for their sections, at "+
+			"most %d are kept", s.bytes, s.limit)
 	}
 	for i, p := range req.Parts {
 		s.put(req.FromSession, p, exports[i])

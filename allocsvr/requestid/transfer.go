@@ -152,19 +152,19 @@ func (e Export) Append(dst []byte) []byte {
 // DecodeExport reads what Append wrote, and refuses anything else.
 func DecodeExport(b []byte) (Export, error) {
 	if len(b) < exportHead+exportTail {
-		return Export{}, fmt.Errorf("window of request ids: %d bytes are too few", len(b))
+		return Export{}, fmt.Errorf("deduplication cache: %d bytes are too few", len(b))
 	}
 	if b[0] != exportVersion {
-		return Export{}, fmt.Errorf("window of request ids: version %d, this program has %d", b[0], exportVersion)
+		return Export{}, fmt.Errorf("deduplication cache: version %d, this binary has %d", b[0], exportVersion)
 	}
 	body, tail := b[:len(b)-exportTail], b[len(b)-exportTail:]
 	if crc32.ChecksumIEEE(body) != binary.LittleEndian.Uint32(tail) {
-		return Export{}, errors.New("window of request ids: the checksum does not match")
+		return Export{}, errors.New("deduplication cache: the checksum does not match")
 	}
 	e := Export{Since: binary.LittleEndian.Uint64(b[1:])}
 	n, held := int(binary.LittleEndian.Uint32(b[9:])), int(binary.LittleEndian.Uint32(b[13:]))
 	if len(body) != exportHead+n*exportEntry+held*exportKey {
-		return Export{}, fmt.Errorf("window of request ids: %d bytes for %d entries and %d keys", len(b), n, held)
+		return Export{}, fmt.Errorf("deduplication cache: %d bytes for %d entries and %d keys", len(b), n, held)
 	}
 	entries, keys := body[exportHead:exportHead+n*exportEntry], body[exportHead+n*exportEntry:]
 	for p := keys; len(p) > 0; p = p[exportKey:] {
@@ -182,7 +182,7 @@ func DecodeExport(b []byte) (Export, error) {
 			AfterHole: binary.LittleEndian.Uint32(p[24:])&afterHoleBit != 0,
 		}
 		if r.B > lowBits48 || r.First == 0 || r.First > terms.MaxSeq || r.Count == 0 || r.At > lowBits48 {
-			return Export{}, fmt.Errorf("window of request ids: entry %d cannot be", len(e.Entries))
+			return Export{}, fmt.Errorf("deduplication cache: entry %d is invalid", len(e.Entries))
 		}
 		e.Entries = append(e.Entries, r)
 	}
@@ -242,7 +242,7 @@ func read(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) (Export, error) {
 	case p.Checksum != checksum(req, p):
 		return Export{}, fmt.Errorf("section %d, part %d: the checksum does not match", p.Section, p.Part)
 	case p.Parts == 0 || p.Parts > partsLimit || p.Part >= p.Parts:
-		return Export{}, fmt.Errorf("section %d: part %d of %d, of which at most %d are taken", p.Section, p.Part, p.Parts, partsLimit)
+		return Export{}, fmt.Errorf("section %d: part %d of %d, of which at most %d are allowed", p.Section, p.Part, p.Parts, partsLimit)
 	case p.Epoch == 0 || p.TakenMs == 0:
 		return Export{}, fmt.Errorf("section %d: epoch %d, taken at %d", p.Section, p.Epoch, p.TakenMs)
 	}

@@ -333,10 +333,10 @@ func (k *Token) end() {
 }
 
 // ErrMoved: the section was closed and forgotten since Begin. Abort, and look for its owner.
-var ErrMoved = errors.New("the section changed hands during the request")
+var ErrMoved = errors.New("the section changed owners during the request")
 
 // ErrNotReady: the section is not open here.
-var ErrNotReady = errors.New("the section has no request-id window here")
+var ErrNotReady = errors.New("the section has no deduplication cache here")
 
 // MismatchError: the request id was used for another count of numbers.
 type MismatchError struct {

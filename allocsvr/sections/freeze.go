@@ -76,10 +76,10 @@ func (k *manager) freezeRanges(ctx context.Context) {
 		}
 		switch f.phase {
 		case freezeVacating:
-			log.Debug("frozen range is vacated", zap.Stringer("range", f.rng))
+			log.Debug("frozen range released", zap.Stringer("range", f.rng))
 			items = append(items, &vacateItem{k, f})
 		case freezeStuck:
-			log.Error("frozen range is not vacated, since the store group's records contradict the arena", zap.Int("keys", f.found.doubted))
+			log.Error("frozen range is not released, since the store group's records contradict the arena", zap.Int("keys", f.found.doubted))
 		}
 		if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 			return
@@ -156,7 +156,7 @@ func (it *vacateItem) Done(res state.OpResult, err error) {
 	case err != nil, res.Refusal == state.RefusedCur:
 		then = it.f.again
 	case res.Refusal != state.OK && res.Refusal != state.RefusedOldPart:
-		it.k.log.Error("vacation refused", zap.Uint64("move", uint64(it.f.move)), zap.Uint32("part", uint32(it.f.part)), zap.Stringer("refusal", res.Refusal))
+		it.k.log.Error("range release refused", zap.Uint64("move", uint64(it.f.move)), zap.Uint32("part", uint32(it.f.part)), zap.Stringer("refusal", res.Refusal))
 	}
 	it.k.event(event{then: then})
 }

@@ -155,7 +155,7 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		sec.notOurs()
 	default:
-		t.log.Error("hand-back refused; the key stays closed", zap.Stringer("key", ev.key), zap.Stringer("refusal", res.Refusal),
+		t.log.Error("key release refused; the key stays closed", zap.Stringer("key", ev.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(ev.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
 		sec.doubt(ev.key)
 	}
@@ -283,7 +283,7 @@ func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 		}
 		res.Refusal = state.OK
 	case state.RefusedInvalid:
-		a.Fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses to raise the key to %d", a.to)
+		a.Fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses to advance the key to %d", a.to)
 		return res, storelink.ErrMoot
 	case state.RefusedFrozen:
 		// The key stays closed, for the freeze to hand back.

@@ -345,7 +345,7 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 	}
 	log := k.log.With(zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("records", len(window.Entries)))
 	if err := k.t.cfg.Window.Import(no, window, uint64(time.Now().UnixMilli())); err != nil {
-		log.Warn("window of request ids not taken over whole", zap.Error(err))
+		log.Warn("deduplication cache only partly received", zap.Error(err))
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
@@ -353,6 +353,6 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)
-	log.Debug("window of request ids taken over")
+	log.Debug("deduplication cache received")
 	return window.Held
 }

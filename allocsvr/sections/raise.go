@@ -218,7 +218,7 @@ func (e *Raise) apply(res state.OpResult) {
 		e.sec.doubt(e.key)
 		e.fail = ErrUntrusted
 	default:
-		log.Error("raise refused", zap.Stringer("key", e.key), zap.Stringer("refusal", res.Refusal))
+		log.Error("range reservation refused", zap.Stringer("key", e.key), zap.Stringer("refusal", res.Refusal))
 		e.fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses the key: %v", res.Refusal)
 	}
 }

@@ -221,8 +221,8 @@ func (k *manager) doubted(ctx context.Context, no terms.Section, log *zap.Logger
 		k.retry.Reset(doubtPause)
 		return
 	}
-	log.Error("session is given up, since the store group's records contradict the arena: its sections go to others as after the loss of a machine")
-	if !k.t.cfg.Abandon(fmt.Sprintf("section %d cannot be handed back: the store group's records contradict the arena", no)) {
+	log.Error("session abandoned because the store group's records contradict the arena; its sections fail over to other nodes")
+	if !k.t.cfg.Abandon(fmt.Sprintf("section %d cannot be released: the store group's records contradict the arena", no)) {
 		k.retry.Reset(doubtPause)
 	}
 }
@@ -270,7 +270,7 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		// Released already, and the answer was lost; or never ours.
 	default:
-		it.rel.t.log.Error("hand-back refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
+		it.rel.t.log.Error("key release refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(it.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
 		it.rel.doubt.Store(true)
 	}

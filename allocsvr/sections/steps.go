@@ -65,11 +65,11 @@ func (s Steps) Check() error {
 	case !s.Adaptive:
 		return nil
 	case s.Min < 1:
-		return errors.New("the least step must be at least 1")
+		return errors.New("the minimum step must be at least 1")
 	case s.Max < s.Min:
-		return fmt.Errorf("the largest step, %d, is below the least, %d", s.Max, s.Min)
+		return fmt.Errorf("the maximum step, %d, is below the minimum, %d", s.Max, s.Min)
 	case s.Max > AdaptiveMaxMax:
-		return fmt.Errorf("the largest step, %d, is above %d", s.Max, AdaptiveMaxMax)
+		return fmt.Errorf("the maximum step, %d, is above %d", s.Max, AdaptiveMaxMax)
 	case s.Target < TargetMin || s.Target > TargetMax:
 		return fmt.Errorf("a target of %v is outside [%v, %v]", s.Target, TargetMin, TargetMax)
 	}

@@ -118,8 +118,8 @@ func (m *machine) asked(now time.Duration, f foundings) []action {
 	case one:
 		return []action{outlived{foundings: f}}
 	default:
-		return m.bar(now, fmt.Sprintf("the stores are of several foundings, of which one at most is right (%v): "+
-			"see to it that stores and peers name the same nodes everywhere, and empty the data of those that were founded by mistake", f))
+		return m.bar(now, fmt.Sprintf("the stores have different bootstrap IDs (%v): make sure that stores and peers "+
+			"name the same nodes everywhere, and wipe the stores that were bootstrapped by mistake", f))
 	}
 	var out []action
 	if contested != nil {

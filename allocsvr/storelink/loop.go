@@ -178,7 +178,7 @@ func (l *loop) outlived(f foundings) {
 		l.carryOut(l.m.bar(now, err.Error()))
 		return
 	}
-	l.carryOut(l.m.forget(now, fmt.Sprintf("the set was founded anew: its stores are of founding %v, the session was of %s", f, was)))
+	l.carryOut(l.m.forget(now, fmt.Sprintf("the set was bootstrapped again: its stores have bootstrap ID %v, the session had %s", f, was)))
 }
 
 func (l *loop) connect(a connect) {
@@ -215,7 +215,7 @@ func (l *loop) welcomed(a welcomed) bool {
 	}
 	w := a.welcome
 	if err := l.s.cfg.Handler.Welcomed(w); err != nil {
-		l.s.log.Error("cannot take up the session", zap.Uint64("session", w.Session), zap.Error(err))
+		l.s.log.Error("cannot attach the session", zap.Uint64("session", w.Session), zap.Error(err))
 		l.carryOut(l.m.broken(l.s.cfg.Clock.Now(), a.gen))
 		return false
 	}
@@ -242,11 +242,11 @@ func (l *loop) routed(a routed) bool {
 	case err == nil:
 		l.cur.routed = true
 	case l.cur.routed:
-		l.s.log.Warn("session stream begins anew, to be told all routes", zap.String("store", l.cur.addr), zap.Error(err))
+		l.s.log.Warn("restarting the session stream to fetch all routes", zap.String("store", l.cur.addr), zap.Error(err))
 		l.carryOut(l.m.broken(l.s.cfg.Clock.Now(), l.cur.gen))
 		return false
 	default:
-		l.s.log.Error("routes not taken", zap.String("store", l.cur.addr), zap.Error(err))
+		l.s.log.Error("routes rejected", zap.String("store", l.cur.addr), zap.Error(err))
 	}
 	return true
 }

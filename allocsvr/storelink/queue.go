@@ -17,9 +17,9 @@ import (
 var (
 	// ErrFull refuses an item: the queue holds as much as it may. The StoreSvr
 	// group is slower than the demand for cold keys; back off and retry.
-	ErrFull = errors.New("raise queue is full")
+	ErrFull = errors.New("reservation queue is full")
 	// ErrClosed settles the items of a queue that was closed.
-	ErrClosed = errors.New("raise queue is closed")
+	ErrClosed = errors.New("reservation queue is closed")
 )
 
 // Lane says who is waiting for an item.

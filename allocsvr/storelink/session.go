@@ -364,7 +364,7 @@ func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Se
 }
 
 // ErrElsewhere: the Set may not speak for the key now.
-var ErrElsewhere = errors.New("the key's range is another set's, or on its way there")
+var ErrElsewhere = errors.New("the key's range belongs to another set, or is migrating to one")
 
 // ReadGaps asks for the declared holes of keys. It does not wait for a leader.
 func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error) {

@@ -61,7 +61,7 @@ func (c *checker) checkAnnounced(l *line) {
 			continue
 		}
 		if h, ok := l.holeEnding(it.lo - 1); ok && !it.hasHole && high < h.to && !c.declaredLater(l, h, high, it) {
-			c.fail(Unannounced, 1, l.key, fmt.Sprintf("%d..%d is a hole, but %d came without saying so", h.from, h.to, it.lo), it.op)
+			c.fail(Unannounced, 1, l.key, fmt.Sprintf("%d..%d is a gap, but %d was returned without reporting it", h.from, h.to, it.lo), it.op)
 		}
 		high = max(high, it.hi)
 	}

@@ -72,7 +72,7 @@ func (c *checker) checkLoss(l *line) {
 				ops = append(ops, h.op)
 			}
 			losses := c.lossesBetween(l, 0, h.declared)
-			c.fail(ExcessLoss, 1, l.key, fmt.Sprintf("hole %d..%d brings the numbers lost to %d; %d losses allow %d", h.from, h.to, total, losses, allowed), ops...)
+			c.fail(ExcessLoss, 1, l.key, fmt.Sprintf("gap %d..%d brings the numbers lost to %d; %d losses allow %d", h.from, h.to, total, losses, allowed), ops...)
 			total = allowed
 		}
 	}

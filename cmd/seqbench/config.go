@@ -101,13 +101,13 @@ func (c *config) check() error {
 	case c.firstKey > math.MaxInt64:
 		return cli.Usagef("--first-key %d: want at most %d", c.firstKey, math.MaxInt64)
 	case c.duration <= 0:
-		return cli.Usagef("--duration %v: want more than nothing, like 10s", c.duration)
+		return cli.Usagef("--duration %v: want a positive duration, like 10s", c.duration)
 	case c.warmup < 0:
-		return cli.Usagef("--warmup %v: want nothing or more, like 2s", c.warmup)
+		return cli.Usagef("--warmup %v: want zero or a positive duration, like 2s", c.warmup)
 	case c.timeout <= 0:
-		return cli.Usagef("--timeout %v: want more than nothing, like 5s", c.timeout)
+		return cli.Usagef("--timeout %v: want a positive duration, like 5s", c.timeout)
 	case c.rate < 0 || math.IsNaN(c.rate) || math.IsInf(c.rate, 0):
-		return cli.Usagef("--rate %v: want allocations a second, or 0 for as fast as it goes", c.rate)
+		return cli.Usagef("--rate %v: want allocations per second, or 0 for unlimited", c.rate)
 	case c.db < 0 || c.db > 0 && c.target != targetRedis:
 		return cli.Usagef("--db %d: want a database's number, and --target redis", c.db)
 	case c.space == "":

@@ -74,7 +74,7 @@ func writeHistogram(f *os.File, h *hdrhistogram.Histogram) error {
 		err = cerr
 	}
 	if err != nil {
-		return fmt.Errorf("--histogram: %w: the figures are good, the file is not", err)
+		return fmt.Errorf("--histogram: %w: the results are valid, but the file is not", err)
 	}
 	return nil
 }

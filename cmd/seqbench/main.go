@@ -69,7 +69,7 @@ func bench(ctx context.Context, c *config, open func(context.Context, *config) (
 	}
 	defer func() {
 		if cerr := t.close(); err == nil && cerr != nil {
-			err = fmt.Errorf("the target was not closed well: %s: the figures are good", oneLine(cerr))
+			err = fmt.Errorf("closing the target failed: %s: the results are valid", oneLine(cerr))
 		}
 	}()
 	m := newMeasurement(c, t)
@@ -98,11 +98,11 @@ func (m *measurement) verdict(r *reportJSON, stderr io.Writer) error {
 		for _, text := range m.verify.found {
 			fmt.Fprintf(stderr, "violation: %s\n", text)
 		}
-		return fmt.Errorf("%d violations of the guarantees, %d of them above: see that nobody else uses the keys (--first-key); if so, this is a fault of the target", r.Violations, len(m.verify.found))
+		return fmt.Errorf("%d violations of the guarantees, %d of them above: unless another client uses the keys (see --first-key), the target is at fault", r.Violations, len(m.verify.found))
 	}
 	switch {
 	case r.Errors > 0 && r.Allocations == 0:
-		return fmt.Errorf("all %d allocations failed, the first: %s: see that the target is well", r.Errors, r.FirstError)
+		return fmt.Errorf("all %d allocations failed, the first: %s: check that the target is healthy", r.Errors, r.FirstError)
 	case r.Errors > 0:
 		fmt.Fprintf(stderr, "warning: %d allocations failed, the first: %s\n", r.Errors, r.FirstError)
 	}

@@ -35,7 +35,7 @@ func TestWrongUsageIsExitTwo(t *testing.T) {
 		{"--batch 7", "is for --mode batch"},
 		{"--rate -1", "--rate -1"},
 		{"--duration ten", "want a duration like 5s"},
-		{"--duration 0s", "more than nothing"},
+		{"--duration 0s", "a positive duration"},
 		{"--db 3", "--target redis"},
 		{"extra", "see seqbench --help"},
 	} {

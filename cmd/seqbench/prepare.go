@@ -38,7 +38,7 @@ func (m *measurement) prepare(ctx context.Context) error {
 		w := m.worker(m.target.bulk(), chunk)
 		return func(keys []int) error {
 			if w.call(keys); w.err != nil {
-				return fmt.Errorf("the keys could not be touched: %s: see that the target is well, or leave --touch out", oneLine(w.err))
+				return fmt.Errorf("the keys could not be touched: %s: check that the target is healthy, or leave --touch out", oneLine(w.err))
 			}
 			return nil
 		}
@@ -47,7 +47,7 @@ func (m *measurement) prepare(ctx context.Context) error {
 
 func (m *measurement) readBases(ctx context.Context, keys []int, into []uint64) error {
 	if err := m.target.current(ctx, keys, into[:len(keys)]); err != nil {
-		return fmt.Errorf("the counters could not be read before the run: %w: see that the target is well, or use --no-verify", err)
+		return fmt.Errorf("the counters could not be read before the run: %w: check that the target is healthy, or use --no-verify", err)
 	}
 	for i, k := range keys {
 		m.verify.setBase(k, into[i])

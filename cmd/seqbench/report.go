@@ -89,7 +89,7 @@ func (r *reportJSON) print(w io.Writer, format string) error {
 	row("target", "%s, %s", r.Target, r.Mode)
 	load := fmt.Sprintf("%d callers, %s keys, %s", r.Callers, thousands(float64(r.Keys)), r.Dist)
 	if r.Batch > 1 {
-		load += fmt.Sprintf(", %d keys a call", r.Batch)
+		load += fmt.Sprintf(", %d keys per call", r.Batch)
 	}
 	if r.Rate > 0 {
 		load += ", at " + thousands(r.Rate) + "/s"
@@ -118,9 +118,9 @@ func (r *reportJSON) verdict() string {
 	case !r.Verified:
 		return "not asked for"
 	case r.PartlyVerified > 0:
-		return fmt.Sprintf("yes, but %d keys may lack numbers (declared holes, calls of unknown outcome)", r.PartlyVerified)
+		return fmt.Sprintf("yes, but %d keys may lack numbers (declared gaps, calls of unknown outcome)", r.PartlyVerified)
 	}
-	return "yes: no duplicate, no hole, in order for every key"
+	return "yes: no duplicate, no gap, in order for every key"
 }
 
 const liveEvery = time.Second

@@ -27,21 +27,21 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 
 Targets:
   native  the Go SDK: it follows the owners of keys, and retries
-  grpc    the SDK's transport without the SDK: one plain request a call over one
+  grpc    the SDK's transport without the SDK: one plain request per call over one
           connection, to the node at --server, with keys that this node owns
   redis   INCR, to any server that speaks the Redis protocol
   inproc  a cluster in this process, called without a network
   http    not available yet
 
 Modes:
-  single     one key a call, each call a request of its own
-  batch      --batch keys a call: AllocMany, one request, or a pipeline
-  coalesced  one key a call; concurrent calls share requests (native: the SDK's
+  single     one key per call, each call a request of its own
+  batch      --batch keys per call: AllocMany, one request, or a pipeline
+  coalesced  one key per call; concurrent calls share requests (native: the SDK's
              coalescing; redis: go-redis' automatic pipelining)
 
-Latency is that of calls. Verification reads the counters first, so they need
-not be new, but nobody else may use them during the run. Ctrl-C ends the run and
-reports what there is. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
+Latency is per call. Verification reads the counters first, so they need
+not be new, but no other client may use them during the run. Ctrl-C ends the run and
+reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 		Example: `  seqbench --target native --mode coalesced --callers 64
   seqbench --target native --mode batch --batch 1000 --callers 2 --touch
   seqbench --target redis --server 127.0.0.1:7379 --callers 64 --output json   # the Redis port of seqsvr dev
@@ -69,21 +69,21 @@ reports what there is. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wr
 	fs.StringVar(&c.tokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")
 	c.files.Declare(fs)
 	fs.StringVar(&c.mode, "mode", "single", "single, batch or coalesced")
-	fs.IntVar(&c.callers, "callers", 50, "how many call at the same time")
-	fs.IntVar(&c.batch, "batch", 100, "keys a call, in mode batch")
+	fs.IntVar(&c.callers, "callers", 50, "number of concurrent callers")
+	fs.IntVar(&c.batch, "batch", 100, "keys per call in batch mode")
 	fs.IntVar(&c.keys, "keys", 1_000_000, "how many keys are used")
 	fs.Uint64Var(&c.firstKey, "first-key", 1, "the first of the keys; the others follow it")
 	fs.StringVar(&c.dist, "dist", "uniform", "how keys are chosen: uniform or zipf (exponent 1.1)")
 	fs.DurationVar(&c.duration, "duration", 10*time.Second, "how long to measure")
-	fs.DurationVar(&c.warmup, "warmup", 2*time.Second, "how long to run before, unmeasured")
+	fs.DurationVar(&c.warmup, "warmup", 2*time.Second, "unmeasured warm-up time")
 	fs.BoolVar(&c.touch, "touch", false, "allocate a number of each key first, so that none is cold")
-	fs.Float64Var(&c.rate, "rate", 0, "allocations a second in all, sent when they are due; 0 for as fast as it goes")
+	fs.Float64Var(&c.rate, "rate", 0, "total allocations per second, sent on a fixed schedule; 0 for unlimited")
 	fs.StringVar(&c.histogram, "histogram", "", "file for the HdrHistogram percentiles, in µs")
-	fs.StringVar(&c.seconds, "seconds", "", "file for a line a second: its end in Unix ms, allocations, all errors so far, and p50, p99 and p99.9 in µs")
-	fs.StringVar(&c.space, "space", client.DefaultSpace, "space of the keys; the keys of others than "+client.DefaultSpace+" are names")
+	fs.StringVar(&c.seconds, "seconds", "", "file for one line per second: end time in Unix ms, allocations, cumulative errors, and p50, p99 and p99.9 in µs")
+	fs.StringVar(&c.space, "space", client.DefaultSpace, "space of the keys; keys in spaces other than "+client.DefaultSpace+" are names")
 	fs.IntVar(&c.db, "db", 0, "database to SELECT, with --target redis")
 	fs.BoolVar(&c.noVerify, "no-verify", false, "do not check the numbers")
-	fs.Uint64Var(&c.seed, "seed", 1, "of the choice of keys")
+	fs.Uint64Var(&c.seed, "seed", 1, "random seed for choosing keys")
 	fs.DurationVar(&c.timeout, "timeout", 5*time.Second, "how long a call may take")
 	fs.StringVar(&c.output, "output", "table", "table or json")
 	for flag, values := range map[string][]string{"target": targetNames, "mode": modeNames, "dist": distNames, "output": outputNames} {

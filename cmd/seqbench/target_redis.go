@@ -65,7 +65,7 @@ func (r *redisTarget) current(ctx context.Context, keys []int, into []uint64) er
 			continue
 		}
 		if into[i], err = strconv.ParseUint(fmt.Sprint(v), 10, 64); err != nil {
-			return fmt.Errorf("key %s has %q, which is no counter: choose other keys with --first-key, or another --db", texts[i], v)
+			return fmt.Errorf("key %s has %q, which is not a counter: choose other keys with --first-key, or another --db", texts[i], v)
 		}
 	}
 	return nil

@@ -108,9 +108,9 @@ func (v *verifier) finish() {
 			v.violation("key %s: %d numbers came from the %d in %d..%d: duplicates", v.ks.text(k), count, span, c.base+1, highest)
 		case v.lenient[k]:
 		case count < span:
-			v.violation("key %s: %d numbers came from the %d in %d..%d: an undeclared hole, or somebody else uses the key", v.ks.text(k), count, span, c.base+1, highest)
+			v.violation("key %s: %d numbers came from the %d in %d..%d: an undeclared gap, or another client uses the key", v.ks.text(k), count, span, c.base+1, highest)
 		case c.hashes.Load() != hashesOf(c.base, highest):
-			v.violation("key %s: the %d numbers that came are not those of %d..%d: a duplicate and a hole", v.ks.text(k), count, c.base+1, highest)
+			v.violation("key %s: the %d numbers that came are not those of %d..%d: a duplicate and a gap", v.ks.text(k), count, c.base+1, highest)
 		}
 	}
 }

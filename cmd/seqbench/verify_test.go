@@ -55,7 +55,7 @@ func TestVerificationCatches(t *testing.T) {
 					}
 				}
 			},
-			says: "hole",
+			says: "gap",
 		},
 		{
 			name: "no hole that was declared",
@@ -90,7 +90,7 @@ func TestVerificationCatches(t *testing.T) {
 					}
 				}
 			},
-			says: "hole", errors: 1,
+			says: "gap", errors: 1,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestVerificationSeesThroughARightCount(t *testing.T) {
 		v.after([]int{0}, []uint64{10}, []number{{seq: seq}})
 	}
 	v.finish()
-	if v.count != 1 || !strings.Contains(v.found[0], "a duplicate and a hole") {
+	if v.count != 1 || !strings.Contains(v.found[0], "a duplicate and a gap") {
 		t.Errorf("%d %v", v.count, v.found)
 	}
 }

@@ -41,7 +41,7 @@ func checkCommand() *cobra.Command {
 			return verdict(cmd.ErrOrStderr(), r)
 		},
 	}
-	c.Flags().Int64Var(&step, "step", 0, "most numbers that one loss may cost a key (default: the history's)")
+	c.Flags().Int64Var(&step, "step", 0, "maximum numbers that a key may skip per failure (default: from the history)")
 	outputFlag(c, &output)
 	return c
 }

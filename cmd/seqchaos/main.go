@@ -14,7 +14,7 @@ func main() { cli.Main(command()) }
 func command() *cobra.Command {
 	root := &cobra.Command{
 		Use:     "seqchaos",
-		Short:   "Do harm to a cluster, and check what its clients saw",
+		Short:   "Inject faults into a cluster and check what its clients saw",
 		Version: buildinfo.Get().String(),
 	}
 	drive(root)

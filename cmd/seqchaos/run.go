@@ -69,7 +69,7 @@ func drive(c *cobra.Command) {
 	fs.DurationVar(&f.leaseTTL, "lease-ttl", lease.DefaultTTL, "lease of the AllocSvrs")
 	fs.StringVar(&f.report, "report", "", "directory for history and logs (default: a temporary one, kept when the guarantees do not hold)")
 	fs.StringVar(&f.bin, "bin", "", "directory of storesvr and allocsvr (default: where seqchaos is, else they are built)")
-	fs.StringVar(&f.logLevel, "log-level", "info", "least level that is logged to stderr: debug, info, warn, error")
+	fs.StringVar(&f.logLevel, "log-level", "info", "minimum level logged to stderr: debug, info, warn, error")
 	outputFlag(c, &f.output)
 }
 

@@ -166,7 +166,7 @@ func TestChangesOfNodesReachTheCluster(t *testing.T) {
 		{"rebalance --output json", `{"moves":0,"dry_run":false,"moving":0,"plan":[]}` + "\n"},
 		{"rebalance", "nothing to move: the sections are spread\n"},
 		{"rebalance", "nothing more to move: 55 sections are on the move already\n"},
-		{"lease", "leases last 2s\nuntil every allocsvr has heard of it, some may last 5s\n"},
+		{"lease", "leases last 2s\nuntil every allocsvr has the new value, some may last 5s\n"},
 		{"lease 5s", "leases last 5s\n"},
 		{"lease 2s --output json", `{"ttl_ms":2000,"longest_ms":5000}` + "\n"},
 		{"nodes add-store n2 --raft h:1 --addr h:2 --output json", `{"members":["n1@r1","n2@r2"]}` + "\n"},

@@ -53,7 +53,7 @@ func TestAnAuthorityIsNeverReplaced(t *testing.T) {
 	if code, _, errs := ctl("x:1", "certs", "init", dir); code != 0 {
 		t.Fatal(errs)
 	}
-	if code, _, errs := ctl("x:1", "certs", "init", dir); code != 1 || !strings.Contains(errs, "has an authority already") {
+	if code, _, errs := ctl("x:1", "certs", "init", dir); code != 1 || !strings.Contains(errs, "already contains a certificate authority") {
 		t.Errorf("%d %s", code, errs)
 	}
 	for _, args := range []string{"node ../a1", "node a1 10.0.0.1:7100", "client ca"} {

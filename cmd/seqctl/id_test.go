@@ -57,7 +57,7 @@ func TestWrongIDsAndKindsAreWrongUsage(t *testing.T) {
 		{"id new snowflake --space uid", "space uid"},
 		{"id new snowflake --name " + strings.Repeat("x", 65), "1 to 64 bytes"},
 		{"id new timeslot --time yesterday", "2026-09-15T10:00:00+08:00"},
-		{"id new timeslot --time 2001-01-01T00:00:00Z", "time out of reach"},
+		{"id new timeslot --time 2001-01-01T00:00:00Z", "time out of range"},
 		{"id parse session", "a kind and an id"},
 		{"id parse session XXXX", "BD8U-FCOJ-LDC5-L789"},
 		{"id parse snowflake -- -1", "below 2^63"},

@@ -79,7 +79,7 @@ func TestAServerThatIsNoneOfOursOrNotReadyIsNamed(t *testing.T) {
 			{"alloc 1", "error: interrupted: nothing was done"},
 			{"status", "error: interrupted: nothing was changed"},
 			{"rebalance", "error: interrupted: it may or may not have been done: see seqctl status"},
-			{"drain a1", "error: interrupted: the drain of a1 goes on in the cluster"},
+			{"drain a1", "error: interrupted: the drain of a1 continues in the cluster"},
 			{"nodes remove-store n1", "error: interrupted: the change may still complete"},
 		} {
 			ctx, cancel := context.WithCancel(context.Background())

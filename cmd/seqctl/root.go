@@ -25,7 +25,7 @@ func rootCommand(a *app.App) *cobra.Command {
 		Short: "Allocate, read and administer sequence numbers",
 		Long: `Allocate, read and administer sequence numbers.
 
-Output is a table, or with --output json one object a line. A key that begins
+Output is a table, or with --output json one object per line. A key that begins
 with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100 --output json
@@ -52,7 +52,7 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	a.TLS.Declare(fs)
 	fs.StringVar(&a.Space, "space", client.DefaultSpace, "space of the keys")
 	fs.StringVarP(&a.Format, "output", "o", "table", "table or json")
-	fs.DurationVar(&a.Timeout, "timeout", app.DefaultTimeout, "how long to try; drain, watch and changes of members are unbounded without it")
+	fs.DurationVar(&a.Timeout, "timeout", app.DefaultTimeout, "time limit; drain, watch and membership changes have none unless this is set")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(

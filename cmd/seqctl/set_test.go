@@ -129,7 +129,7 @@ func TestAnInterruptedMoveGoesOn(t *testing.T) {
 		cancel()
 	}()
 	code, _, errs := ctlUntil(ctx, s.addr, strings.Fields("set move --from s1 --to s2 --all --yes")...)
-	if code != 1 || !strings.Contains(errs, "the move goes on: watch it with seqctl set status 3, or stop it with seqctl set abort 3") ||
+	if code != 1 || !strings.Contains(errs, "the move continues: watch it with seqctl set status 3, or stop it with seqctl set abort 3") ||
 		slices.ContainsFunc(s.asked()[1:], func(q any) bool { look, ok := q.(*seqpb.SetMovesRequest); return !ok || look.Id != 3 }) {
 		t.Errorf("exit %d, %q, asked %+v", code, errs, s.asked())
 	}

@@ -150,7 +150,7 @@ func TestKeysThatNoNodeTakesAreToldOnStderr(t *testing.T) {
 	go func() {
 		ended <- runUntil(ctx, []string{"--server", c.Addrs()[0], "watch-keys", "42", "43", "44"}, nil, &out, errs)
 	}()
-	says := regexp.MustCompile(`^error: key uid/4[234]: busy at .*: as the test wants: it goes on being tried(; and ([12]) more keys?)?\n$`)
+	says := regexp.MustCompile(`^error: key uid/4[234]: busy at .*: as the test wants: retrying in the background(; and ([12]) more keys?)?\n$`)
 	for told := 0; told < 3; told++ {
 		select {
 		case line := <-errs.c:

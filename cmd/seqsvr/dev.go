@@ -56,7 +56,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
   seqsvr dev --data ./seq-data
   seqsvr dev --listen 127.0.0.1:0 --redis 127.0.0.1:0 --http 127.0.0.1:0   # free ports; see the ready line
   seqsvr dev --stores 5 --allocs 4 --lease-ttl 1s
-  seqsvr dev --step-policy adaptive --step-max 1000   # steps by how fast each key's numbers go
+  seqsvr dev --step-policy adaptive --step-max 1000   # steps follow each key's allocation rate
   seqsvr dev --sets 2   # and then: seqctl set move --from s1 --to s2 --range 0-1000`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -79,10 +79,10 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")
 	fs.IntVar(&f.sets, "sets", 1, "number of Sets; the first one, s1, owns everything at first")
 	fs.DurationVar(&f.leaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
-	fs.DurationVar(&f.raftTimeout, "raft-timeout", devRaftTimeout, "how long without a leader before an election; at most a fifth of --lease-ttl, and less by default where that is less")
+	fs.DurationVar(&f.raftTimeout, "raft-timeout", devRaftTimeout, "Raft election timeout; at most a fifth of --lease-ttl, which also caps the default")
 	f.steps.Declare(fs)
-	fs.BoolVar(&f.insecure, "insecure", false, "listen beyond loopback: whoever reaches this cluster may do everything")
-	fs.StringVar(&f.logLevel, "log-level", "warn", "least level that is logged to stderr: debug, info, warn, error")
+	fs.BoolVar(&f.insecure, "insecure", false, "allow listening beyond loopback; any client that connects has full access")
+	fs.StringVar(&f.logLevel, "log-level", "warn", "minimum level logged to stderr: debug, info, warn, error")
 	return c
 }
 
@@ -91,7 +91,7 @@ func (f *devFlags) check() error {
 	case f.sets < 1 || f.sets > 9:
 		return cli.Usagef("--sets %d: want 1 to 9", f.sets)
 	case f.stores < 1 || f.stores > 9:
-		return cli.Usagef("--stores %d: want 1 to 9, best an odd number", f.stores)
+		return cli.Usagef("--stores %d: want 1 to 9, preferably an odd number", f.stores)
 	case f.allocs < 1 || f.allocs > 64:
 		return cli.Usagef("--allocs %d: want 1 to 64", f.allocs)
 	case f.leaseTTL < lease.TTLMin:
@@ -120,7 +120,7 @@ func (f *devFlags) check() error {
 			return cli.Usagef("--%s %q: want HOST:PORT", a.flag, a.addr)
 		}
 		if !f.insecure && !config.Loopback(host) {
-			return cli.Usagef("--%s %q is open to other machines, without TLS: add --insecure, and whoever reaches it may do everything", a.flag, a.addr)
+			return cli.Usagef("--%s %q is open to other machines, without TLS: add --insecure to give full access to any client that connects", a.flag, a.addr)
 		}
 		if _, err := net.ResolveTCPAddr("tcp", a.addr); err != nil {
 			return cli.Usagef("--%s %q: %v: want HOST:PORT", a.flag, a.addr, err)
@@ -214,7 +214,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	case <-first.Done():
 		return nil
 	case err := <-c.Failed(fctx):
-		return fmt.Errorf("a node stopped taking part: %w", err)
+		return fmt.Errorf("a node failed: %w", err)
 	}
 }
 
@@ -263,7 +263,7 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags) {
 		fmt.Fprintf(w, "  curl http://%s/v1/alloc -d '{\"key\":\"42\"}'\n", a.HTTP)
 	}
 	if f.data == "" {
-		fmt.Fprintf(w, "\nIts state goes when it ends (Ctrl-C); keep it with --data DIR.\n\n")
+		fmt.Fprintf(w, "\nIts state is deleted on exit (Ctrl-C); keep it with --data DIR.\n\n")
 	} else {
 		fmt.Fprintf(w, "\nIts state is in %s. Ctrl-C ends it.\n\n", f.data)
 	}

@@ -78,13 +78,13 @@ func globs(pattern, text string) bool {
 func (c *Cutover) Check() error {
 	switch {
 	case c.ID == "" || len(c.ID) > nameMax:
-		return errors.New("a cut-over without an id")
+		return errors.New("a cutover without an id")
 	case c.Addr == "" || len(c.Addr)+len(c.User)+len(c.Password) > 4<<10:
 		return errors.New("the address of the Redis server is missing, or too long")
 	case c.Pattern == "" || len(c.Pattern) > prefixMax || strings.ContainsAny(c.Pattern, `[]\`):
 		return fmt.Errorf("pattern %q: want up to %d characters, with * for any and ? for one", c.Pattern, prefixMax)
 	case c.Names == "" || len(c.Names) > nameMax:
-		return errors.New("a cut-over needs the space of its names")
+		return errors.New("a cutover needs the space of its names")
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (u Users) Begin(c Cutover, key string) (Users, error) {
 		return u, nil
 	}
 	if u.Cutover != nil {
-		return u, fmt.Errorf("there is a cut-over from %s already: see seqctl cutover", u.Cutover.Addr)
+		return u, fmt.Errorf("there is a cutover from %s already: see seqctl cutover", u.Cutover.Addr)
 	}
 	u.Version++
 	u.Key, u.Cutover = cmp.Or(u.Key, key), &c
@@ -117,7 +117,7 @@ func (u Users) Reconnect(c Cutover) (Users, error) {
 // End is the list without a cut-over.
 func (u Users) End(id string) (Users, error) {
 	if u.Cutover == nil || u.Cutover.ID != id {
-		return u, errors.New("there is no such cut-over")
+		return u, errors.New("there is no such cutover")
 	}
 	u.Version++
 	u.Cutover = nil

@@ -227,11 +227,11 @@ func (l *Login) May(r Rule) error {
 	case len(s.by.users.List) == 0:
 		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "there are no users yet, so this needs a certificate (seqctl certs client makes one)"}
 	case s.unknown:
-		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the login is of no user: it may have been removed"}
+		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the credentials match no user: it may have been removed"}
 	case s.role == Open:
 		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: fmt.Sprintf("this needs a login with the role %v", r.Role)}
 	case s.role >= r.Role:
-		return denied("user %s is for keys of space %s only, and this concerns all", s.user.Name, s.user.Space)
+		return denied("user %s is restricted to space %s, and this operation covers all spaces", s.user.Name, s.user.Space)
 	}
 	return denied("user %s has the role %v, and this needs %v", s.user.Name, s.role, r.Role)
 }
@@ -265,14 +265,14 @@ func (l *Login) Spend(n uint64) error {
 	if u == nil || u.Rate == 0 || u.pace.take(time.Now(), u.Rate, n) {
 		return nil
 	}
-	return &DeniedError{Code: seqpb.Code_CODE_BUSY, Text: fmt.Sprintf("user %s is over the rate of %d a second: call less often", u.Name, u.Rate)}
+	return &DeniedError{Code: seqpb.Code_CODE_BUSY, Text: fmt.Sprintf("user %s is over the rate of %d per second: call less often", u.Name, u.Rate)}
 }
 
 func (u *member) notYours() error {
 	if u.Prefix == "" {
-		return denied("user %s is for keys of space %s only", u.Name, u.Space)
+		return denied("user %s is restricted to space %s", u.Name, u.Space)
 	}
-	return denied("user %s is for names of space %s only that begin with %q", u.Name, u.Space, u.Prefix)
+	return denied("user %s is restricted to names in space %s that begin with %q", u.Name, u.Space, u.Prefix)
 }
 
 // pace is how far ahead of its rate a user is: until when what it had would have lasted,

@@ -69,8 +69,9 @@ func (u Users) Add(user User, key string) (Users, error) {
 		return u, errors.New("the first user comes without a key for the nodes")
 	}
 	if !next.administered() {
-		return u, fmt.Errorf("the first user must be an administrator: from then on nobody may do anything without a login; " +
-			"add one with the role admin, or first a user anonymous with the role admin, and remove that one when everybody logs in")
+		return u, fmt.Errorf("the first user must be an administrator, because it turns authentication on: add one " +
+			"with the role admin, or first a user anonymous with the role admin, and remove that one once all " +
+			"clients log in")
 	}
 	return next, nil
 }
@@ -114,7 +115,7 @@ func (u *Users) Check() error {
 	}
 	if u.Cutover != nil {
 		if u.Key == "" {
-			return errors.New("a cut-over without a key for the nodes")
+			return errors.New("a cutover without a key for the nodes")
 		}
 		return u.Cutover.Check()
 	}
@@ -126,13 +127,13 @@ func (u *User) check() error {
 	case !validName(u.Name):
 		return fmt.Errorf("user %q: want a name of 1 to %d letters, digits, dots, dashes, underscores or @", u.Name, nameMax)
 	case u.Role < Read || u.Role > Admin:
-		return fmt.Errorf("user %q: %v is no role of a user's", u.Name, u.Role)
+		return fmt.Errorf("user %q: %v is not a user role", u.Name, u.Role)
 	case len(u.Space) > nameMax || len(u.Prefix) > prefixMax:
 		return fmt.Errorf("user %q: the space or the prefix is too long", u.Name)
 	case u.Prefix != "" && u.Space == "":
-		return fmt.Errorf("user %q: a prefix is of the names of one space: say which", u.Name)
+		return fmt.Errorf("user %q: a prefix requires a space", u.Name)
 	case u.Name == Anonymous && u.Token != (TokenHash{}):
-		return fmt.Errorf("user %s is whoever has not logged in, and has no token", Anonymous)
+		return fmt.Errorf("user %s stands for callers that have not logged in, and has no token", Anonymous)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func OpenAuthority(certFile, keyFile string) (*Authority, error) {
 	}
 	a := &Authority{pair, pair.Leaf.Subject.CommonName}
 	if !pair.Leaf.IsCA || a.cluster == "" {
-		return nil, fmt.Errorf("%s is no authority that seqctl certs init has made", certFile)
+		return nil, fmt.Errorf("%s is not a certificate authority created by seqctl certs init", certFile)
 	}
 	return a, nil
 }
@@ -96,7 +96,7 @@ func (a *Authority) blank(n Name, valid time.Duration) *x509.Certificate {
 func (a *Authority) sign(c *x509.Certificate) (PEM, error) {
 	by, ok := a.pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
-		return PEM{}, errors.New("the authority's key is none that seqctl certs init has made")
+		return PEM{}, errors.New("the CA key was not created by seqctl certs init")
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -97,7 +97,7 @@ func (o *Own) fits(l *loaded) error {
 			return err
 		}
 		if n != o.name {
-			return fmt.Errorf("it is of %s, and this node is %s: make one with seqctl certs node", n, o.name)
+			return fmt.Errorf("it was issued to %s, but this node is %s: make one with seqctl certs node", n, o.name)
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func (o *Own) fits(l *loaded) error {
 func Roots(file string) (*x509.CertPool, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the authority: %w", err)
+		return nil, fmt.Errorf("CA certificate: %w", err)
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(b) {
@@ -137,7 +137,7 @@ func (o *Own) current() *loaded {
 	if seen != o.seen { // what is wrong is said once
 		o.seen = seen
 		if err != nil && o.problem != nil {
-			o.problem(fmt.Errorf("the certificate of before stays in use: %w", err))
+			o.problem(fmt.Errorf("the previous certificate stays in use: %w", err))
 		}
 	}
 	return o.now
@@ -146,7 +146,7 @@ func (o *Own) current() *loaded {
 // verify answers the name of a certificate that the authority has signed.
 func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, error) {
 	if len(chain) == 0 {
-		return Name{}, errors.New("no certificate was shown")
+		return Name{}, errors.New("no certificate was presented")
 	}
 	between := x509.NewCertPool()
 	for _, c := range chain[1:] {
@@ -165,9 +165,9 @@ func (o *Own) admit(l *loaded, chain []*x509.Certificate, use x509.ExtKeyUsage, 
 	case err != nil:
 		return err
 	case n.Cluster != o.name.Cluster:
-		return fmt.Errorf("%s is of another cluster than %s", n, o.name)
+		return fmt.Errorf("%s does not belong to cluster %s", n, o.name)
 	case nodesOnly && n.Node == "":
-		return fmt.Errorf("%s is no node", n)
+		return fmt.Errorf("%s is not a node", n)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func TestANodeRefusesToStartWithACertificateThatOthersWouldRefuse(t *testing.T) 
 		says  string
 	}{
 		"expired":           {ca.Write("old", expired), "expired"},
-		"of another node":   {ca.Files("a2"), "seqsvr://prod/node/a2, and this node is seqsvr://prod/node/a1"},
+		"of another node":   {ca.Files("a2"), "seqsvr://prod/node/a2, but this node is seqsvr://prod/node/a1"},
 		"another cluster's": {ca.Renamed("test").Files("a1"), "seqsvr://test/node/a1"},
 		"a user's":          {ca.Write("alice", ca.Of("a1", time.Hour)), "incompatible key usage"},
 		"foreign authority": {certs.Files{Cert: foreign.Files("a1").Cert, Key: foreign.Files("a1").Key, CA: good.CA}, "unknown authority"},

@@ -88,7 +88,7 @@ func (c *Crowd) Enter(conn Conn) *Guest {
 	}
 	if len(out) > 0 {
 		if n, say := c.closed.Count(len(out)); say {
-			c.log.Warn("connections closed to make room for new ones", zap.Int("closed", n), zap.String("most were from", out[0].host))
+			c.log.Warn("connections evicted to admit new ones", zap.Int("closed", n), zap.String("most were from", out[0].host))
 		}
 	}
 	return g

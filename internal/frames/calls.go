@@ -176,7 +176,7 @@ func open[M any](ctx context.Context, c *Client, kind Kind, q message, parse fun
 			case s.in <- m:
 				return nil
 			default:
-				return &MalformedError{fmt.Sprintf("more than %d messages of a stream that were not taken", streamWindow)}
+				return &MalformedError{fmt.Sprintf("more than %d unread messages on a stream", streamWindow)}
 			}
 		},
 	}

@@ -144,7 +144,7 @@ func greet(c net.Conn) error {
 	}
 	if err != nil {
 		c.Close()
-		return fmt.Errorf("the server did not greet; it stops, is full, wants TLS, or is no node of seqsvr: %w", err)
+		return fmt.Errorf("no handshake from the server; it is stopping, is full, requires TLS, or is not a seqsvr node: %w", err)
 	}
 	return nil
 }

@@ -32,9 +32,9 @@ const (
 
 var (
 	// errOver: the connection takes no calls any more; this one was not sent.
-	errOver = errors.New("the connection is over")
+	errOver = errors.New("the connection is closed")
 	// errPeerSilent: not even a ping was answered.
-	errPeerSilent = errors.New("the peer has fallen silent")
+	errPeerSilent = errors.New("the peer is unresponsive")
 )
 
 // conn is the client's end of one connection. Callers write, for each
@@ -390,7 +390,7 @@ func (k *Call) outcome(h Head, body []byte) error {
 }
 
 func notItsMessage(err error) error {
-	return &MalformedError{Reason: "the reply is not its message: " + err.Error()}
+	return &MalformedError{Reason: "malformed reply: " + err.Error()}
 }
 
 // check notices a peer that vanished without a word. It runs on the timer.

@@ -69,7 +69,7 @@ func TestNothingIsSentToAServerThatDoesNotGreet(t *testing.T) {
 		}
 	}()
 	_, err = alloc(timeout(t, 5*time.Second), dialTo(t, ln.Addr().String()), &seqpb.AllocRequest{Uids: []uint64{7}})
-	if !notSent(err) || !strings.Contains(err.Error(), "no node of seqsvr") {
+	if !notSent(err) || !strings.Contains(err.Error(), "not a seqsvr node") {
 		t.Errorf("%v", err)
 	}
 }

@@ -34,7 +34,7 @@ func (c *ServerConn) other(h Head, body []byte) {
 		err = &Failure{grpcResourceExhausted, fmt.Sprintf("%d calls and streams of this connection are under way", c.others)}
 	}
 	if err == nil && h.Kind == WatchRoutes && c.routes >= RouteWatchesMax {
-		err = &Failure{grpcResourceExhausted, fmt.Sprintf("%d streams of routes are open on this connection: one tells everything", c.routes)}
+		err = &Failure{grpcResourceExhausted, fmt.Sprintf("%d streams of routes are open on this connection: one is sufficient", c.routes)}
 	}
 	if err != nil {
 		c.endLocked(h.Number, nil, err)

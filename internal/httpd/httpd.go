@@ -203,7 +203,7 @@ func routes(cfg Config, reg *prometheus.Registry) []route {
 func buildMetric() prometheus.Collector {
 	i := buildinfo.Get()
 	g := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "seqsvr_build_info", Help: "What build this is; always 1.",
+		Name: "seqsvr_build_info", Help: "Build information; always 1.",
 		ConstLabels: prometheus.Labels{"version": i.Version, "commit": i.Commit, "go": i.Go},
 	})
 	g.Set(1)

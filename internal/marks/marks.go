@@ -124,7 +124,7 @@ func (m *Marks) failed(err error, counts bool) *Error {
 	var op *net.OpError
 	switch {
 	case err == nil:
-		e.Err = errors.New("an answer of another length than was asked for")
+		e.Err = errors.New("the reply has an unexpected length")
 		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT
 	case says(err, "STARTING"):
 		e.Err = ErrStarting
@@ -135,7 +135,7 @@ func (m *Marks) failed(err error, counts bool) *Error {
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrClosed):
 		// Nothing was carried out.
 	case counts:
-		e.Err, e.Code = fmt.Errorf("%w: whether it has counted is not known", err), seqpb.Code_CODE_UNKNOWN_RESULT
+		e.Err, e.Code = fmt.Errorf("%w: the increment may or may not have been applied", err), seqpb.Code_CODE_UNKNOWN_RESULT
 	}
 	return e
 }

@@ -69,7 +69,7 @@ func (r *Reader) Format(oldest, newest byte) byte {
 	if oldest != newest {
 		known = fmt.Sprintf("%d to %d", oldest, newest)
 	}
-	r.FailAt(0, "format version %d, this program reads %s", v, known)
+	r.FailAt(0, "format version %d, this binary reads %s", v, known)
 	return 0
 }
 

@@ -61,7 +61,7 @@ func TestAnUnreachableAdministrationIsNamed(t *testing.T) {
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	if _, err := c.SetMove(ctx, &seqpb.SetMoveRequest{}); !NotSent(err) || !strings.Contains(err.Error(), "administration of "+f.addr+" is at "+gone) {
+	if _, err := c.SetMove(ctx, &seqpb.SetMoveRequest{}); !NotSent(err) || !strings.Contains(err.Error(), "admin port of "+f.addr+" is "+gone) {
 		t.Errorf("%v", err)
 	}
 }

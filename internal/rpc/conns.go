@@ -74,7 +74,7 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 		return nil, err
 	}
 	if c, err = s.connect(c.RemoteAddr().Network(), at, timeout); err != nil {
-		return nil, fmt.Errorf("the administration of %s is at %s: %w", address, at, err)
+		return nil, fmt.Errorf("the admin port of %s is %s: %w", address, at, err)
 	}
 	return c, nil
 }
@@ -100,7 +100,7 @@ func askAdmin(c net.Conn, addr string, within time.Duration) (string, error) {
 		_, err = io.ReadFull(c, answer)
 	}
 	if err != nil {
-		return "", fmt.Errorf("it did not say where its administration is; it stops, or wants TLS: %w", err)
+		return "", fmt.Errorf("it did not report its admin port; it is stopping, or requires TLS: %w", err)
 	}
 	at := string(answer)
 	if host, port, err := net.SplitHostPort(at); err == nil && host == "" {

@@ -151,7 +151,7 @@ func (r *reflection) answer(req []byte) ([]byte, error) {
 	case askExtension, askExtensions:
 		return appendField(out, tellError, notFound("there are no extensions")), nil
 	}
-	return nil, errors.New("it asks nothing that is known")
+	return nil, errors.New("unknown request type")
 }
 
 // filesFrom appends a file and all that it imports.

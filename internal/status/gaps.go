@@ -24,7 +24,7 @@ func ParseGaps(pb []*seqpb.Gap) ([]Gap, error) {
 	var last uint64
 	for _, g := range pb {
 		if g == nil || g.From == 0 || g.From > g.To || terms.Seq(g.To) > terms.MaxSeq || len(g.Cause) > textBytesMax {
-			return nil, Malformedf("gaps", "%+v is no hole", g)
+			return nil, Malformedf("gaps", "%+v is not a gap", g)
 		}
 		if g.From <= last {
 			return nil, Malformedf("gaps", "%d..%d is not after %d", g.From, g.To, last)

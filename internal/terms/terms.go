@@ -160,7 +160,7 @@ func ParseSpace(text string) (s Space, err error) {
 		s.MaxUID = DefaultMaxUID
 	case s.Kind == KindUID && len(parts) == 3:
 		if s.MaxUID, err = strconv.ParseUint(parts[2], 10, 64); err != nil {
-			return s, fmt.Errorf("%q: %q is no uid", text, parts[2])
+			return s, fmt.Errorf("%q: %q is not a uid", text, parts[2])
 		}
 	case len(parts) > 2:
 		return s, fmt.Errorf("%q: too many parts", text)

@@ -89,10 +89,10 @@ func (i *info) read(stores, sets int) error {
 		return fmt.Errorf("%s is damaged (%v): move it away if the number of stores, %d, is right", path, err, stores)
 	}
 	if d.Stores != stores {
-		return fmt.Errorf("%s was founded with %d stores, not %d: start it with that number", i.dir, d.Stores, stores)
+		return fmt.Errorf("%s was bootstrapped with %d stores, not %d: start it with that number", i.dir, d.Stores, stores)
 	}
 	if max(d.Sets, 1) != sets {
-		return fmt.Errorf("%s was founded with %d sets, not %d: start it with that number", i.dir, max(d.Sets, 1), sets)
+		return fmt.Errorf("%s was bootstrapped with %d sets, not %d: start it with that number", i.dir, max(d.Sets, 1), sets)
 	}
 	if d.Addrs != nil {
 		i.data.Addrs = d.Addrs

@@ -425,7 +425,7 @@ func (c *Cluster) allReady() error {
 		for _, s := range t.Sets {
 			for _, section := range s.Sections {
 				if section.Owner == 0 {
-					return fmt.Errorf("allocsvr %s sees sections that nobody owns", m.id)
+					return fmt.Errorf("allocsvr %s sees unowned sections", m.id)
 				}
 			}
 		}

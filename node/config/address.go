@@ -13,11 +13,11 @@ import (
 func address(s string) (host string, port int, err error) {
 	host, p, err := net.SplitHostPort(s)
 	if err != nil {
-		return "", 0, fmt.Errorf("%q is no HOST:PORT", s)
+		return "", 0, fmt.Errorf("%q is not HOST:PORT", s)
 	}
 	n, err := strconv.ParseUint(p, 10, 16)
 	if err != nil {
-		return "", 0, fmt.Errorf("%q: the port is no number up to 65535", s)
+		return "", 0, fmt.Errorf("%q: the port is not a number up to 65535", s)
 	}
 	return host, int(n), nil
 }

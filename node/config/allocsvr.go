@@ -64,22 +64,22 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	Secret(fs, "redis-password")
 	fs.StringSliceVar(&c.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
-	fs.StringVar(&c.Arena, "arena", "", "file of the counters in memory, on a memory file system (default: in /dev/shm, named for cluster and node)")
+	fs.StringVar(&c.Arena, "arena", "", "arena file, on a memory file system (default: in /dev/shm, named after the cluster and node)")
 	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 0, "arena limit in MB, further limited by its file system; 0 for 1024, or half of the cgroup's memory limit if that is less")
-	fs.IntVar(&c.ArenaHighWater, "arena-high-water", 90, "percent of the arena from which on the keys used the longest ago are handed back; 0 for never, then a full arena refuses new keys")
-	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "have the arena in huge pages of 2 MB: faster with millions of keys, but a call may wait while the kernel makes one")
-	fs.DurationVar(&c.IdleAfter, "idle-after", time.Hour, "hand keys back that were not used for that long; 0 for never")
+	fs.IntVar(&c.ArenaHighWater, "arena-high-water", 90, "arena usage in percent above which the least recently used keys are evicted; 0 disables this, and a full arena refuses new keys")
+	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "use 2 MB huge pages for the arena: faster with millions of keys, but a call may wait while the kernel allocates one")
+	fs.DurationVar(&c.IdleAfter, "idle-after", time.Hour, "evict keys that have been idle for this long; 0 for never")
 	fs.StringVar(&c.Data, "data", "", "directory to keep the route cache in; empty for none")
 	c.Steps.Declare(fs)
 	c.Requests.declare(fs)
-	fs.StringSliceVar(&c.Spaces, "spaces", nil, "what differs for single spaces, each NAME:KEY=VALUE[:KEY=VALUE…] of the keys step_…, request_window and request_entries_max")
-	fs.Uint32Var(&c.MaxN, "max-n", 1_000_000, "most numbers of one key in one request")
-	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", 10_000, "most keys in one request")
-	fs.IntVar(&c.MaxInFlight, "max-in-flight", 16_384, "most requests that wait at once; one for many keys counts for several")
-	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "most keys of all subscriptions to keys together")
-	fs.DurationVar(&c.StopLinger, "stop-linger", 200*time.Millisecond, "how long a stop goes on telling callers where to go")
-	fs.DurationVar(&c.StopTimeout, "stop-timeout", 25*time.Second, "how long handing everything back may take in a stop")
-	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "largest message that is accepted")
+	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space overrides of step_…, request_window and request_entries_max, each NAME:KEY=VALUE[:KEY=VALUE…]")
+	fs.Uint32Var(&c.MaxN, "max-n", 1_000_000, "maximum numbers per key in one request")
+	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", 10_000, "maximum keys in one request")
+	fs.IntVar(&c.MaxInFlight, "max-in-flight", 16_384, "maximum waiting requests; a request with many keys counts as several")
+	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
+	fs.DurationVar(&c.StopLinger, "stop-linger", 200*time.Millisecond, "how long a stopping node keeps redirecting callers")
+	fs.DurationVar(&c.StopTimeout, "stop-timeout", 25*time.Second, "time limit for releasing all sections at shutdown")
+	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "maximum size of a received message")
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	c.Security.declare(fs)
@@ -90,7 +90,7 @@ func (c *AllocSvr) endpoints() []endpoint {
 	return []endpoint{
 		{flag: "rpc", def: "127.0.0.1:7100", what: "HOST:PORT for clients",
 			listen: &c.RPCListen, advertise: &c.RPCAdvertise},
-		{flag: "admin", what: "HOST:PORT for administration and other nodes; empty for any port of rpc_listen's host, which those who need it ask for",
+		{flag: "admin", what: "HOST:PORT for administration and other nodes; empty for a random port on rpc_listen's host, which callers discover",
 			listen: &c.AdminListen, advertise: &c.AdminAdvertise, optional: true},
 		{flag: "redis", what: "HOST:PORT for clients that speak the Redis protocol; empty for none",
 			listen: &c.RedisListen, advertise: &c.RedisAdvertise, optional: true},

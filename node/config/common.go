@@ -14,7 +14,7 @@ import (
 type Log struct{ Level, Format string }
 
 func (l *Log) declare(fs *pflag.FlagSet) {
-	fs.StringVar(&l.Level, "log-level", "info", "least level that is logged: debug, info, warn, error")
+	fs.StringVar(&l.Level, "log-level", "info", "minimum log level: debug, info, warn, error")
 	fs.StringVar(&l.Format, "log-format", "console", "console or json")
 }
 
@@ -80,7 +80,7 @@ func (e endpoint) check(k *Keys) (problems []error) {
 	}
 	if *e.advertise == "" {
 		if wildcard(host) {
-			return append(problems, k.Problem(e.flag+"-advertise", "%s is %q, a wildcard: say by which host others reach this node", fileKey(flag), *e.listen))
+			return append(problems, k.Problem(e.flag+"-advertise", "%s is %q, a wildcard: set the host by which others reach this node", fileKey(flag), *e.listen))
 		}
 		*e.advertise = *e.listen
 	} else if err := advertised(*e.advertise, true); err != nil {
@@ -91,7 +91,7 @@ func (e endpoint) check(k *Keys) (problems []error) {
 
 func atLeast(k *Keys, flag string, d, least time.Duration) []error {
 	if d < least {
-		return []error{k.Problem(flag, "%v is below the least of %v", d, least)}
+		return []error{k.Problem(flag, "%v is below the minimum of %v", d, least)}
 	}
 	return nil
 }

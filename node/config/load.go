@@ -59,7 +59,7 @@ func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 		if f.Changed {
 			k.source[f.Name] = "--" + f.Name
 			if isSecret(f) {
-				problems = append(problems, k.Problem(f.Name, "everybody on the machine can read a command line: set %s, or write it into the configuration file", EnvName(f.Name)))
+				problems = append(problems, k.Problem(f.Name, "command lines are visible to all local users: set %s, or use the configuration file", EnvName(f.Name)))
 			}
 			return
 		}
@@ -187,11 +187,11 @@ func reason(f *pflag.Flag, value string, err error) error {
 	}
 	switch f.Value.Type() {
 	case "duration":
-		return fmt.Errorf("%q is no duration: want one like 300ms or 2s", value)
+		return fmt.Errorf("%q is not a duration: want one like 300ms or 2s", value)
 	case "bool":
 		return fmt.Errorf("%q is neither true nor false", value)
 	case "int", "uint32", "uint64", "int64":
-		return fmt.Errorf("%q is no whole number in range", value)
+		return fmt.Errorf("%q is not a whole number in range", value)
 	}
 	return err
 }

@@ -19,17 +19,17 @@ type Security struct {
 }
 
 func (s *Security) declare(fs *pflag.FlagSet) {
-	fs.StringVar(&s.Files.Cert, "tls-cert", "", "file of this node's certificate (seqctl certs node makes one); empty for no TLS")
-	fs.StringVar(&s.Files.Key, "tls-key", "", "file of the certificate's key")
-	fs.StringVar(&s.Files.CA, "tls-ca", "", "file of the certificate of the cluster's authority")
-	fs.BoolVar(&s.Insecure, "insecure", false, "let everybody who reaches this node do everything; without it a node that other machines reach needs TLS")
+	fs.StringVar(&s.Files.Cert, "tls-cert", "", "this node's certificate file (see seqctl certs node); empty for no TLS")
+	fs.StringVar(&s.Files.Key, "tls-key", "", "private key file for the certificate")
+	fs.StringVar(&s.Files.CA, "tls-ca", "", "CA certificate file of the cluster")
+	fs.BoolVar(&s.Insecure, "insecure", false, "give full access to any client that connects; without it, a node reachable from other machines requires TLS")
 }
 
 func (s *Security) check(k *Keys, endpoints []endpoint) (problems []error) {
 	if s.secure() {
 		for _, f := range []struct{ flag, value string }{{"tls-cert", s.Files.Cert}, {"tls-key", s.Files.Key}, {"tls-ca", s.Files.CA}} {
 			if f.value == "" {
-				problems = append(problems, k.Problem(f.flag, "must be given, as the other two of tls_cert, tls_key and tls_ca are"))
+				problems = append(problems, k.Problem(f.flag, "must be given: tls_cert, tls_key and tls_ca are required together"))
 			}
 		}
 		return problems
@@ -41,8 +41,9 @@ func (s *Security) check(k *Keys, endpoints []endpoint) (problems []error) {
 		}
 		s.open = *e.listen
 		if !s.Insecure {
-			return []error{k.Problem(e.flag+"-listen", "%q is open to other machines without TLS and users: set tls_cert, tls_key and tls_ca (seqctl certs makes the files), "+
-				"and add users with seqctl user; or say insecure: true, and whoever reaches it may do everything", s.open)}
+			return []error{k.Problem(e.flag+"-listen", "%q is open to other machines without TLS and users: set "+
+				"tls_cert, tls_key and tls_ca (seqctl certs makes the files), and add users with seqctl user; or set "+
+				"insecure: true to give full access to any client that connects", s.open)}
 		}
 	}
 	return nil
@@ -60,7 +61,7 @@ func Loopback(host string) bool {
 func (s *Security) Open(cluster, node string, log *zap.Logger) (*certs.Own, error) {
 	if !s.secure() {
 		if s.open != "" {
-			log.Warn("this node is insecure: whoever reaches it may read, allocate and administer everything", zap.String("address", s.open))
+			log.Warn("this node is insecure: any client that connects may read, allocate and administer everything", zap.String("address", s.open))
 		}
 		return nil, nil
 	}

@@ -80,12 +80,12 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 		case !ok:
 			return sp, fmt.Errorf("%q: want KEY=VALUE", s)
 		case f == nil || strings.Contains(key, "-"):
-			return sp, fmt.Errorf("%q is no key of a space: want step_policy, step, step_min, step_max, step_target, request_window or request_entries_max", key)
+			return sp, fmt.Errorf("%q is not a per-space setting: want step_policy, step, step_min, step_max, step_target, request_window or request_entries_max", key)
 		case changed[key]:
 			return sp, fmt.Errorf("%s is given twice", key)
 		}
 		if err := f.Value.Set(value); err != nil {
-			return sp, fmt.Errorf("%s: %q is no %s", key, value, f.Value.Type())
+			return sp, fmt.Errorf("%s: %q is not a valid %s", key, value, f.Value.Type())
 		}
 		changed[key] = true
 	}
@@ -105,9 +105,9 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	}
 	switch {
 	case adapts && steps.Policy == policyFixed:
-		return sp, errors.New("step_min, step_max and step_target are of step_policy=adaptive, and this space has fixed steps")
+		return sp, errors.New("step_min, step_max and step_target require step_policy=adaptive, but this space has fixed steps")
 	case changed["step"] && steps.Policy == policyAdaptive:
-		return sp, errors.New("step is of step_policy=fixed, and this space has adaptive steps")
+		return sp, errors.New("step requires step_policy=fixed, but this space has adaptive steps")
 	case steps.Policy != policyAuto:
 		sp.Steps, _ = steps.Rules()
 	}

@@ -32,11 +32,12 @@ const (
 
 // Declare declares the keys as flags, and sets the defaults.
 func (s *Steps) Declare(fs *pflag.FlagSet) {
-	fs.StringVar(&s.Policy, "step-policy", policyAuto, "how many numbers a key takes from the StoreSvrs at a time: fixed (step), adaptive (step_min to step_max, by how fast they go), or auto: fixed for uids, adaptive for names")
-	fs.Uint64Var(&s.Step, "step", uint64(allocsvr.DefaultStep), "fixed: how many numbers a key takes at a time, and may lose with its machine")
-	fs.Uint64Var(&s.Min, "step-min", uint64(sections.DefaultMin), "adaptive: the least step, which a key begins with")
-	fs.Uint64Var(&s.Max, "step-max", uint64(sections.DefaultMax), "adaptive: the largest step; what a key may lose with its machine at most")
-	fs.DurationVar(&s.Target, "step-target", sections.DefaultTarget, "adaptive: how long a step is to last")
+	fs.StringVar(&s.Policy, "step-policy", policyAuto, "size of range reservations: fixed (step), adaptive (step_min to step_max, by allocation rate), or auto: fixed for uids, adaptive for names")
+	fs.Uint64Var(&s.Step, "step", uint64(allocsvr.DefaultStep), "fixed: numbers reserved per key at a time, which may "+
+		"be skipped if the machine is lost")
+	fs.Uint64Var(&s.Min, "step-min", uint64(sections.DefaultMin), "adaptive: the minimum and initial step")
+	fs.Uint64Var(&s.Max, "step-max", uint64(sections.DefaultMax), "adaptive: the maximum step, which limits the gap if the machine is lost")
+	fs.DurationVar(&s.Target, "step-target", sections.DefaultTarget, "adaptive: how long one reservation should last")
 }
 
 // Check says what is wrong, with each problem made by the caller.
@@ -81,8 +82,8 @@ const (
 )
 
 func (r *Requests) declare(fs *pflag.FlagSet) {
-	fs.DurationVar(&r.Window, "request-window", requestid.DefaultWindow, "how long a request id is remembered")
-	fs.IntVar(&r.EntriesMax, "request-entries-max", requestid.DefaultEntriesMax, "most request ids that are remembered, at up to 48 bytes each in the arena and beside it; past them the oldest are forgotten")
+	fs.DurationVar(&r.Window, "request-window", requestid.DefaultWindow, "how long a request ID stays in the deduplication cache")
+	fs.IntVar(&r.EntriesMax, "request-entries-max", requestid.DefaultEntriesMax, "maximum request IDs in the deduplication cache, at up to 48 bytes each inside and outside the arena; the oldest are evicted first")
 }
 
 func (r *Requests) check(problem ProblemOf) (problems []error) {

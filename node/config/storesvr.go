@@ -56,28 +56,29 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Cluster, "cluster", "seqsvr", "name of the cluster")
 	fs.StringVar(&c.Set, "set", "s1", "name of the Set that this node belongs to")
 	fs.StringVar(&c.Node, "node", "", "name of this node, unique in its Set")
-	fs.StringVar(&c.ClusterID, "cluster-id", "", "identity to found the cluster with (default: a random one)")
+	fs.StringVar(&c.ClusterID, "cluster-id", "", "cluster ID to use at bootstrap (default: a random one)")
 	fs.StringVar(&c.Data, "data", "", "directory of this node's state")
 	for _, e := range c.endpoints() {
 		e.declare(fs)
 	}
-	fs.StringSliceVar(&c.Peers, "peers", nil, "first members of the Set, this node among them, each ID=RAFT_ADDR/RPC_ADDR[/HTTP_ADDR]")
-	fs.BoolVar(&c.Bootstrap, "bootstrap", false, "found the Set with these peers, if the directory is empty; the same on each of them")
-	fs.StringSliceVar(&c.Directory, "directory", nil, "RPC addresses of the StoreSvrs of the Set that has the directory; empty if this Set is to have it")
-	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a range may be frozen for a move to another Set before it is served here again")
-	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "about how many keys of a move to another Set are frozen at a time")
-	fs.Uint32Var(&c.Sections, "sections", 1024, "sections to found the Set with")
-	fs.StringSliceVar(&c.Spaces, "spaces", spaceTexts(terms.DefaultSpaces()), "spaces to found the cluster with, each NAME:uid[:MAX_UID] or NAME:name")
+	fs.StringSliceVar(&c.Peers, "peers", nil, "initial members of the Set, including this node, each ID=RAFT_ADDR/RPC_ADDR[/HTTP_ADDR]")
+	fs.BoolVar(&c.Bootstrap, "bootstrap", false, "bootstrap the Set with these peers if the data directory is empty; "+
+		"must be the same on all of them")
+	fs.StringSliceVar(&c.Directory, "directory", nil, "RPC addresses of the directory Set's StoreSvrs; empty if this is the directory Set")
+	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
+	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "approximate number of keys per migration chunk")
+	fs.Uint32Var(&c.Sections, "sections", 1024, "number of sections, fixed at bootstrap")
+	fs.StringSliceVar(&c.Spaces, "spaces", spaceTexts(terms.DefaultSpaces()), "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name")
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
-	fs.DurationVar(&c.RaftTimeout, "raft-timeout", raftTimeout, "how long without a leader before an election; at most a fifth of lease_ttl, and less by default where that is less")
-	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "how long a stop may take")
+	fs.DurationVar(&c.RaftTimeout, "raft-timeout", raftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
+	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time limit for a graceful shutdown")
 	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", 8192, "log entries before a snapshot is taken")
 	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", 8192, "log entries kept after a snapshot, for followers that lag")
-	fs.BoolVar(&c.FoundClosed, "found-closed", false, "found the Set closed: it serves nobody until a backup was restored (seqctl restore)")
-	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for backups that this node makes by itself, best on another disk; empty for none")
+	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
+	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", time.Hour, "how often a backup is made")
 	fs.IntVar(&c.BackupKeep, "backup-keep", 5, "how many of this node's backups are kept")
-	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "largest message that is accepted")
+	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "maximum size of a received message")
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	fs.StringVar(&c.TestLogDelay, "test-log-delay", "", "for tests of slow disks only, never in production: each write to the Raft log takes longer by the duration in this file, e.g. 2s")
@@ -191,7 +192,7 @@ func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 		}
 		for _, v := range []string{"id " + p.ID, "address " + p.RaftAddr, "address " + p.RPCAddr} {
 			if other, ok := used[v]; ok {
-				problems = append(problems, k.Problem("peers", "%q: %s is that of %q too", text, v, other))
+				problems = append(problems, k.Problem("peers", "%q: %s is also used by %q", text, v, other))
 			}
 			used[v] = text
 		}

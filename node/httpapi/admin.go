@@ -106,7 +106,7 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) error {
 			p, err := progress.Recv()
 			if errors.Is(err, io.EOF) || ctx.Err() != nil {
 				return &problem{
-					Status: http.StatusGatewayTimeout, Kind: "going_on", Detail: "the drain of " + node + " has begun and goes on",
+					Status: http.StatusGatewayTimeout, Kind: "going_on", Detail: "the drain of " + node + " has begun and continues",
 					Remedy: "ask again to follow it, or undrain the node to stop it",
 				}
 			}
@@ -175,7 +175,7 @@ func (a *API) abort(w http.ResponseWriter, r *http.Request) error {
 	}
 	id, err := strconv.ParseUint(q.ID, 10, 64)
 	if err != nil || id == 0 {
-		return badRequest("id %q: want that of a move, see /v1/status", q.ID)
+		return badRequest("id %q: want the ID of a move, see /v1/status", q.ID)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()

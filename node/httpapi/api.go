@@ -176,7 +176,7 @@ func readLong(r *http.Request, v any, most int64) error {
 	d := json.NewDecoder(http.MaxBytesReader(nil, r.Body, most))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		return badRequest("the body is not the JSON that is wanted: %v", err)
+		return badRequest("invalid JSON body: %v", err)
 	}
 	if d.More() {
 		return badRequest("the body has more than one JSON object")

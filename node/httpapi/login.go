@@ -26,7 +26,7 @@ func (a *API) login(w http.ResponseWriter, r *http.Request) error {
 	}
 	l := a.cfg.Guard.Login(access.From(r.Context()), q.Token)
 	if a.cfg.Guard.HasUsers() && l.User() == "" {
-		return &access.DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the token is of no user"}
+		return &access.DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the token matches no user"}
 	}
 	if ticket := l.Ticket(time.Now()); ticket != "" {
 		setCookie(w, r, ticket, int(access.TicketLasts.Seconds()))

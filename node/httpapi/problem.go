@@ -96,7 +96,7 @@ func httpStatus(k client.Kind) int {
 
 // refusal is the problem of an administrative call that a leader said no to; nil if it did not.
 func refusal(r *seqpb.Refusal) error {
-	p := &problem{Detail: r.GetMessage(), Remedy: "see /v1/status for what there is"}
+	p := &problem{Detail: r.GetMessage(), Remedy: "see /v1/status for valid names"}
 	kind := client.KindInvalidArgument
 	switch r.GetCode() {
 	case seqpb.RefusalCode_REFUSAL_NONE:
@@ -104,7 +104,7 @@ func refusal(r *seqpb.Refusal) error {
 	case seqpb.RefusalCode_REFUSAL_BUSY:
 		kind, p.Remedy = client.KindBusy, "try again later"
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY:
-		kind, p.Remedy = client.KindNotReady, "try again; if it lasts, see whether a majority of the stores is running"
+		kind, p.Remedy = client.KindNotReady, "try again; if this persists, check that a majority of the stores is running"
 	}
 	p.Kind, p.Status = kindText(kind), httpStatus(kind)
 	return p

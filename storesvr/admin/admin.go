@@ -23,7 +23,7 @@ import (
 const peerTimeout = 500 * time.Millisecond
 
 // errNobodyToAsk: whoever could answer is not known, or cannot be called from here.
-var errNobodyToAsk = errors.New("there is nobody to ask")
+var errNobodyToAsk = errors.New("no store is available")
 
 // Config of a Service.
 type Config struct {

@@ -60,7 +60,7 @@ func (s members) newAddress() (via []string, changed bool) {
 	return via, changed
 }
 
-var errNoMember = errors.New("this store is no member any more")
+var errNoMember = errors.New("this store is no longer a member")
 
 // announceTo asks first whether we are still a member: one that was removed must
 // not add itself again.

@@ -79,7 +79,7 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 		case m.ID == q.Id && m.RaftAddr != q.RaftAddr && m.Silent == 0:
 			return status.Invalidf("store %q is a member at %s and answers there: stop it first", q.Id, m.RaftAddr)
 		case m.ID != q.Id && m.RaftAddr == q.RaftAddr:
-			return status.Invalidf("raft address %s is that of store %q", q.RaftAddr, m.ID)
+			return status.Invalidf("raft address %s is used by store %q", q.RaftAddr, m.ID)
 		}
 	}
 	return nil
@@ -141,9 +141,9 @@ func (s members) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (
 		}
 		if q.Id == s.cfg.Self.ID {
 			if err := s.group.Transfer(ctx); err != nil {
-				return rep, fmt.Errorf("leadership could not be handed on: %w", err)
+				return rep, fmt.Errorf("leadership transfer failed: %w", err)
 			}
-			rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "store %q led, and has handed that on: ask the next leader", q.Id)
+			rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "store %q has transferred leadership: ask the next leader", q.Id)
 			return rep, nil
 		}
 		if err := s.group.RemoveMember(ctx, q.Id); err != nil {

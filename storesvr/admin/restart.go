@@ -58,7 +58,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 	defer cancel()
 	next, err := c.GoOnAnew(asked, q)
 	if err != nil {
-		return rep, status.Invalidf("node %q gives no answer at %s (%v): if it hangs, end its process, and the next one goes on from its arena", q.Node, addr, err)
+		return rep, status.Invalidf("node %q gives no answer at %s (%v): if it hangs, end its process, and the next one resumes from its arena", q.Node, addr, err)
 	}
 	if rep.Refusal = next.Refusal; rep.Refusal != nil {
 		return rep, nil
@@ -80,7 +80,7 @@ func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.S
 		case gone:
 			return status.Invalidf("node %q has not come back within its lease, and others have its sections: its log says why", w.node)
 		case leading.Err() != nil:
-			return status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "node %q restarts, and the stores have another leader since: see whether it is back", w.node)
+			return status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "node %q is restarting, and the store leader has changed: check whether it is back", w.node)
 		case !notify.Pause(ctx, restartPoll):
 			return status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "node %q is not back yet: its log says why", w.node)
 		}

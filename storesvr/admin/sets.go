@@ -103,11 +103,12 @@ func (d directory) checkStore(ctx context.Context, set, addr string) error {
 	case err != nil:
 		return fmt.Errorf("store %s does not answer: %w: start it first", addr, err)
 	case rep.Cluster != d.cfg.Cluster || rep.ClusterId != "" && rep.ClusterId != own:
-		return fmt.Errorf("store %s is of cluster %q with id %q, not of %q with id %q", addr, rep.Cluster, rep.ClusterId, d.cfg.Cluster, own)
+		return fmt.Errorf("store %s belongs to cluster %q with id %q, not %q with id %q", addr, rep.Cluster, rep.ClusterId, d.cfg.Cluster, own)
 	case rep.ClusterId == "":
-		return fmt.Errorf("store %s is not founded yet: is its setting directory right, and do a majority of its peers run?", addr)
+		return fmt.Errorf("store %s is not bootstrapped yet: check its directory setting, and that a majority of its "+
+			"peers is running", addr)
 	case len(rep.Sets) == 0 || rep.Sets[0].Name != set:
-		return fmt.Errorf("store %s is not of set %q", addr, set)
+		return fmt.Errorf("store %s does not belong to set %q", addr, set)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	rep = &seqpb.ReopenSetReply{}
 	defer t.noted(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
 	if q.Margin == 0 {
-		return rep, status.Invalidf("a margin of 0 could issue numbers again: say by how many every counter is to be raised, at least 1")
+		return rep, status.Invalidf("a margin of 0 could issue numbers again: the margin must be at least 1")
 	}
 	leading, err := t.leading()
 	if err != nil {
@@ -82,13 +82,13 @@ func (t thisSet) SetLease(ctx context.Context, q *seqpb.SetLeaseRequest) (rep *s
 	}
 	if ttl != 0 {
 		if ttl < lease.TTLMin || t.cfg.RaftTimeout > lease.RaftTimeoutMax(ttl) {
-			return rep, status.Invalidf("a lease of %v is too short: the least is %v, and the stores' raft_timeout of %v may be a fifth of it at most",
+			return rep, status.Invalidf("a lease of %v is too short: the minimum is %v, and the stores' raft_timeout of %v may be a fifth of it at most",
 				ttl, lease.TTLMin, t.cfg.RaftTimeout)
 		}
 		if _, err := t.leader.Decree(ctx, state.SetLease{TTL: ttl}); err != nil {
 			return rep, err
 		}
-		t.log.Info("leases have another length", zap.Duration("ttl", ttl))
+		t.log.Info("lease duration changed", zap.Duration("ttl", ttl))
 	}
 	return rep, t.group.Read(func(st *state.State) {
 		rep.TtlMs, rep.LongestMs = uint32(st.Meta.Lease.Milliseconds()), uint32(st.Meta.LeaseMax.Milliseconds())

@@ -48,7 +48,7 @@ func readHeading(r *bufio.Reader) (h Heading, err error) {
 		return h, fmt.Errorf("%w: it does not begin like one", ErrNotOne)
 	}
 	if sum != fmt.Sprintf("%08x", crc32.Checksum([]byte(text), castagnoli)) {
-		return h, fmt.Errorf("%w: its heading is damaged", ErrNotOne)
+		return h, fmt.Errorf("%w: its header is damaged", ErrNotOne)
 	}
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return h, fmt.Errorf("%w: heading: %w", ErrNotOne, err)
@@ -116,7 +116,7 @@ func (r *reader) Record(k terms.Key, rec state.Record, _ []state.Gap) error {
 	}
 	sp, ok := r.spaces[k.Space]
 	if !ok {
-		return fmt.Errorf("key %v is of no space", k)
+		return fmt.Errorf("key %v belongs to no space", k)
 	}
 	return r.each(Counter{Space: sp, Key: k, Most: r.meta.MostIssued(rec)})
 }

@@ -101,7 +101,7 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 			break
 		}
 		if len(st.Meta.Sections) == 0 {
-			return &files.CorruptError{Path: path, What: "keys without a founded state"}
+			return &files.CorruptError{Path: path, What: "keys without a bootstrapped state"}
 		}
 		if err := state.CheckKey(st, kr.Key, kr.Record, kr.Gaps); err != nil {
 			return &files.CorruptError{Path: path, What: "invariant", Err: err}

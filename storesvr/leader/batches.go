@@ -38,7 +38,7 @@ func (l *Store) execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.Ex
 		return &seqpb.ExecuteReply{Refusal: r}, nil
 	}
 	if !notify.Take(l.executes) {
-		return &seqpb.ExecuteReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, no more are taken", executesMax)}, nil
+		return &seqpb.ExecuteReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax)}, nil
 	}
 	defer func() { <-l.executes }()
 	t.acted(b.Session, b.Incarnation)
@@ -70,7 +70,7 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 	}
 	b, ok := c.(state.Batch)
 	if !ok {
-		return state.Batch{}, status.Invalid("a %T is no batch of an allocsvr", c)
+		return state.Batch{}, status.Invalid("a %T is not a batch of an allocsvr", c)
 	}
 	if len(b.Ops) > batchOpsMax {
 		return state.Batch{}, status.Invalid("a batch of %d ops, at most %d are allowed", len(b.Ops), batchOpsMax)
@@ -87,7 +87,7 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 		case ses == nil:
 			r = status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended", b.Session)
 		case !g.Shows(pass, b.Session, ses.Node):
-			r = status.Invalid("a batch in the name of session %d without its pass", b.Session)
+			r = status.Invalid("a batch for session %d without its session token", b.Session)
 		case b.Seq > ses.LastBatch && b.Seq-ses.LastBatch > batchesMissedMax:
 			r = status.Invalid("batch %d of session %d, whose last one was %d: so many cannot be missing", b.Seq, b.Session, ses.LastBatch)
 		}

@@ -41,7 +41,7 @@ func (e *Events) Note(ev state.Event) {
 	select {
 	case e.queue <- ev:
 	default:
-		e.log.Warn("the log of events does not take any more", zap.String("event", ev.Kind), zap.String("about", ev.About),
+		e.log.Warn("the audit log accepts no more events", zap.String("event", ev.Kind), zap.String("about", ev.About),
 			zap.String("user", ev.User), zap.String("from", ev.From), zap.String("detail", ev.Detail))
 	}
 }

@@ -176,7 +176,7 @@ func (l *Leader) Refusal() *seqpb.Refusal {
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this store has just become the leader")
 	case "":
 		if why := l.group.Waits(); why != "" {
-			return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "this store does not found the Set from its empty directory: %s", why)
+			return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "this store does not bootstrap the Set from its empty directory: %s", why)
 		}
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "this store does not lead and knows no leader")
 	}
@@ -232,7 +232,8 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return err
 	}
 	if sections != 0 && sections != m.Genesis.Sections {
-		return fmt.Errorf("sections: this node's configuration says %d, and the set was founded with %d, for good: correct it", sections, m.Genesis.Sections)
+		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
+			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
 	// Those that were added since the founding may be in the file, or not; a Set that was
 	// founded later has them from its founding.
@@ -242,14 +243,15 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	}
 	both := min(len(spaces), len(now))
 	if both != 0 && (both < least || !slices.EqualFunc(spaces[:both], now[:both], func(a, b terms.Space) bool { return a == b.Declared() })) {
-		return fmt.Errorf("spaces: this node's configuration says %v, and the cluster has %v, for good: correct it", spaces, now)
+		return fmt.Errorf("spaces: this node's configuration says %v, but the cluster has %v, which cannot change: correct it", spaces, now)
 	}
 	if len(spaces) > both {
 		// This node may only not have caught up yet.
-		l.log.Warn("the configuration has spaces that this node does not know of: if seqctl space list has them neither, add them with seqctl space add", zap.Stringers("spaces", spaces[both:]))
+		l.log.Warn("the configuration has spaces that this node does not know of: if seqctl space list does not show "+
+			"them either, add them with seqctl space add", zap.Stringers("spaces", spaces[both:]))
 	}
 	if m.Lease != 0 && m.Lease != l.cfg.LeaseTTL {
-		l.log.Warn("lease_ttl of this node's configuration counts only when a set is founded: change the length of leases with seqctl lease",
+		l.log.Warn("lease_ttl applies only when a set is bootstrapped: change the lease duration with seqctl lease",
 			zap.Duration("lease_ttl", l.cfg.LeaseTTL), zap.Duration("ttl", m.Lease))
 	}
 	return nil
@@ -271,7 +273,7 @@ func (l *Store) checkCaller(clusterID, founding string) *seqpb.Refusal {
 }
 
 func (l *Leader) otherFounding(own, founding string) string {
-	return fmt.Sprintf("set %s has founding %s, not %s: it was founded anew since", l.cfg.Set, own, founding)
+	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, founding)
 }
 
 // Linearizable waits until what is read then is not older than anything that was

@@ -48,7 +48,7 @@ func (t *term) settleLease() error {
 	})
 	t.mu.Unlock()
 	for _, s := range again {
-		s.finish(comeAgain("leases have another length now: come again to be told"))
+		s.finish(comeAgain("the lease duration has changed: reconnect"))
 	}
 	if err != nil || !settled {
 		return err
@@ -56,7 +56,7 @@ func (t *term) settleLease() error {
 	if _, err := t.l.group.Propose(t.ctx, state.SettleLease{TTL: now}); err != nil {
 		return err
 	}
-	t.log.Info("no lease of another length is out any more", zap.Duration("ttl", now))
+	t.log.Info("all leases now have the new duration", zap.Duration("ttl", now))
 	return nil
 }
 

@@ -25,11 +25,11 @@ func (l *Store) checkHello(h *seqpb.Hello) error {
 	}
 	switch {
 	case h.Protocol != sessionProtocol:
-		return refused(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "session protocol %d, this store speaks %d: run versions that go together", h.Protocol, sessionProtocol)
+		return refused(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "session protocol %d, this store speaks %d: run compatible versions", h.Protocol, sessionProtocol)
 	case h.Cluster != l.cfg.Cluster:
-		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store is of cluster %q, not %q: check the addresses of the stores", l.cfg.Cluster, h.Cluster)
+		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store belongs to cluster %q, not %q: check the addresses of the stores", l.cfg.Cluster, h.Cluster)
 	case h.ClusterId != "" && h.ClusterId != clusterID:
-		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was founded anew", l.cfg.Cluster, clusterID, h.ClusterId)
+		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was bootstrapped again", l.cfg.Cluster, clusterID, h.ClusterId)
 	case h.Founding != "" && founding != "" && h.Founding != founding:
 		return refused(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.otherFounding(founding, h.Founding))
 	case h.Node == "" || h.Addr == "":

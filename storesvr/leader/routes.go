@@ -85,10 +85,10 @@ func (l *Leader) Routes() *Routes { return &Routes{l} }
 
 func (s *Routes) check(q *seqpb.RoutesRequest) error {
 	if q.Cluster != "" && q.Cluster != s.l.cfg.Cluster {
-		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this node is of cluster %q, not %q", s.l.cfg.Cluster, q.Cluster)
+		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this node belongs to cluster %q, not %q", s.l.cfg.Cluster, q.Cluster)
 	}
 	if q.Set != "" && q.Set != s.l.cfg.Set {
-		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this node is of set %q, not %q: ask the stores of that one", s.l.cfg.Set, q.Set)
+		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this node belongs to set %q, not %q: ask the stores of that set", s.l.cfg.Set, q.Set)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (s *Routes) GetRoutes(_ context.Context, q *seqpb.RoutesRequest) (*seqpb.Ro
 	}
 	t, _, err := s.since(routesKnown{})
 	if err == nil && t == nil {
-		err = status.Refusef(seqpb.Code_CODE_NOT_READY, "set %q is not founded yet, or has not heard of the set map", s.l.cfg.Set)
+		err = status.Refusef(seqpb.Code_CODE_NOT_READY, "set %q is not bootstrapped yet, or has not heard of the set map", s.l.cfg.Set)
 	}
 	return t, err
 }
@@ -121,7 +121,7 @@ func (s *Routes) WatchRoutes(q *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoute
 	}
 	defer s.l.streams.Leave()
 	if !notify.Take(s.l.streamsN) {
-		return status.Refusef(seqpb.Code_CODE_BUSY, "%d streams are open, no more are taken", streamsMax)
+		return status.Refusef(seqpb.Code_CODE_BUSY, "%d streams are open, which is the limit", streamsMax)
 	}
 	defer func() { <-s.l.streamsN }()
 	known := routesKnown{}

@@ -81,7 +81,7 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	}
 	defer l.streams.Leave()
 	if !notify.Take(l.streamsN) {
-		return l.refuse(s, refused(seqpb.RefusalCode_REFUSAL_BUSY, "%d sessions are open, no more are taken", streamsMax))
+		return l.refuse(s, refused(seqpb.RefusalCode_REFUSAL_BUSY, "%d sessions are open, which is the limit", streamsMax))
 	}
 	defer func() { <-l.streamsN }()
 	ctx, cancel := context.WithCancel(s.Context())
@@ -114,7 +114,7 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 		return l.refuse(s, err)
 	}
 	if proven := access.From(ctx).Node; proven != "" && proven != h.msg.Hello.Node {
-		return l.refuse(s, status.Invalidf("it says that it is %q, and its certificate is of %q", h.msg.Hello.Node, proven))
+		return l.refuse(s, status.Invalidf("it claims to be %q, but its certificate names %q", h.msg.Hello.Node, proven))
 	}
 	st, w, err := t.attach(ctx, h.msg.Hello, h.at)
 	if err != nil {
@@ -206,7 +206,7 @@ func (st *stream) hear(ctx context.Context, r received) {
 		t.log.Info("session wants to leave", zap.Uint64("session", uint64(st.session)), zap.String("reason", r.msg.Leaving.Reason))
 		rep, err := t.l.group.Propose(t.ctx, state.Leave{Session: st.session, Incarnation: st.incarnation})
 		if err != nil || rep.Refusal != state.OK {
-			st.finish(comeAgain("the wish could not be committed: come again"))
+			st.finish(comeAgain("the leave request could not be committed: reconnect"))
 		}
 	}
 }

@@ -173,7 +173,7 @@ func (t *term) prepare() bool {
 		var err error
 		if todo, err = t.found(t.ctx, t.log); err != nil {
 			if t.ctx.Err() == nil {
-				t.log.Warn("the set could not be founded", zap.Error(err))
+				t.log.Warn("the set could not be bootstrapped", zap.Error(err))
 			}
 			return false
 		}
@@ -187,7 +187,7 @@ func (t *term) prepare() bool {
 	for _, c := range todo {
 		rep, err := l.group.Propose(t.ctx, c)
 		if err != nil || rep.Refusal != state.OK {
-			t.log.Warn("founding command failed", zap.Uint8("refusal", uint8(rep.Refusal)), zap.Error(err))
+			t.log.Warn("bootstrap command failed", zap.Uint8("refusal", uint8(rep.Refusal)), zap.Error(err))
 			return false
 		}
 	}
@@ -199,7 +199,7 @@ func (t *term) step() time.Duration {
 	t.endStreams()
 	t.watchStores()
 	if err := t.settleLease(); err != nil && t.ctx.Err() == nil {
-		t.log.Warn("the length of leases is not settled", zap.Error(err))
+		t.log.Warn("the lease duration change is not complete", zap.Error(err))
 		return retryPause
 	}
 	d, next, err := t.decide()
@@ -222,7 +222,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	if held := now - t.looked; t.looked != 0 && held > balanceEvery+t.l.cfg.LeaseTTL/2 {
 		// The process, or the machine, was suspended, or its clock jumped:
 		// heartbeats may be waiting unread. A longer wait is always safe.
-		t.log.Warn("the leader was held up and gives every lease a new wait", zap.Duration("held_up", held))
+		t.log.Warn("the leader was stalled and restarts all lease timers", zap.Duration("held_up", held))
 		t.book.Lead(now)
 		t.pulses.again(now)
 	}

@@ -18,7 +18,7 @@ type Counts struct {
 
 func newCounts() Counts {
 	return Counts{Frozen: prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "seqsvr_store_move_frozen_seconds", Help: "How long the parts of moves that this node has driven were frozen.",
+		Name: "seqsvr_store_move_frozen_seconds", Help: "Freeze duration of the migration chunks that this node coordinated.",
 		Buckets: []float64{0.005, 0.01, 0.02, 0.03, 0.05, 0.075, 0.1, 0.2, 0.5, 1, 3},
 	})}
 }

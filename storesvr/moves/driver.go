@@ -147,7 +147,7 @@ func (v *mover) run() {
 			err = v.abort(m.Part, err)
 		}
 		if err != nil && v.prog.failed(err) {
-			v.log.Warn("move does not get on", zap.Error(err))
+			v.log.Warn("migration is not making progress", zap.Error(err))
 		}
 		if !v.pause(wait) {
 			return
@@ -387,7 +387,7 @@ func (v *mover) orAbort(s *slice, err error) error {
 // abort has the directory give the open part up, so that its source may thaw even what
 // it has sealed.
 func (v *mover) abort(p sets.Part, why error) error {
-	v.log.Warn("part is aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
+	v.log.Warn("migration chunk aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
 	v.prog.failed(why)
 	return v.direct(state.AbortPart{Move: v.id, Part: p, Reason: why.Error()})
 }

@@ -135,7 +135,7 @@ func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb
 		if ctx.Err() != nil {
 			return nil, p, ctx.Err()
 		}
-		log.Warn("this set is not founded yet: it waits for the directory to say of which cluster it is",
+		log.Warn("this set is not bootstrapped yet: it is waiting for the cluster ID from the directory",
 			zap.Strings("directory", svc.cfg.Directory), zap.Duration("again_in", again), zap.Error(err))
 		if !notify.Pause(ctx, again) {
 			return nil, p, ctx.Err()

@@ -40,7 +40,7 @@ var _ seqpb.Sets = (*Service)(nil)
 func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.DirectoryReply, error) { return &seqpb.DirectoryReply{Refusal: r}, nil }
 	if q.Cluster != svc.cfg.Cluster {
-		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store is of cluster %q, not %q: check the addresses of the directory", svc.cfg.Cluster, q.Cluster))
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "this store belongs to cluster %q, not %q: check the addresses of the directory", svc.cfg.Cluster, q.Cluster))
 	}
 	if err := status.CheckVersion("the calling store", q.MaxVersion, svc.group.ClusterVersion()); err != nil {
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "%v", err))
@@ -48,7 +48,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(q.WaitMs)*time.Millisecond, setWaitMax))
 	defer cancel()
 	if !notify.Take(svc.setWaits) {
-		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d questions wait for news of the directory, no more are taken", setWaitsMax))
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d requests are waiting for directory updates, which is the limit", setWaitsMax))
 	}
 	defer func() { <-svc.setWaits }()
 	for {
@@ -60,9 +60,9 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 			g := &m.Genesis
 			switch {
 			case g.Sections == 0:
-				rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this set is not founded yet")
+				rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this set is not bootstrapped yet")
 			case q.ClusterId != "" && q.ClusterId != g.ClusterID:
-				rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was founded anew or restored", g.Cluster, g.ClusterID, q.ClusterId)
+				rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was bootstrapped again or restored", g.Cluster, g.ClusterID, q.ClusterId)
 			case m.Directory == nil:
 				rep.Refusal = status.Invalid("set %q does not have the directory, set %q has: name the addresses of its stores", g.Set, m.Published.Home)
 			default:
@@ -92,7 +92,7 @@ func (svc *Service) checkSet(clusterID, set string) *seqpb.Refusal {
 		return r
 	}
 	if set != svc.cfg.Set {
-		return status.Invalid("this store is of set %q, not %q", svc.cfg.Set, set)
+		return status.Invalid("this store belongs to set %q, not %q", svc.cfg.Set, set)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 		return refuse(r)
 	}
 	if !notify.Take(svc.setCommands) {
-		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, no more are taken", setCommandsMax))
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, which is the limit", setCommandsMax))
 	}
 	defer func() { <-svc.setCommands }()
 	// As it came: it may have thousands of records. The buffer is the caller's.
@@ -143,7 +143,7 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	case state.UpdateSet, state.Note:
 		return c, nil
 	}
-	return nil, status.Invalid("a %T is no command of a move", c)
+	return nil, status.Invalid("a %T is not a command of a move", c)
 }
 
 // PartState answers how far this Set is with a move. With a wait it answers when
@@ -164,7 +164,7 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 		return refuse(r)
 	}
 	if !notify.Take(svc.setWaits) {
-		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d questions wait, no more are taken", setWaitsMax))
+		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d requests are waiting, which is the limit", setWaitsMax))
 	}
 	defer func() { <-svc.setWaits }()
 	wctx, cancel := context.WithTimeout(ctx, min(time.Duration(q.WaitMs)*time.Millisecond, setWaitMax))
@@ -211,7 +211,7 @@ func (svc *Service) freeBytes() uint64 {
 	}
 	free, err := svc.cfg.Free()
 	if err != nil {
-		svc.log.Warn("how much room the disk has is not known", zap.Error(err))
+		svc.log.Warn("free disk space is unknown", zap.Error(err))
 		return 0
 	}
 	return max(1, free)

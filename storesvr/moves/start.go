@@ -82,14 +82,14 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	least := to
 	for _, s := range stores {
 		if s.Version < want {
-			return 0, status.Invalidf("store %s of set %q speaks version %d of moves, this one needs %d: upgrade it first", s.Store, q.To, s.Version, want)
+			return 0, status.Invalidf("store %s of set %q uses migration protocol %d, this one needs %d: upgrade it first", s.Store, q.To, s.Version, want)
 		}
 		if s.FreeBytes > 0 && (least.FreeBytes == 0 || s.FreeBytes < least.FreeBytes) {
 			least = s
 		}
 	}
 	if to.Unserved {
-		return 0, status.Invalidf("set %q has no AllocSvr, so nobody would serve what moves there: start one (allocsvr --config allocsvr.yaml)", q.To)
+		return 0, status.Invalidf("set %q has no AllocSvr to serve the migrated keys: start one (allocsvr --config allocsvr.yaml)", q.To)
 	}
 	if !q.DryRun && least.FreeBytes == 0 {
 		return 0, nil
@@ -104,7 +104,7 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 		return 0, &status.Refused{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "the keys could not be counted: %v", err)}
 	}
 	if needs := keys * moveRoomPerKey; least.FreeBytes > 0 && needs > least.FreeBytes {
-		return 0, status.Invalidf("the disk of store %s of set %q has %d MB free, and at least %d keys need about %d MB: make room there, or move less",
+		return 0, status.Invalidf("the disk of store %s of set %q has %d MB free, and at least %d keys need about %d MB: free up space there, or move less",
 			least.Store, q.To, least.FreeBytes>>20, keys, needs>>20)
 	}
 	return keys, nil
@@ -153,7 +153,7 @@ func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error 
 	if _, err := svc.leader.Decree(ctx, state.EndPart{Move: id, Part: m.Part, NowMS: time.Now().UnixMilli()}); err != nil {
 		return err
 	}
-	svc.log.Warn("move ended without its target, which an operator has given up", zap.Uint64("move", uint64(id)), zap.String("to", m.To))
+	svc.log.Warn("migration ended without its target, which an operator declared lost", zap.Uint64("move", uint64(id)), zap.String("to", m.To))
 	return nil
 }
 

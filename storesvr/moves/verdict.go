@@ -108,7 +108,7 @@ func (d *driver) resolve(s standing) {
 	} else {
 		v, p, err := d.verdict(s.move, s.part)
 		if err != nil {
-			log.Warn("part waits for the directory's verdict", zap.String("phase", s.phase), zap.Error(err))
+			log.Warn("migration chunk is waiting for the directory's commit/abort decision", zap.String("phase", s.phase), zap.Error(err))
 			return
 		}
 		if c = verdictCommand(s, v, p); c == nil {
@@ -117,11 +117,11 @@ func (d *driver) resolve(s standing) {
 		if v == sets.VerdictOver.String() && !d.learn(p) {
 			return
 		}
-		log.Info("part ends by the directory's verdict", zap.String("verdict", v), zap.String("phase", s.phase))
+		log.Info("migration chunk ended by the directory's decision", zap.String("verdict", v), zap.String("phase", s.phase))
 	}
 	rep, err := d.svc.group.Propose(d.ctx, c)
 	if err != nil && d.ctx.Err() == nil || rep.Refusal != state.OK {
-		log.Warn("part could not be ended", zap.String("command", commandText(c)), zap.Stringer("refusal", rep.Refusal), zap.Error(err))
+		log.Warn("migration chunk could not be completed", zap.String("command", commandText(c)), zap.Stringer("refusal", rep.Refusal), zap.Error(err))
 	}
 }
 

@@ -162,7 +162,7 @@ func repeatLog(dir string, st *state.State, keys *disk.Store) (last time.Time, e
 		return nil
 	})
 	if err == nil && st.Meta.Genesis.Sections == 0 {
-		err = &files.MissingError{Path: dir, Reason: "no Set was ever founded there", Remedy: "name the directory of a store that has run"}
+		err = &files.MissingError{Path: dir, Reason: "no Set was ever bootstrapped there", Remedy: "name the directory of a store that has run"}
 	}
 	return last, err
 }

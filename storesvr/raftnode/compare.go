@@ -239,7 +239,7 @@ func (e *DifferError) Error() string {
 	if e.Err != nil {
 		s += fmt.Sprintf(" (%v)", e.Err)
 	}
-	return s + ": start it again, and it takes everything from the others"
+	return s + ": restart it to recover the state from its peers"
 }
 
 func (e *DifferError) Unwrap() error { return e.Err }

@@ -86,7 +86,7 @@ func (h *host) meetPeers() {
 			return
 		}
 		if err := h.mark(); err != nil {
-			h.log.Warn("the directory got no new mark", zap.Error(err))
+			h.log.Warn("could not update the data directory's generation token", zap.Error(err))
 		}
 		clear(met)
 	}
@@ -99,15 +99,15 @@ func (h *host) awaitFounding() {
 		why := h.askFounders()
 		if why == "" || h.cfg.Bugs.FoundAlone {
 			if err := h.found(); err != nil {
-				h.fail(fmt.Errorf("found the Set: %w", err))
+				h.fail(fmt.Errorf("bootstrap the Set: %w", err))
 			}
 			break
 		}
 		h.waits.Store(&why)
 		if round >= askQuietly && why != told {
 			told = why
-			h.log.Warn("the Set is not founded from this empty directory", zap.String("why", why),
-				zap.String("remedy", `if no leader comes, since most of the stores lost their disks: put the last disks back, or do as "Two of three stores are lost" in docs/operate/recovery.md says`))
+			h.log.Warn("the Set is not bootstrapped from this empty directory", zap.String("why", why),
+				zap.String("remedy", `if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "Two of three stores are lost" in docs/operate/recovery.md`))
 		}
 		if !h.pause(askPause) {
 			return
@@ -130,7 +130,7 @@ func (h *host) askFounders() string {
 	wg.Wait()
 	reasons = slices.DeleteFunc(append(reasons, h.births()...), func(r string) bool { return r == "" })
 	if len(reasons) == 0 && !h.cfg.PeersAreAll && h.newcomer.IsQuiet() {
-		return "it waits a moment for members that came later"
+		return "it is waiting briefly for members that were added later"
 	}
 	return strings.Join(reasons, "; ")
 }
@@ -139,9 +139,9 @@ func (h *host) askFounder(s raft.Server, own []string) string {
 	p, err := h.visit(s)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%s does not say whether it is empty, too (%v)", s.ID, err)
+		return fmt.Sprintf("%s has not confirmed that it is also empty (%v)", s.ID, err)
 	case p.Unborn && !slices.Equal(p.Founders, own):
-		return fmt.Sprintf("%s would found it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
+		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
 	}
 	return ""
 }

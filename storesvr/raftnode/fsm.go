@@ -140,8 +140,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	defer f.recovered(&err)
 	c, derr := codec.DecodeCommand(l.Data)
 	if derr != nil {
-		return rep, false, f.failed(fmt.Errorf("log entry %d of term %d: %w: it was written by a newer program, or is damaged; "+
-			"run the version that the other nodes run", l.Index, l.Term, derr))
+		return rep, false, f.failed(fmt.Errorf("log entry %d of term %d: %w: it was written by a newer binary, or is "+
+			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
 	}
 	g, founds := c.(state.Genesis)
 	// One that finds a founded Set is refused, and does no harm.
@@ -226,7 +226,7 @@ func (s *fsmSnapshot) outdated() error {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
 	if s.fsm.restores != s.restores {
-		return fmt.Errorf("the snapshot is of entry %d, and a newer one was restored meanwhile", s.applied)
+		return fmt.Errorf("the snapshot is at entry %d, and a newer one was restored meanwhile", s.applied)
 	}
 	return nil
 }
@@ -338,7 +338,8 @@ func (f *fsm) fits(what string, g *state.Genesis) error {
 	var re *files.RefusedError
 	if errors.As(err, &re) {
 		re.Path = what + " that the leader sends"
-		re.Remedy = "the leader is of another cluster; keep this node's directory, and find out which of the two is to live"
+		re.Remedy = "the leader belongs to another cluster; keep this node's directory, and decide which of the two " +
+			"clusters to keep"
 	}
 	return err
 }
@@ -351,7 +352,7 @@ func (f *fsm) saveFounding(g *state.Genesis) error {
 type alreadyAppliedError struct{ snapshot, applied uint64 }
 
 func (e *alreadyAppliedError) Error() string {
-	return fmt.Sprintf("the snapshot is of entry %d, and %d is applied already", e.snapshot, e.applied)
+	return fmt.Sprintf("the snapshot is at entry %d, and %d is applied already", e.snapshot, e.applied)
 }
 
 func (f *fsm) appliedIndex() uint64 {

@@ -137,7 +137,7 @@ func (g *Group) watch() {
 	case <-g.leaving:
 		return
 	}
-	g.log.Error("store failed and takes no more part", zap.Error(g.failure.Err()))
+	g.log.Error("store failed and has stopped participating in Raft", zap.Error(g.failure.Err()))
 	// Raft answers what it still can before.
 	ctx, cancel := context.WithTimeout(context.Background(), quiesceFailed)
 	defer cancel()

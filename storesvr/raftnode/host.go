@@ -88,7 +88,7 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	case err != nil:
 		return err
 	case !in.Marks.Remember(own.Seen):
-		return fmt.Errorf("the directory of %s is empty, or an older copy than what %s has heard of: it takes part again when a leader has brought it up to date", in.Node, h.cfg.ID)
+		return fmt.Errorf("the directory of %s is empty, or older than what %s has seen: it votes again once a leader has brought it up to date", in.Node, h.cfg.ID)
 	}
 	if len(own.Members) > 0 {
 		maps.Copy(h.told, in.Members)
@@ -109,9 +109,9 @@ func (h *host) noteBirth(in *raftnet.Preamble) {
 	case in.Unborn:
 		delete(h.born, in.Node)
 	case in.Founding != "":
-		h.born[in.Node] = fmt.Sprintf("%s has founding %s, whose leader is to take this node in", in.Node, in.Founding)
+		h.born[in.Node] = fmt.Sprintf("%s has bootstrap ID %s; its leader must add this node", in.Node, in.Founding)
 	default:
-		h.born[in.Node] = in.Node + " is a member already, and its leader is to take this node in"
+		h.born[in.Node] = in.Node + " is a member already; its leader must add this node"
 	}
 }
 
@@ -126,8 +126,8 @@ func (h *host) births() []string {
 type RewoundError struct{ Peer string }
 
 func (e *RewoundError) Error() string {
-	return fmt.Sprintf("this node's directory is an old copy, as %s has heard of a newer one: "+
-		"start the node again, and it takes what it lacks from a leader before it votes", e.Peer)
+	return fmt.Sprintf("this node is a stale replica, as %s has seen a newer generation: start the node again, and it "+
+		"catches up from a leader before it votes", e.Peer)
 }
 
 // forgot makes the node a newcomer: a peer has seen a mark that it does not remember.
@@ -141,7 +141,7 @@ func (h *host) forgot(peer string, seen disk.Mark) error {
 		return err
 	}
 	h.newcomer.Begin()
-	h.log.Warn("this node's directory is an old copy: it does not vote until a leader has brought it up to date", zap.String("known to", peer))
+	h.log.Warn("this node is a stale replica: it does not vote until a leader has brought it up to date", zap.String("known to", peer))
 	if h.raft.State() == raft.Leader {
 		err = &RewoundError{Peer: peer}
 		h.fail(err)

@@ -18,7 +18,7 @@ const transferTries = raftnet.PoolMax + 1
 const transferPause = time.Millisecond
 
 // errTransferOnce refuses to hand leadership on in a term in which that ran out of time.
-var errTransferOnce = errors.New("it took too long before, and one try is all that a term allows: stop this store, and the others elect")
+var errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
 
 // Transfer gives leadership to the peer that has most of the log, so that nobody has
 // to wait for an election. It tries again over connections that a restarted peer has

@@ -109,7 +109,7 @@ func lockFile(path string) (*os.File, error) {
 			return nil, fmt.Errorf("arena %s: %w", path, err)
 		}
 	}
-	return nil, fmt.Errorf("arena %s is removed again and again by another process", path)
+	return nil, fmt.Errorf("arena %s is repeatedly removed by another process", path)
 }
 
 // Deleted reports whether the path no longer leads to the locked file.

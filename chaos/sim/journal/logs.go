@@ -34,11 +34,11 @@ func (c *ringCore) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.Che
 // expected are the errors that faults bring about. Any other says that the program
 // contradicts itself.
 var expected = map[string]bool{
-	"the set is closed":                   true,
-	"this node cannot serve as it is":     true,
-	"store failed and takes no more part": true,
-	"failed to decode incoming command":   true,
-	"the arena is an old copy and is not used: this node starts as after the loss of its machine, and the numbers that it may have issued are declared as holes": true,
+	"the set is closed":                                  true,
+	"this node cannot serve in its current state":        true,
+	"store failed and has stopped participating in Raft": true,
+	"failed to decode incoming command":                  true,
+	"the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps": true,
 }
 
 func (c *ringCore) Write(e zapcore.Entry, fields []zapcore.Field) error {

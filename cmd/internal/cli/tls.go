@@ -14,9 +14,9 @@ type TLS struct{ CA, Cert, Key string }
 
 // Declare declares the flags; the environment has their defaults.
 func (t *TLS) Declare(fs *pflag.FlagSet) {
-	fs.StringVar(&t.CA, "ca", os.Getenv("SEQ_CA"), "file with the certificate of the cluster's authority; empty for no TLS (also SEQ_CA)")
-	fs.StringVar(&t.Cert, "cert", os.Getenv("SEQ_CERT"), "file with a user's certificate, to log in with (also SEQ_CERT)")
-	fs.StringVar(&t.Key, "key", os.Getenv("SEQ_KEY"), "file with the key of --cert (also SEQ_KEY)")
+	fs.StringVar(&t.CA, "ca", os.Getenv("SEQ_CA"), "CA certificate file of the cluster; empty for no TLS (also SEQ_CA)")
+	fs.StringVar(&t.Cert, "cert", os.Getenv("SEQ_CERT"), "client certificate file to log in with (also SEQ_CERT)")
+	fs.StringVar(&t.Key, "key", os.Getenv("SEQ_KEY"), "private key file for --cert (also SEQ_KEY)")
 }
 
 // Config is nil for no TLS.
@@ -25,7 +25,7 @@ func (t *TLS) Config() (*tls.Config, error) {
 	case *t == (TLS{}):
 		return nil, nil
 	case t.CA == "":
-		return nil, Usagef("--cert and --key go with --ca, the file with the certificate of the cluster's authority")
+		return nil, Usagef("--cert and --key require --ca, the cluster's CA certificate file")
 	case (t.Cert == "") != (t.Key == ""):
 		return nil, Usagef("--cert and --key go together")
 	}

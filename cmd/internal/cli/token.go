@@ -26,4 +26,4 @@ func Token(file string) (string, error) {
 	return token, nil
 }
 
-var errNoToken = fmt.Errorf("it does not have one token and nothing else")
+var errNoToken = fmt.Errorf("it must contain exactly one token")

@@ -110,7 +110,7 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 }
 
 // ErrBrokenOff: the stream ended before the drain did. Asking again follows it.
-var ErrBrokenOff = errors.New("the cluster stopped reporting the drain: it goes on; ask again to follow it")
+var ErrBrokenOff = errors.New("the cluster stopped reporting the drain, which continues: run the command again to follow it")
 
 func Interruption(how AdminCall) error {
 	return fmt.Errorf("interrupted: %s", OrText(how.Interrupted, "it may or may not have been done: see seqctl status"))

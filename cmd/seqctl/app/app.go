@@ -77,7 +77,7 @@ func (o *output) Write(b []byte) (int, error) {
 }
 
 func OutputLost(err error) error {
-	return fmt.Errorf("the output could not be written: %w: what the command did is done; see seqctl current and status", err)
+	return fmt.Errorf("the output could not be written: %w: the command still took effect; see seqctl current and status", err)
 }
 
 // Check validates the global flags.
@@ -86,7 +86,7 @@ func (a *App) Check() error {
 		return cli.Usagef("--output %q: want table or json", a.Format)
 	}
 	if a.Timeout <= 0 {
-		return cli.Usagef("--timeout %v: want more than nothing, like 5s", a.Timeout)
+		return cli.Usagef("--timeout %v: want a positive duration, like 5s", a.Timeout)
 	}
 	if a.Space == "" {
 		return cli.Usagef("--space is empty: want the name of a space, like uid or conv")

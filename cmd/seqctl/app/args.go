@@ -93,7 +93,7 @@ func (a *App) CheckKeys(texts []string) error {
 			return cli.Usagef(`key "" is empty: want a uid or a name`)
 		case a.Space == client.DefaultSpace:
 			if _, err := strconv.ParseUint(text, 10, 64); err != nil {
-				return cli.Usagef("key %q is no uid: want an integer from 0 to the space's largest, or --space NAME for a space of names", text)
+				return cli.Usagef("key %q is not a uid: want an integer from 0 to the space's largest, or --space NAME for a space of names", text)
 			}
 		case len(text) > terms.NameBytesMax:
 			return cli.Usagef("key %q… has %d bytes: at most %d are allowed", text[:16], len(text), terms.NameBytesMax)

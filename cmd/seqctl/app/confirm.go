@@ -12,7 +12,7 @@ import (
 )
 
 func YesFlag(c *cobra.Command, yes *bool) {
-	c.Flags().BoolVar(yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(yes, "yes", false, "do not ask for confirmation")
 }
 
 // errDeclined: the operator did not say yes.
@@ -27,7 +27,7 @@ func (a *App) Confirm(c *cobra.Command, yes bool, what string) error {
 	if !IsTerminalReader(c.InOrStdin()) {
 		return cli.Usagef("about to %s: pass --yes to do it without being asked", what)
 	}
-	fmt.Fprintf(a.Err, "About to %s. Go on? [y/N] ", what)
+	fmt.Fprintf(a.Err, "About to %s. Continue? [y/N] ", what)
 	line, _ := bufio.NewReader(c.InOrStdin()).ReadString('\n')
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":

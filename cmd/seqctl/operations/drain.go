@@ -20,9 +20,9 @@ func DrainCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move every section off an AllocSvr; callers notice nothing",
-		Long: `Move every section off an AllocSvr, to the others, without losing a number or
-failing a call. It gets none back until undrain. Returns when none is left; ended
-before, the drain goes on in the cluster, and asking again follows it.`,
+		Long: `Move every section of an AllocSvr to the others, without losing a number or failing
+a call. The node gets no sections until undrain. The command returns when none is left.
+If it is interrupted, the drain continues; run it again to follow the progress.`,
 		Example: `  seqctl drain a1
   seqctl drain a1 --output json
   seqctl undrain a1`,
@@ -31,7 +31,7 @@ before, the drain goes on in the cluster, and asking again follows it.`,
 			d := &drain{App: a, node: args[0]}
 			err := a.Admin(c.Context(), app.AdminCall{
 				Lasts: true, Repeatable: true, Heard: func() time.Time { return d.heardAt },
-				Interrupted: fmt.Sprintf("the drain of %s goes on in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
+				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
 			}, d.follow)
 			if err != nil {
 				return err

@@ -23,10 +23,10 @@ func LeaseCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "lease [TTL]",
 		Short: "Show or change how long an AllocSvr may serve without its stores",
-		Long: `Show how long the leases of a Set are, or change it. An AllocSvr serves for so long
-without hearing from the leader of its stores; as long it takes until the keys of a lost
-one are served elsewhere. The change takes effect at once, and callers notice nothing.
-lease_ttl in the files of the stores counts only when a Set is founded.`,
+		Long: `Show or change a Set's lease duration: how long an AllocSvr serves without hearing
+from the store leader, and so how long failover takes after an AllocSvr is lost.
+A change takes effect at once and does not affect callers. The stores' lease_ttl
+setting applies only when a Set is bootstrapped.`,
 		Example: `  seqctl lease
   seqctl lease 5s
   seqctl lease --output json`,
@@ -49,7 +49,7 @@ lease_ttl in the files of the stores counts only when a Set is founded.`,
 			}
 			fmt.Fprintf(&a.Out, "leases last %v\n", time.Duration(rep.TtlMs)*time.Millisecond)
 			if rep.LongestMs != rep.TtlMs {
-				fmt.Fprintf(&a.Out, "until every allocsvr has heard of it, some may last %v\n", time.Duration(rep.LongestMs)*time.Millisecond)
+				fmt.Fprintf(&a.Out, "until every allocsvr has the new value, some may last %v\n", time.Duration(rep.LongestMs)*time.Millisecond)
 			}
 			return nil
 		},

@@ -24,14 +24,14 @@ func setMoveCommand(a *app.App) *cobra.Command {
 	var all, dryRun, yes bool
 	c := &cobra.Command{
 		Use:   "move --from SET --to SET --range LO-HI",
-		Short: "Move a range of keys to another Set while it is served",
-		Long: `Move a range of keys to another Set while traffic runs: no number is lost and no
-call fails. The range is of --space, and HI is exclusive; several may be given, or
---all for everything that the Set owns.
+		Short: "Migrate a range of keys to another Set online",
+		Long: `Migrate a range of keys to another Set under load: no number is lost and no call
+fails. The range is in --space, and HI is exclusive. Repeat --range for several, or
+pass --all for everything that the Set owns.
 
-It goes in parts, each of which is frozen for some milliseconds. Ctrl-C leaves the
-move running: seqctl set status shows it, seqctl set abort stops it. What has
-moved until then stays where it is.`,
+Keys move in chunks, each frozen for some milliseconds. Ctrl-C leaves the migration
+running: seqctl set status shows it, seqctl set abort stops it. Chunks that have
+already moved stay with the target.`,
 		Example: `  seqctl set move --from s1 --to s2 --range 0-1000000 --dry-run
   seqctl set move --from s1 --to s2 --range 0-1000000
   seqctl --space conv set move --from s1 --to s2 --range 0-9223372036854775808 --yes
@@ -64,10 +64,10 @@ moved until then stays where it is.`,
 	}
 	fs := c.Flags()
 	fs.StringVar(&from, "from", "", "the Set that owns the range")
-	fs.StringVar(&to, "to", "", "the Set that is to own it")
+	fs.StringVar(&to, "to", "", "the target Set")
 	fs.StringSliceVar(&texts, "range", nil, "LO-HI of positions, HI exclusive; may be given more than once")
 	fs.BoolVar(&all, "all", false, "everything that the Set owns, in all spaces")
-	fs.BoolVar(&dryRun, "dry-run", false, "only tell what would move, and how much it is")
+	fs.BoolVar(&dryRun, "dry-run", false, "only show what would move, and its size")
 	app.YesFlag(c, &yes)
 	return c
 }
@@ -102,7 +102,7 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	}
 	m := rep.GetMove()
 	if m == nil {
-		return fmt.Errorf("the cluster answered without a move: is it of this version of seqsvr?")
+		return fmt.Errorf("the cluster answered without a move: does it run this version of seqsvr?")
 	}
 	if !q.DryRun {
 		if m, err = followMove(ctx, a, m); err != nil {
@@ -152,7 +152,7 @@ func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.Mo
 		case ctx.Err() != nil:
 			return nil, moveGoesOn(id)
 		case err != nil:
-			return nil, fmt.Errorf("%w: the move goes on: watch it with seqctl set status %d", err, id)
+			return nil, fmt.Errorf("%w: the move continues: watch it with seqctl set status %d", err, id)
 		case len(next) != 1:
 			return nil, fmt.Errorf("the cluster does not know move %d any more: see seqctl set status", id)
 		}
@@ -162,13 +162,13 @@ func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.Mo
 }
 
 func moveGoesOn(id uint64) error {
-	return fmt.Errorf("interrupted: the move goes on: watch it with seqctl set status %d, or stop it with seqctl set abort %d", id, id)
+	return fmt.Errorf("interrupted: the move continues: watch it with seqctl set status %d, or stop it with seqctl set abort %d", id, id)
 }
 
 func setStatusCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status [ID]",
-		Short: "Show the moves under way and the newest ended ones, or one move",
+		Short: "Show running and recent migrations, or one migration",
 		Example: `  seqctl set status
   seqctl set status 3
   seqctl set status --output json`,
@@ -212,7 +212,7 @@ func setStatusCommand(a *app.App) *cobra.Command {
 func moveID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || id == 0 {
-		return 0, cli.Usagef("%q is no id of a move: see seqctl set status", text)
+		return 0, cli.Usagef("%q is not a move ID: see seqctl set status", text)
 	}
 	return id, nil
 }
@@ -227,12 +227,12 @@ func setAbortCommand(a *app.App) *cobra.Command {
 	var yes, lost bool
 	c := &cobra.Command{
 		Use:   "abort ID",
-		Short: "Stop a move; what has moved until then stays where it is",
-		Long: `Stop a move. The part under way goes back to the Set that it was of, unless it is
-committed; the parts before it have moved, and stay. Move them back to undo.
+		Short: "Stop a migration; chunks that have moved stay with the target",
+		Long: `Stop a migration. The current chunk returns to the source unless it is committed.
+Earlier chunks stay with the target; move them back to undo the migration.
 
-A move to a Set that is destroyed stays "aborting", since its target cannot say that it
-has let go. With --target-lost it ends without that. It is refused while the target answers.`,
+A migration to a destroyed Set stays "aborting", because the target cannot confirm.
+--target-lost ends it without confirmation, and is refused while the target answers.`,
 		Example: `  seqctl set abort 3
   seqctl set abort 3 --target-lost
   seqctl set abort 3 --yes --output json`,
@@ -249,7 +249,7 @@ has let go. With --target-lost it ends without that. It is refused while the tar
 			}
 			question := fmt.Sprintf("stop move %d", id)
 			if lost {
-				question += ", and give its target up as lost for good"
+				question += ", and declare its target permanently lost"
 			}
 			if err := a.Confirm(c, yes, question); err != nil {
 				return err
@@ -265,7 +265,7 @@ has let go. With --target-lost it ends without that. It is refused while the tar
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&lost, "target-lost", false, "the Set that the range was to go to is destroyed and does not come back")
+	c.Flags().BoolVar(&lost, "target-lost", false, "the target Set is destroyed and will not return")
 	app.YesFlag(c, &yes)
 	return c
 }

@@ -34,7 +34,7 @@ moves are decided; seqctl status and watch show them happen.`,
 			return nil
 		},
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only tell what would move")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would move")
 	return c
 }
 

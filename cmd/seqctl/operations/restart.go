@@ -23,21 +23,20 @@ type restartJSON struct {
 func RestartCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "restart NODE",
-		Short: "Give an AllocSvr the program and configuration that are on its disk now; callers wait for a moment",
-		Long: `Have an AllocSvr go on as a new process of the program that is on its disk now, with
-the configuration that is there. No key moves, no number is lost, no call of the SDK
-fails; callers wait for 200 to 300 ms. The new program is tried first: if it would not
-start, the node goes on as it was, and if it cannot read the counters that the node has
-in memory, every section is handed to others before, as in a drain.
+		Short: "Restart an AllocSvr in place with the binary and configuration now on its disk",
+		Long: `Restart an AllocSvr in place with the binary and configuration now on its disk.
+No key moves, no number is lost and no SDK call fails; callers wait for 200 to 300 ms.
+The new binary is checked first. If it would not start, the old one keeps running.
+If it cannot read the arena, the node is drained before the restart.
 
-For a rolling upgrade, restart one node after the other, some seconds apart: each
-costs callers about half a second of their rate.`,
+For a rolling upgrade, restart one node at a time, some seconds apart: each restart
+costs callers about half a second of throughput.`,
 		Example: `  seqctl restart a1
   for node in a1 a2 a3; do seqctl restart $node && sleep 3 || break; done`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
 			node := args[0]
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may restart all the same: see seqctl nodes", node)}, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node})
+			rep, err := app.Ask(c.Context(), a, app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node})
 			if err != nil {
 				return err
 			}

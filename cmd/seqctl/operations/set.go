@@ -18,11 +18,11 @@ import (
 func SetCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "set",
-		Short: "List and make Sets, and move ranges of keys between them online",
-		Long: `List and make Sets, and move ranges of keys between them while traffic runs.
+		Short: "List and create Sets, and migrate key ranges between them online",
+		Long: `List and create Sets, and migrate key ranges between them online.
 
-A Set is a group of StoreSvrs with AllocSvrs of its own. It owns ranges of keys;
-what happens to one Set leaves the others serving.`,
+A Set is a group of StoreSvrs with its own AllocSvrs. It owns ranges of keys;
+if one Set fails, the others keep serving.`,
 		Example: `  seqctl set list
   seqctl set create s2 --stores 10.0.1.1:7110,10.0.1.2:7110,10.0.1.3:7110
   seqctl set move --from s1 --to s2 --range 0-1000000
@@ -40,7 +40,7 @@ const (
 func setListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "Show the Sets, what they own, and what is wrong with them",
+		Short: "Show the Sets, their ranges and their problems",
 		Example: `  seqctl set list
   seqctl set list --output json`,
 		Args: cobra.NoArgs,
@@ -102,8 +102,8 @@ func setCreateCommand(a *app.App) *cobra.Command {
 	var stores []string
 	c := &cobra.Command{
 		Use:   "create NAME --stores HOST:PORT,…",
-		Short: "Make a running group of StoreSvrs a Set of the cluster; it owns nothing at first",
-		Long: `Make a running group of StoreSvrs a Set of the cluster. They have been started
+		Short: "Add a running group of StoreSvrs to the cluster as an empty Set",
+		Long: `Add a running group of StoreSvrs to the cluster as a Set. They must have been started
 with --set NAME and --directory (see storesvr --help), and have a leader. The Set
 owns nothing until ranges are moved to it.`,
 		Example: `  seqctl set create s2 --stores 10.0.1.1:7110,10.0.1.2:7110,10.0.1.3:7110`,
@@ -128,7 +128,7 @@ func setRetireCommand(a *app.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use:   "retire NAME",
-		Short: "Take a Set that owns nothing out of the cluster",
+		Short: "Remove an empty Set from the cluster",
 		Example: `  seqctl set move --from s2 --to s1 --all
   seqctl set retire s2`,
 		Args: oneSet,

@@ -42,7 +42,7 @@ func spaceOf(s terms.Space) spaceJSON {
 func spaceListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "Show the spaces of the cluster; a Redis client finds the first as database 0, the next as 1 …",
+		Short: "Show the cluster's spaces; by default the first is Redis database 0, the next 1, and so on",
 		Example: `  seqctl space list
   seqctl space list --output json`,
 		Args: cobra.NoArgs,
@@ -75,7 +75,7 @@ func spaceListCommand(a *app.App) *cobra.Command {
 func spaceAddCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "add NAME:KIND[:MAX]",
-		Short: "Add a space of names, or of uids up to MAX; it stays for good",
+		Short: "Add a space of names, or of uids up to MAX; it cannot be removed",
 		Example: `  seqctl space add inbox:name
   seqctl space add device:uid
   seqctl space add device:uid:1000000

@@ -21,10 +21,10 @@ import (
 func WatchCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "watch",
-		Short: "Print routing changes as they happen, one a line, until interrupted",
-		Long: `Print routing changes as they happen, one a line, until interrupted: first how the
-sections of each Set are spread, then what changes: sections that get another
-owner, nodes that come and go. Changes that happen at once are told together.`,
+		Short: "Print routing changes as they happen, one per line, until interrupted",
+		Long: `Print routing changes, one per line, until interrupted: first the distribution of each
+Set's sections, then changes of owner and nodes that join or leave. Simultaneous
+changes are reported together.`,
 		Example: `  seqctl watch
   seqctl watch --output json
   seqctl watch --timeout 60s   # for a minute`,
@@ -167,7 +167,7 @@ func (e *Event) text() string {
 		return fmt.Sprintf("set %s  routes %d  %s", e.Set, e.Version, e.spread())
 	case EventMoved:
 		return fmt.Sprintf("set %s  routes %d  %d sections  %s → %s  %s", e.Set, e.Version, len(e.Sections),
-			app.OrText(e.From, "nobody"), app.OrText(e.To, "nobody"), sectionText(e.Sections))
+			app.OrText(e.From, "unowned"), app.OrText(e.To, "unowned"), sectionText(e.Sections))
 	case eventMap:
 		return fmt.Sprintf("set map %d", e.Version)
 	}
@@ -181,7 +181,7 @@ func (e *Event) spread() string {
 		parts = append(parts, fmt.Sprintf("%s %d", n, e.Owners[n]))
 	}
 	if *e.Unowned > 0 {
-		parts = append(parts, fmt.Sprintf("nobody %d", *e.Unowned))
+		parts = append(parts, fmt.Sprintf("unowned %d", *e.Unowned))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -39,19 +39,19 @@ func TestChangesOfTheRoutes(t *testing.T) {
 		old, now *router.Table
 		want     []string
 	}{
-		{"the first table", nil, base, []string{"set s1  routes 1  a1 2, a2 1, nobody 1"}},
+		{"the first table", nil, base, []string{"set s1  routes 1  a1 2, a2 1, unowned 1"}},
 		{"the same", base, base, nil},
 		{"moves, grouped", base, tableOf(t, 2, two, owners{2, 2, 0, 1}...), []string{
-			"set s1  routes 2  1 sections  nobody → a1  (3)",
+			"set s1  routes 2  1 sections  unowned → a1  (3)",
 			"set s1  routes 2  2 sections  a1 → a2  (0 1)",
-			"set s1  routes 2  1 sections  a2 → nobody  (2)",
+			"set s1  routes 2  1 sections  a2 → unowned  (2)",
 		}},
 		{"a node comes and gets sections", base, tableOf(t, 2, three, owners{1, 3, 2, 0}...), []string{
 			"set s1  routes 2  a3 joined  a3:1",
 			"set s1  routes 2  1 sections  a1 → a3  (1)",
 		}},
 		{"a node goes and its sections are taken", base, tableOf(t, 2, map[terms.SessionID]string{1: "a1"}, owners{1, 1, 1, 1}...), []string{
-			"set s1  routes 2  1 sections  nobody → a1  (3)",
+			"set s1  routes 2  1 sections  unowned → a1  (3)",
 			"set s1  routes 2  1 sections  a2 → a1  (2)",
 			"set s1  routes 2  a2 left  a2:1",
 		}},

@@ -36,12 +36,12 @@ func BackupCommand(a *app.App) *cobra.Command {
 	var dir, set string
 	c := &cobra.Command{
 		Use:   "backup FILE [--data DIR]",
-		Short: "Write all counters of one moment to a file, while the cluster works",
-		Long: `Write all counters of one moment to a file, while the cluster works. Each Set has a
-file of its own: with several Sets they are FILE.s1, FILE.s2 and so on.
+		Short: "Write a point-in-time backup of all counters while the cluster runs",
+		Long: `Write a point-in-time backup of all counters while the cluster runs. Each Set has its
+own file: with several Sets they are FILE.s1, FILE.s2 and so on.
 
-With --data it is made from the directory of a store that does not run: the one that
-is left, for instance. The directory stays as it is.`,
+With --data the backup is read from the data directory of a stopped store, such as
+the last surviving one. The directory is not modified.`,
 		Example: `  seqctl backup /backups/chat.seqbackup
   seqctl backup what-is-left.seqbackup --data /var/lib/seqsvr/s2`,
 		Args: oneFile,
@@ -52,8 +52,8 @@ is left, for instance. The directory stays as it is.`,
 			return backupSets(c.Context(), a, args[0], set)
 		},
 	}
-	c.Flags().StringVar(&set, "set", "", "only this Set, in FILE itself")
-	c.Flags().StringVar(&dir, "data", "", "directory of a store that does not run")
+	c.Flags().StringVar(&set, "set", "", "back up only this Set, to FILE without a suffix")
+	c.Flags().StringVar(&dir, "data", "", "data directory of a stopped store")
 	return c
 }
 
@@ -129,7 +129,7 @@ func readBackup(path string) (j backupJSON, s backup.Summary, err error) {
 func VerifyCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE-OR-DIR",
-		Short: "Check every byte of a backup, or of the directory of a store that does not run",
+		Short: "Verify a backup, or the data directory of a stopped store",
 		Example: `  seqctl verify /backups/chat.seqbackup
   seqctl verify /var/lib/seqsvr/s2`,
 		Args: oneFile,

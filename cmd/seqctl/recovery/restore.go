@@ -40,15 +40,15 @@ func marginFor(age time.Duration) int64 {
 }
 
 // enough says what a margin that follows from the age rests on.
-var enough = fmt.Sprintf("; that is enough if no key has got more than %d a second since, else say --margin N", marginRate)
+var enough = fmt.Sprintf("; that is enough if no key has used more than %d numbers per second since; otherwise pass --margin N", marginRate)
 
 // ageOf is how old data is that was made then. Too much costs numbers and too little repeats
 // them, so it counts to the latest of the clocks. If all are behind nobody knows the age.
 func ageOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -clocksDiffer {
-		return 0, fmt.Errorf("the backup is of %s, which is still to come by the clocks of this machine and of the cluster: nothing was raised: "+
-			"set the clocks right, or say by how many numbers to go beyond the backup (--margin N)", made.Format(time.RFC3339))
+		return 0, fmt.Errorf("the backup is dated %s, in the future for both this machine and the cluster: nothing was "+
+			"advanced: correct the clocks, or pass a restore margin (--margin N)", made.Format(time.RFC3339))
 	}
 	return max(age, 0), nil
 }
@@ -61,7 +61,7 @@ func (m *marginFlag) Type() string   { return "N" }
 func (m *marginFlag) Set(text string) error {
 	v, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || v < 1 || terms.Seq(v) > terms.MaxSeq/2 {
-		return errors.New("want by how many numbers to go beyond the old data, at least 1")
+		return errors.New("want a restore margin of at least 1")
 	}
 	*m = marginFlag(v)
 	return nil
@@ -94,19 +94,18 @@ func RestoreCommand(a *app.App) *cobra.Command {
 	r := &restoring{App: a}
 	c := &cobra.Command{
 		Use:   "restore FILE… [--margin N] [--close]",
-		Short: "Raise all counters beyond what a backup says, so that no number comes twice",
-		Long: `Raise all counters beyond what a backup says, so that no number comes twice.
+		Short: "Advance all counters past a backup, so that no number is issued twice",
+		Long: `Advance all counters past a backup, so that no number is issued twice.
 
-A backup is never put in the place of what there is. Each key goes to the highest number
-that the backup has of it, and every counter beyond that by the margin, for what was
-issued since. None is lowered, so that the command can be repeated. Make a new backup
-afterwards: the old one does not know how far this has raised the counters.
+Each key advances to its highest number in the backup plus the restore margin, which
+covers numbers issued since. Counters never decrease, so the command can be repeated.
+Take a new backup afterwards: the old one does not cover the advanced counters.
 
-A Set that is closed (found_closed) serves nobody until this has opened it, and then also
-keys that are not in the backup begin above the margin. In a Set that is open only the
-keys of the backup are raised; --close closes all Sets first.
+A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
+the backup then also start above the margin. In an open Set only the keys in the backup
+are advanced; --close closes all Sets first.
 
-By default the margin is 10 000, and 1000 for each second of the backup's age.`,
+The default margin is 10,000 plus 1,000 for each second of the backup's age.`,
 		Example: `  seqctl restore /backups/chat.seqbackup
   seqctl restore chat.seqbackup.s1 chat.seqbackup.s2 --margin 5000000 --yes`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -117,8 +116,8 @@ By default the margin is 10 000, and 1000 for each second of the backup's age.`,
 		},
 		RunE: r.run,
 	}
-	c.Flags().Var(&r.margin, "margin", "by how many numbers to go beyond the backup")
-	c.Flags().BoolVar(&r.close, "close", false, "close all Sets first, so that also keys that the backup does not have are raised")
+	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")
+	c.Flags().BoolVar(&r.close, "close", false, "close all Sets first, so that keys missing from the backup are advanced too")
 	app.YesFlag(c, &r.yes)
 	return c
 }
@@ -143,7 +142,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		}
 	}
 	if err := r.raiseAll(ctx, paths); err != nil {
-		return fmt.Errorf("%w: nothing was lowered; run it again to go on", app.OneLine(err))
+		return fmt.Errorf("%w: nothing was lowered; run it again to continue", app.OneLine(err))
 	}
 	r.Reopened = []string{}
 	for i := range r.sets {
@@ -152,18 +151,18 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 			continue
 		}
 		if _, err := reopenSet(ctx, r.App, s, r.Margin); err != nil {
-			return fmt.Errorf("all counters are raised, but set %s was not opened: %w: run seqctl reopen --margin %d", s.Name, app.OneLine(err), r.Margin)
+			return fmt.Errorf("all counters are advanced, but set %s was not opened: %w: run seqctl reopen --margin %d", s.Name, app.OneLine(err), r.Margin)
 		}
 		r.Reopened = append(r.Reopened, s.Name)
 	}
 	if r.AsJSON(&r.restoreJSON) {
 		return nil
 	}
-	fmt.Fprintf(&r.Out, "%d counters raised, %d were beyond already; margin %d\n", r.Raised, r.Unchanged, r.Margin)
+	fmt.Fprintf(&r.Out, "%d counters advanced, %d were already higher; margin %d\n", r.Raised, r.Unchanged, r.Margin)
 	if len(r.Reopened) > 0 {
 		fmt.Fprintf(&r.Out, "open again: %s\n", strings.Join(r.Reopened, ", "))
 	}
-	fmt.Fprintln(&r.Out, "make a new backup now: this one does not know how far the counters are")
+	fmt.Fprintln(&r.Out, "make a new backup now: this one does not cover the advanced counters")
 	return nil
 }
 
@@ -223,8 +222,9 @@ func (r *restoring) missing() error {
 		for _, name := range f.Sets {
 			here := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Name == name })
 			if !here && !slices.ContainsFunc(r.files, func(f backup.Summary) bool { return f.Set == name }) {
-				return fmt.Errorf("the backup is of a cluster that had a set %s, which this one does not have: nothing was raised: "+
-					"back it up (seqctl backup --set %s), stop its nodes, and restore all backups together", name, name)
+				return fmt.Errorf("the backup is from a cluster that had a set %s, which this one does not have: "+
+					"nothing was advanced: back it up (seqctl backup --set %s), stop its nodes, and restore all backups "+
+					"together", name, name)
 			}
 		}
 	}
@@ -232,7 +232,7 @@ func (r *restoring) missing() error {
 }
 
 func (r *restoring) says() string {
-	text := fmt.Sprintf("raise %d counters to what a backup of %s says, and %d beyond it; these numbers are given up and declared as a hole", r.Keys, r.made.Format(time.RFC3339), r.Margin)
+	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
 	if r.margin == 0 {
 		text += enough
 	}
@@ -250,7 +250,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 			return rep.GetRefusal(), err
 		})
 		if err != nil {
-			return fmt.Errorf("set %s was not closed: %w: nothing was raised", s.Name, app.OneLine(err))
+			return fmt.Errorf("set %s was not closed: %w: nothing was advanced", s.Name, app.OneLine(err))
 		}
 		r.closed[s.Name] = true
 	}
@@ -319,18 +319,19 @@ func ReopenCommand(a *app.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use:   "reopen (--age DURATION | --margin N)",
-		Short: "Open closed Sets, with every counter beyond what may have been issued",
-		Long: `Open closed Sets, with every counter beyond what may have been issued.
+		Short: "Open closed Sets, advancing every counter past what may have been issued",
+		Long: `Open closed Sets, advancing every counter past what may have been issued.
 
-A Set closes by itself when it finds that its stores have an old copy of their data. Say
-how old that is, and every counter goes on 10 000 numbers higher, and 1000 for each second
-of that age; or give the margin yourself. If there is a newer backup use seqctl restore.`,
+A Set closes itself when it detects that its stores run on stale data. With --age, every
+counter advances by 10,000 plus 1,000 for each second of the data's age; --margin sets
+the amount directly. Use seqctl restore instead if there is a newer backup, or if the Set
+was started with found_closed: reopening such a Set opens it without its counters.`,
 		Example: `  seqctl reopen --age 26h
   seqctl reopen --margin 1000000 --yes`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if (margin == 0) == (age <= 0) {
-				return cli.Usagef("say how old the data is that was put back (--age 26h), or by how much to raise every counter (--margin N)")
+				return cli.Usagef("pass the age of the stores' data (--age 26h), or the amount to add to every counter (--margin N)")
 			}
 			assumes := ""
 			if margin == 0 {
@@ -339,8 +340,8 @@ of that age; or give the margin yourself. If there is a newer backup use seqctl 
 			return reopenAll(a, c, int64(margin), assumes, yes)
 		},
 	}
-	c.Flags().Var(&margin, "margin", "by how many numbers every counter is raised")
-	c.Flags().DurationVar(&age, "age", 0, "how old the data is that the stores have")
+	c.Flags().Var(&margin, "margin", "amount to add to every counter")
+	c.Flags().DurationVar(&age, "age", 0, "age of the stores' data")
 	app.YesFlag(c, &yes)
 	return c
 }
@@ -359,7 +360,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, assumes string, yes b
 	for i := range list {
 		names = append(names, list[i].Name)
 	}
-	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; these are given up and declared as a hole%s", strings.Join(names, ", "), margin, assumes)); err != nil {
+	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap%s", strings.Join(names, ", "), margin, assumes)); err != nil {
 		return err
 	}
 	for i := range list {

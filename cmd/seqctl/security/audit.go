@@ -15,9 +15,9 @@ func AuditCommand(a *app.App) *cobra.Command {
 	q := &seqpb.EventsRequest{}
 	c := &cobra.Command{
 		Use:   "audit",
-		Short: "Show who has changed what, and what has happened to the nodes",
-		Long: `Show who has changed what, from where and with what result, and what has happened to
-the nodes and moves of all Sets. The log is replicated, and has the newest events only.`,
+		Short: "Show the audit log of administrative changes and node events",
+		Long: `Show the audit log: each administrative change with its user, origin and result, and the
+node and migration events of all Sets. The log is replicated and keeps only recent events.`,
 		Example: `  seqctl audit
   seqctl audit --limit 20
   seqctl audit --after 1200 --output json`,
@@ -42,7 +42,7 @@ the nodes and moves of all Sets. The log is replicated, and has the newest event
 			return nil
 		},
 	}
-	c.Flags().Uint32Var(&q.Limit, "limit", 0, "only the newest ones, so many")
+	c.Flags().Uint32Var(&q.Limit, "limit", 0, "show only this many of the newest events")
 	c.Flags().Uint64Var(&q.After, "after", 0, "only events with a higher number")
 	return c
 }

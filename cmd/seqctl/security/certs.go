@@ -37,12 +37,12 @@ func (f *certsFlags) valid() time.Duration { return time.Duration(f.days) * 24 *
 func CertsCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "certs",
-		Short: "Make the certificates by which nodes and users prove who they are",
-		Long: `Make the certificates by which nodes and users prove who they are.
+		Short: "Create TLS certificates for nodes and users",
+		Long: `Create TLS certificates for nodes and users.
 
-init makes an authority; ca.key signs whom the cluster trusts, so keep it on none of
-its machines. Each node gets its own pair of files and ca.crt. Running nodes read files
-that were replaced, and drop no connection.`,
+init creates a certificate authority (CA). The cluster trusts anything signed with ca.key,
+so keep that file off its machines. Each node needs its own certificate and key, and ca.crt.
+Running nodes reload replaced files without dropping connections.`,
 		Example: `  seqctl certs init pki
   seqctl certs node s1 10.0.0.1 --dir pki      # pki/s1.crt and pki/s1.key
   seqctl certs client alice --dir pki`,
@@ -53,7 +53,7 @@ func certsInitCommand(a *app.App) *cobra.Command {
 	f := &certsFlags{}
 	c := &cobra.Command{
 		Use:     "init DIR",
-		Short:   "Make an authority in a folder",
+		Short:   "Create a certificate authority in a directory",
 		Example: `  seqctl certs init pki --cluster chat`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -66,13 +66,13 @@ func certsInitCommand(a *app.App) *cobra.Command {
 			}
 			// An authority that was replaced would lock its nodes out.
 			if _, err := os.Stat(filepath.Join(args[0], authorityKey)); !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("%s has an authority already: choose another folder", args[0])
+				return fmt.Errorf("%s already contains a certificate authority: choose another directory", args[0])
 			}
 			return writeCerts(a, filepath.Join(args[0], "ca"), pem)
 		},
 	}
-	c.Flags().StringVar(&f.cluster, "cluster", "seqsvr", "name of the cluster, as nodes have it in their configuration")
-	c.Flags().IntVar(&f.days, "days", authorityDays, "how long it is good")
+	c.Flags().StringVar(&f.cluster, "cluster", "seqsvr", "name of the cluster, as in the nodes' configuration")
+	c.Flags().IntVar(&f.days, "days", authorityDays, "validity period")
 	return c
 }
 
@@ -80,9 +80,9 @@ func certsNodeCommand(a *app.App) *cobra.Command {
 	f := &certsFlags{}
 	c := &cobra.Command{
 		Use:   "node NAME [HOST…]",
-		Short: "Make a node's certificate, for the hosts by which clients reach it",
-		Long: `Make a node's certificate, for the hosts by which clients reach it: names or
-addresses, as in the node's rpc_advertise. localhost, 127.0.0.1 and ::1 are always among them.`,
+		Short: "Create a node certificate for the hosts that clients connect to",
+		Long: `Create a node certificate for the hosts that clients connect to: names or addresses,
+as in the node's rpc_advertise. localhost, 127.0.0.1 and ::1 are always included.`,
 		Example: `  seqctl certs node a1 10.0.0.1 a1.seq.example.org --dir pki`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -103,7 +103,7 @@ func certsClientCommand(a *app.App) *cobra.Command {
 	f := &certsFlags{}
 	c := &cobra.Command{
 		Use:   "client NAME",
-		Short: "Make a certificate by which a user logs in",
+		Short: "Create a client certificate for a user",
 		Example: `  seqctl certs client alice --dir pki
   seqctl --ca pki/ca.crt --cert pki/alice.crt --key pki/alice.key status`,
 		Args: cobra.ExactArgs(1),
@@ -116,18 +116,19 @@ func certsClientCommand(a *app.App) *cobra.Command {
 }
 
 func (f *certsFlags) declare(c *cobra.Command) {
-	c.Flags().StringVar(&f.dir, "dir", ".", "folder of the authority, where the files are written to")
-	c.Flags().IntVar(&f.days, "days", certDays, "how long it is good")
+	c.Flags().StringVar(&f.dir, "dir", ".", "directory of the certificate authority; new files are written there")
+	c.Flags().IntVar(&f.days, "days", certDays, "validity period")
 }
 
 // certify has the authority make a certificate, and writes it beside its own.
 func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority) (certs.PEM, error)) error {
 	if strings.ContainsAny(name, "/\\%? ") || name == "" || name == "ca" {
-		return cli.Usagef("%q is no name for a node or a user", name)
+		return cli.Usagef("%q is not a valid node or user name", name)
 	}
 	by, err := certs.OpenAuthority(filepath.Join(f.dir, authorityCert), filepath.Join(f.dir, authorityKey))
 	if err != nil {
-		return fmt.Errorf("no authority in %s: %w: make one with seqctl certs init, or name its folder with --dir", f.dir, err)
+		return fmt.Errorf("no certificate authority in %s: %w: create one with seqctl certs init, or name its "+
+			"directory with --dir", f.dir, err)
 	}
 	pem, err := sign(by)
 	if err != nil {

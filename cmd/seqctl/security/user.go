@@ -15,10 +15,9 @@ import (
 func UserCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "user",
-		Short: "Say who may do what",
-		Long: `Say who may do what. Without any user everybody may do everything; with the first
-one nobody may do anything without a login. See docs/operate/security.md for how to get there
-without a gap.`,
+		Short: "Manage users and their roles",
+		Long: `Manage users and their roles. Adding the first user turns authentication on for all
+callers. See docs/operate/security.md for how to do that without downtime.`,
 		Example: `  seqctl user add ann --role admin > ann.token
   seqctl --token-file ann.token user add im --role allocate --space conv > im.token
   seqctl --token-file ann.token user list
@@ -47,10 +46,10 @@ func userAddCommand(a *app.App) *cobra.Command {
 	var noToken bool
 	c := &cobra.Command{
 		Use:   "add NAME --role read|allocate|operate|admin",
-		Short: "Make a user known, and print the token to log in with",
-		Long: `Make a user known, and print the token to log in with. It is made here, and only its
-hash is kept: nobody can be told it again. A user who comes with a certificate of that
-name needs none. The user "anonymous" is whoever has not logged in.`,
+		Short: "Add a user and print its login token",
+		Long: `Add a user and print its login token. The token is generated locally and only its hash
+is stored, so it cannot be shown again. A user with a client certificate of the same name
+needs no token. The user "anonymous" applies to callers that have not logged in.`,
 		Example: `  seqctl user add ann --role admin > ann.token
   seqctl user add im --role allocate --space conv --prefix im: --rate 50000 > im.token
   seqctl user add anonymous --role read`,
@@ -73,15 +72,15 @@ name needs none. The user "anonymous" is whoever has not logged in.`,
 			case a.AsJSON(userOf(&u, token)):
 			case token != "":
 				fmt.Fprintln(&a.Out, token)
-				fmt.Fprintf(a.Err, "This is the token of %s. Nobody can be told it again.\n", u.Name)
+				fmt.Fprintf(a.Err, "This is the token of %s. It cannot be shown again.\n", u.Name)
 			}
 			return nil
 		},
 	}
-	c.Flags().StringVar(&u.Role, "role", "", "read, allocate, operate or admin; each may do what those before it may")
-	c.Flags().StringVar(&u.Prefix, "prefix", "", "only names that begin so, of the space")
-	c.Flags().Uint32Var(&u.Rate, "rate", 0, "the most calls, and numbers, a second at each node; 0 for any number")
-	c.Flags().BoolVar(&noToken, "no-token", false, "the user comes with a certificate")
+	c.Flags().StringVar(&u.Role, "role", "", "read, allocate, operate or admin; each role includes those before it")
+	c.Flags().StringVar(&u.Prefix, "prefix", "", "restrict the user to names with this prefix in --space")
+	c.Flags().Uint32Var(&u.Rate, "rate", 0, "maximum calls, and numbers, per second on each node; 0 for unlimited")
+	c.Flags().BoolVar(&noToken, "no-token", false, "create no token; the user logs in with a client certificate")
 	c.PreRun = func(c *cobra.Command, _ []string) {
 		if c.Flags().Changed("space") {
 			u.Space = a.Space
@@ -93,7 +92,7 @@ name needs none. The user "anonymous" is whoever has not logged in.`,
 func userRemoveCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "remove NAME",
-		Short:   "Forget a user; what they have open ends",
+		Short:   "Remove a user and revoke access on its open connections",
 		Example: `  seqctl user remove im`,
 		Args:    oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -108,7 +107,7 @@ var changeOfUsers = app.AdminCall{Interrupted: "it may or may not have been done
 func userListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "Show who may do what",
+		Short: "List users and their roles",
 		Example: `  seqctl user list
   seqctl user list --output json`,
 		Args: cobra.NoArgs,
@@ -136,7 +135,7 @@ func userListCommand(a *app.App) *cobra.Command {
 			}
 			a.PrintTable(t)
 			if len(rep.Users) == 0 && !a.JSON() {
-				fmt.Fprintln(a.Err, "There are no users: everybody may do everything.")
+				fmt.Fprintln(a.Err, "There are no users: authentication is off.")
 			}
 			return nil
 		},

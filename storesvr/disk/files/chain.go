@@ -75,7 +75,7 @@ func (tx *Tx) cursor() *chainCursor {
 func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	l, err := OpenLink(key, sealed)
 	if err == nil && len(key) != BlockKeyBytes && !bytes.Equal(key, ChainStart) {
-		err = errors.New("it is of another bucket")
+		err = errors.New("it belongs to another bucket")
 	}
 	if err == nil {
 		err = c.tx.Check(c.tx.Page(key))

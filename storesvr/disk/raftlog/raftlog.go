@@ -281,7 +281,7 @@ func (r *Log) GetUint64(k []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(v) != 8 {
-		return 0, fmt.Errorf("the value of %q is no number", k)
+		return 0, fmt.Errorf("the value of %q is not a number", k)
 	}
 	return binary.BigEndian.Uint64(v), nil
 }

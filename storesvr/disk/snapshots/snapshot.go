@@ -187,7 +187,7 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 		return 0, nil, &files.SnapshotError{What: "it does not begin like a snapshot"}
 	}
 	if v := binary.LittleEndian.Uint32(b[len(SnapshotMagic):]); v != snapshotVersion {
-		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("format version %d, this program reads %d", v, snapshotVersion)}
+		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("format version %d, this binary reads %d", v, snapshotVersion)}
 	}
 	kind, payload, _, err := c.chunk()
 	if err != nil {

@@ -77,10 +77,10 @@ func (s *Snapshots) check(id string) error {
 		CRC []byte // of the state; Raft compares it
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
-		return &files.CorruptError{Path: path, What: "what the snapshot is of", Err: err}
+		return &files.CorruptError{Path: path, What: "snapshot metadata", Err: err}
 	}
 	if m.ID != id {
-		return &files.CorruptError{Path: path, What: fmt.Sprintf("it says that it is of %q", m.ID)}
+		return &files.CorruptError{Path: path, What: fmt.Sprintf("its metadata names %q", m.ID)}
 	}
 	return s.verify(&m.SnapshotMeta)
 }
@@ -92,7 +92,7 @@ func (s *Snapshots) verify(m *raft.SnapshotMeta) error {
 		return &files.IOError{Path: path, Op: "read", Err: err}
 	}
 	if string(found) != sealOf(m) {
-		return &files.CorruptError{Path: filepath.Join(s.dir, m.ID, snapshotMeta), What: "what the snapshot is of", Err: files.ErrChecksum}
+		return &files.CorruptError{Path: filepath.Join(s.dir, m.ID, snapshotMeta), What: "snapshot metadata", Err: files.ErrChecksum}
 	}
 	return nil
 }

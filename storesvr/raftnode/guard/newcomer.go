@@ -65,7 +65,7 @@ const (
 var (
 	errNotElected  = errors.New("this node has not caught up yet and does not stand for election")
 	errNotJoined   = errors.New("this node has not caught up yet and does not vote")
-	errStillQuiet  = errors.New("this node has just started without a memory and listens to no leader yet")
+	errStillQuiet  = errors.New("this node has just started without state and accepts no leader yet")
 	errRaftStopped = errors.New("this node is stopping")
 )
 

@@ -51,7 +51,7 @@ type Transport struct {
 // stuck is why a leader sends no heartbeats.
 func (s *Transport) stuck() error {
 	if d := s.Log.lasts(); d > s.Max {
-		return fmt.Errorf("a write to the raft log takes %v already: another store should lead, look at this one's disk", d.Round(time.Millisecond))
+		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
 	}
 	return nil
 }

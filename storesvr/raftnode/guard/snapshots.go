@@ -34,7 +34,7 @@ type Snapshots struct {
 type StaleSnapshotError struct{ Snapshot, Has uint64 }
 
 func (e *StaleSnapshotError) Error() string {
-	return fmt.Sprintf("the snapshot is of entry %d, and this node has %d: it was overtaken, and nothing needs to be done", e.Snapshot, e.Has)
+	return fmt.Sprintf("the snapshot is at entry %d, and this node has %d: it was overtaken, and nothing needs to be done", e.Snapshot, e.Has)
 }
 
 // Create is called for a snapshot of this node's as well as for a leader's. The former may well

@@ -40,7 +40,7 @@ func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
 	own := h.Preamble(asked.Node)
 	l.mu.Lock()
 	if !l.calls[asked.Asks] {
-		own.Refused = "that call is not of this node"
+		own.Refused = "that call did not come from this node"
 	}
 	l.mu.Unlock()
 	return send(c, &own)
@@ -50,7 +50,7 @@ func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
 func (l *streamLayer) believe(h Host, caller *Preamble) error {
 	at, open := h.Whereabouts(caller.Node)
 	if len(at) == 0 && !open {
-		return fmt.Errorf("%q is no member that this node has heard of: if it is one, and all members that this node knew are gone, start this node on an empty directory", caller.Node)
+		return fmt.Errorf("%q is not a known member: if it is one, and all members that this node knew are gone, start this node on an empty directory", caller.Node)
 	}
 	var errs []error
 	for _, addr := range at {
@@ -61,7 +61,7 @@ func (l *streamLayer) believe(h Host, caller *Preamble) error {
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("nobody at %v confirms that %q calls: %w", at, caller.Node, err)
+		return fmt.Errorf("no node at %v confirms that the caller is %q: %w", at, caller.Node, err)
 	}
 	return nil
 }

@@ -13,10 +13,10 @@ func TestAnImpostorIsNotHeard(t *testing.T) {
 	h := target.host.(testHost)
 	h.at = map[string]string{"n2": string(member.advertised)}
 	target.setHost(h)
-	if _, err := impostor.Dial(target.advertised, time.Second); err == nil || !strings.Contains(err.Error(), "that call is not of this node") {
+	if _, err := impostor.Dial(target.advertised, time.Second); err == nil || !strings.Contains(err.Error(), "that call did not come from this node") {
 		t.Errorf("somebody who says that he is n2: %v", err)
 	}
-	if _, err := testLayer(t, "n9", "c", "s1").Dial(target.advertised, time.Second); err == nil || !strings.Contains(err.Error(), "no member that this node has heard of") {
+	if _, err := testLayer(t, "n9", "c", "s1").Dial(target.advertised, time.Second); err == nil || !strings.Contains(err.Error(), "not a known member") {
 		t.Errorf("a node that nobody knows: %v", err)
 	}
 	c, err := member.Dial(target.advertised, time.Second)

@@ -92,7 +92,7 @@ func readPreamble(r io.Reader) (p Preamble, err error) {
 		return p, err
 	}
 	if string(head[:len(preambleMagic)]) != preambleMagic {
-		return p, errors.New("it does not begin like one of ours")
+		return p, errors.New("it is not a seqsvr Raft connection")
 	}
 	numbers := head[len(preambleMagic):]
 	if v := binary.BigEndian.Uint16(numbers); v != preambleVersion {
@@ -113,9 +113,9 @@ func readPreamble(r io.Reader) (p Preamble, err error) {
 func (p *Preamble) Disagrees(in *Preamble) error {
 	switch {
 	case in.Cluster != p.Cluster:
-		return fmt.Errorf("it is of cluster %q, this node of %q", in.Cluster, p.Cluster)
+		return fmt.Errorf("it belongs to cluster %q, this node to %q", in.Cluster, p.Cluster)
 	case in.Set != p.Set:
-		return fmt.Errorf("it is of set %q, this node of %q", in.Set, p.Set)
+		return fmt.Errorf("it belongs to set %q, this node to %q", in.Set, p.Set)
 	case in.Node == "":
 		return errors.New("it does not say who it is")
 	case in.Node == p.Node:
@@ -123,8 +123,8 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 	case in.To != "" && in.To != p.Node:
 		return fmt.Errorf("it wants %q, this node is %q", in.To, p.Node)
 	case in.Founding != "" && p.Founding != "" && in.Founding != p.Founding:
-		return fmt.Errorf("%s has founding %s of set %q, and %s has %s: the Set was founded twice. "+
-			"Find out which of them is to live, stop the stores of the other one, and move their directories away", in.Node, in.Founding, in.Set, p.Node, p.Founding)
+		return fmt.Errorf("%s has bootstrap ID %s of set %q, and %s has %s: the Set was bootstrapped twice. Decide "+
+			"which one to keep, stop the stores of the other one, and move their directories away", in.Node, in.Founding, in.Set, p.Node, p.Founding)
 	}
 	return nil
 }

@@ -230,7 +230,7 @@ func (l *streamLayer) hear(c net.Conn) (Preamble, error) {
 	p, err := readPreamble(c)
 	if err == nil && l.certs != nil {
 		if proven := certs.Caller(c).Node; proven != p.Node {
-			err = fmt.Errorf("it says that it is %q, and its certificate is of %q", p.Node, proven)
+			err = fmt.Errorf("it claims to be %q, but its certificate names %q", p.Node, proven)
 		}
 	}
 	return p, err

@@ -80,11 +80,11 @@ func TestPeersThatDoNotBelongAreRefusedAndToldWhy(t *testing.T) {
 		want string
 		says string
 	}{
-		"another cluster": {testLayer(t, "n1", "other", "s1"), "", `it is of cluster "other"`},
-		"another set":     {testLayer(t, "n1", "c", "s9"), "", `it is of set "s9"`},
+		"another cluster": {testLayer(t, "n1", "other", "s1"), "", `it belongs to cluster "other"`},
+		"another set":     {testLayer(t, "n1", "c", "s9"), "", `it belongs to set "s9"`},
 		"our own name":    {testLayer(t, "n2", "c", "s1"), "", `"n2", as this node is`},
 		"another node":    {testLayer(t, "n1", "c", "s1"), "n3", `it wants "n3"`},
-		"another life":    {reborn, "", "founded twice"},
+		"another life":    {reborn, "", "bootstrapped twice"},
 	} {
 		c.from.want(c.want)
 		_, err := c.from.Dial(b.advertised, time.Second)

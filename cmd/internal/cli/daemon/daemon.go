@@ -65,10 +65,10 @@ func Server(name, short, example string, s Settings, log *config.Log, stopTimeou
 	c.Long = short + `.
 
 Each key of the configuration file is also a flag and an environment variable:
-lease_ttl in the file, --lease-ttl, SEQ_LEASE_TTL. A flag beats the environment,
-which beats the file. SIGTERM stops in order; a second one ends at once. SIGHUP does nothing.`
+lease_ttl in the file, --lease-ttl, SEQ_LEASE_TTL. A flag overrides the environment,
+which overrides the file. SIGTERM stops gracefully; a second one exits at once. SIGHUP is ignored.`
 	c.Flags().StringVar(&file, "config", "", "configuration file (YAML)")
-	c.Flags().BoolVar(&checkOnly, "check-config", false, "validate, print the configuration in force with secrets masked, and exit")
+	c.Flags().BoolVar(&checkOnly, "check-config", false, "validate, print the effective configuration with secrets masked, and exit")
 	keys := config.NewKeys(c.Flags(), s.Declare)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		err := keys.Load(file, os.LookupEnv)
@@ -126,7 +126,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			return succeed(first, second, log, r, handsBack, *stopTimeout)
 		}
 		if failure != nil {
-			log.Error("stopping, as this node cannot go on", zap.Error(failure))
+			log.Error("stopping after a fatal error", zap.Error(failure))
 		} else {
 			log.Info("stopping")
 		}
@@ -146,7 +146,7 @@ func startWhenThereIsRoom(ctx context.Context, log *zap.Logger, full error, star
 	for told := false; ; {
 		if full != nil && !told {
 			told = true
-			log.Warn("the disk is full: this node starts when there is room", zap.Error(full))
+			log.Warn("the disk is full: this node starts when space is available", zap.Error(full))
 		}
 		if full != nil && !notify.Pause(ctx, fullPause) {
 			return nil, full
@@ -172,13 +172,13 @@ func stop(second context.Context, r *Running, timeout time.Duration) error {
 	select {
 	case err := <-stopped:
 		if err != nil {
-			err = fmt.Errorf("not stopped in order: %w", err)
+			err = fmt.Errorf("graceful shutdown failed: %w", err)
 		}
 		return err
 	case <-overdue.C:
-		return fmt.Errorf("not stopped in order: it hangs since %v: what it held is given to others when its lease has run out", timeout+stopGrace)
+		return fmt.Errorf("graceful shutdown failed: timed out after %v: other nodes take over when its lease expires", timeout+stopGrace)
 	case <-second.Done():
-		return fmt.Errorf("stopped at once: %w: what it held is given to others when its lease has run out", cli.ErrForced)
+		return fmt.Errorf("stopped at once: %w: other nodes take over when its lease expires", cli.ErrForced)
 	}
 }
 

@@ -43,7 +43,7 @@ const (
 // Restartable adds to a server's command what the running one asks the next of. heritage
 // names what a process with this configuration goes on from; an error: it would not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
-	running := c.Flags().String(checkFlag, "", "as --check-config; exit status 3 if this program could not go on from what a running one has in memory, as that one names it")
+	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *running == "" {
@@ -132,7 +132,7 @@ func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBa
 		err = syscall.Exec(next, os.Args, env)
 	}
 	// It was fit a moment ago.
-	log.Error("the new program cannot take over: the old one goes on", zap.Error(err))
+	log.Error("the new binary cannot take over: the old one keeps running", zap.Error(err))
 	return errors.Join(err, syscall.Exec(self, os.Args, env))
 }
 
@@ -152,7 +152,7 @@ func handOver(lns []net.Listener, log *zap.Logger) []string {
 		}
 		fd, err := l.duplicate()
 		if err != nil {
-			log.Warn("the next process opens this port anew", zap.String("addr", l.asked), zap.Error(err))
+			log.Warn("the next process will reopen this port", zap.String("addr", l.asked), zap.Error(err))
 			continue
 		}
 		passed = append(passed, strconv.Itoa(fd)+"="+l.asked)
