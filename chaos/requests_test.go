@@ -238,8 +238,9 @@ func nameNothing(t *testing.T, f *fleet) {
 	}
 	for door, alloc := range doors {
 		for what, name := range map[string]string{"empty": "", "of 129 bytes": longest + "a", "not UTF-8": "a\xffb"} {
-			if alloc(name) == nil {
-				t.Errorf("%s takes a name that is %s", door, what)
+			// Redis keys are binary strings, so the Redis port alone accepts these.
+			if err := alloc(name); (err == nil) != (door == "redis") {
+				t.Errorf("%s, a name that is %s: error %v", door, what, err)
 			}
 		}
 		if err := alloc(longest); err != nil {
