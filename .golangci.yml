@@ -69,6 +69,7 @@ linters:
             - "!**/cmd/seqctl/internal/**/*.go"
             - "!**/storesvr/**/*.go"
             - "!**/node/internal/**/*.go"
+            - "!**/chaos/internal/**/*.go"
             - "!**/internal/fake/*.go"
             - "!$test"
           allow:
