@@ -71,7 +71,21 @@ func (r *upgradeRig) install(node, binary string) {
 
 func (r *upgradeRig) seqctl(bin string, args ...string) string {
 	r.t.Helper()
-	args = append([]string{"--server", strings.Join(r.Addrs(), ","), "--timeout", "60s", "--output", "json"}, args...)
+	return r.seqctlAt(r.Addrs(), bin, args...)
+}
+
+func (r *upgradeRig) storesOf(set string) (addrs []string) {
+	for _, s := range r.Stores {
+		if s.Set == set {
+			addrs = append(addrs, s.RPCAddr)
+		}
+	}
+	return addrs
+}
+
+func (r *upgradeRig) seqctlAt(servers []string, bin string, args ...string) string {
+	r.t.Helper()
+	args = append([]string{"--server", strings.Join(servers, ","), "--timeout", "60s", "--output", "json"}, args...)
 	out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput()
 	if err != nil {
 		r.t.Fatalf("seqctl %v: %v\n%s", args, err, out)
@@ -111,7 +125,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 		}
 		r.install(m.ID, filepath.Join(r.newBin, m.Program))
 		if inPlace && m.Program == "allocsvr" {
-			r.seqctl(r.newBin, "restart", m.ID)
+			r.seqctlAt(r.storesOf(m.Set), r.newBin, "restart", m.ID)
 		} else {
 			must(t, m.Term(ctx))
 			must(t, m.StartReady(ctx))
