@@ -470,7 +470,7 @@ func TestAWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
 			packet()
 			before, runs := h.l.calls, 0
 			allocs := testing.AllocsPerRun(100, func() { packet(); runs++ })
-			if allocs != 0 {
+			if allocs != 0 && !poolsDropItems {
 				t.Errorf("%v allocations", allocs)
 			}
 			if n := h.l.calls - before; n != 3*uint64(runs) {
