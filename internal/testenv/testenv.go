@@ -1,0 +1,25 @@
+// Package testenv decides which tests run, by how long they take.
+package testenv
+
+import (
+	"os"
+	"testing"
+)
+
+// Slow skips a test that takes more than about a second when -short is set.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("slow: run without -short")
+	}
+}
+
+// Long skips a test that takes more than about ten seconds, unless SEQ_ALL is set, as it is in CI.
+// SEQ_LONG, which selects soak runs, implies SEQ_ALL.
+func Long(t testing.TB) {
+	t.Helper()
+	Slow(t)
+	if os.Getenv("SEQ_ALL") == "" && os.Getenv("SEQ_LONG") == "" {
+		t.Skip("long: set SEQ_ALL=1")
+	}
+}
