@@ -15,6 +15,9 @@ const reportEvery = time.Second
 // ArenaDeleted reports whether the arena's file was deleted or replaced.
 func (s *Server) ArenaDeleted() bool { return s.arena.Deleted() }
 
+// ReportCutoverFailure tells the health checks why the keys of a cutover are refused; "" clears it.
+func (s *Server) ReportCutoverFailure(reason string) { s.cutoverFailure.Store(reason) }
+
 // updateReports keeps the health report current for the heartbeats, which must not
 // wait for a file system themselves.
 func (s *Server) updateReports(ctx context.Context, arenaPath string) {
@@ -23,6 +26,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	for running := true; running; running = notify.Pause(ctx, reportEvery) {
 		r := &seqpb.NodeReport{ArenaDeleted: s.arena.Deleted(), ArenaLimitBytes: s.arena.RefreshLimit()}
 		r.CertExpiryMs, r.CaExpiryMs = s.cfg.Certificate.ExpiryMillis()
+		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
 
 		// Touching the limit is normal as long as eviction makes progress.
 		_, used, limit := s.arena.Usage()

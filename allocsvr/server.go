@@ -49,6 +49,8 @@ type Server struct {
 	load     loadBook
 	report   atomic.Pointer[seqpb.NodeReport]
 
+	cutoverFailure atomic.Value // string
+
 	leaving atomic.Bool
 	ended   chan struct{} // the leader said goodbye
 	endOnce sync.Once

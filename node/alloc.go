@@ -160,7 +160,7 @@ func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 		p.Local = withNeighbours{p.Local, cfg.Neighbours}
 	}
 	if cfg.Redis != nil {
-		a.cutover = newCutover(p.Remote, a.Guard(), cfg.Node, cfg.Logger)
+		a.cutover = newCutover(p.Remote, a.Guard(), cfg.Node, cfg.Logger, a.ReportCutoverFailure)
 		p.Cutover = a.cutover
 	}
 	return dispatch.New(p)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,8 @@ type cutover struct {
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
+	// report receives the reason why matching keys are refused, or "".
+	report func(failure string)
 
 	open context.Context
 	end  context.CancelFunc
@@ -50,8 +53,8 @@ const (
 	startingPause = 20 * time.Millisecond
 )
 
-func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger) *cutover {
-	c := &cutover{Remote: here, guard: guard, node: node, log: log}
+func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger, report func(string)) *cutover {
+	c := &cutover{Remote: here, guard: guard, node: node, log: log, report: report}
 	c.open, c.end = context.WithCancel(context.Background())
 	c.wg.Go(c.follow)
 	return c
@@ -65,14 +68,16 @@ func (c *cutover) follow() {
 		changed := c.guard.Changed()
 		again := (<-chan time.Time)(nil)
 		m, done := c.old()
+		failure := ""
 		if m != nil {
-			err := m.Join(c.open, c.node)
-			if err != nil && !failing && c.open.Err() == nil {
-				c.log.Warn("keys of the cutover are refused", zap.Error(err))
-			}
-			failing, again = err != nil, time.After(joinEvery)
+			failure, again = c.probe(m), time.After(joinEvery)
 		}
 		done()
+		if failure != "" && !failing && c.open.Err() == nil {
+			c.log.Warn("keys of the cutover are refused", zap.String("error", failure))
+		}
+		failing = failure != ""
+		c.report(failure)
 		select {
 		case <-changed:
 		case <-again:
@@ -80,6 +85,22 @@ func (c *cutover) follow() {
 			return
 		}
 	}
+}
+
+// probe registers this node in Redis, and returns why matching keys would be refused, if they would.
+func (c *cutover) probe(m *marks.Marks) string {
+	ctx, cancel := context.WithTimeout(c.open, oldServerPatience)
+	defer cancel()
+	// A start is only overdue if it is still unfinished after this node has registered.
+	state, stateErr := m.State(ctx)
+	err := cmp.Or(m.Join(c.open, c.node), stateErr)
+	if err == nil && state.Starting && state.Nodes[c.node] {
+		err = marks.ErrStarting
+	}
+	if err == nil {
+		return ""
+	}
+	return strings.ToValidUTF8(err.Error(), "?")
 }
 
 // old is the old server of the cut-over that is on; nil for none. It is asked until done.

@@ -124,7 +124,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 	for i := range 2 {
 		guard := access.NewGuard()
 		guard.Learn(users)
-		n := newCutover(here, guard, fmt.Sprint("a", i), zap.NewNop())
+		n := newCutover(here, guard, fmt.Sprint("a", i), zap.NewNop(), func(string) {})
 		defer n.close()
 		nodes = append(nodes, n)
 	}

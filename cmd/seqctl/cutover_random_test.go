@@ -90,7 +90,7 @@ func TestRandomRedisRollbacksRepeatNoNumberOfSeqsvr(t *testing.T) {
 			if err == nil && n <= ours[key] {
 				t.Fatalf("%q: %d after seqsvr issued %d", key, n, ours[key])
 			}
-			if err == nil && r.old.Get(t.Context(), key).Val() != fmt.Sprint(n) { // Redis did not count it
+			if err == nil {
 				ours[key] = n
 			}
 		}

@@ -169,9 +169,43 @@ func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
 		r.fails(step, "has lost writes")
 	}
 	r.replies(r.port, "INCR seq:1", "the Redis server at")
+	r.awaitCutoverProblem(true)
 	r.succeeds("here --lost")
 	r.awaitServed("seq:1")
 	r.replies(r.port, "INCR seq:1", "160")
+}
+
+func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start")
+	host, port, _ := net.SplitHostPort(r.redis.Addr)
+	replica := redistest.Start(t, "--replicaof", host, port)
+	stale := r.connect(replica.Addr, 0)
+	r.await("replication", func() bool { return stale.Get(t.Context(), "seq:1").Val() == "57" })
+	r.replies(stale, "REPLICAOF NO ONE", "OK")
+	r.replies(r.port, "INCRBY seq:1 100", "157")
+	r.replies(r.port, "SETNX seq:2 9", "1")
+
+	r.redis.Kill()
+	r.awaitCutoverProblem(true)
+	r.redis = replica
+	if errs := r.succeeds("start"); !strings.Contains(errs, "directly") {
+		t.Errorf("no warning about direct increments: %q", errs)
+	}
+	r.awaitCutoverProblem(false)
+	r.replies(stale, "INCR seq:1", "158")
+	r.replies(r.port, "INCR seq:1", "159")
+	r.replies(r.port, "INCR seq:2", "10")
+}
+
+func (r *cutoverRig) awaitCutoverProblem(want bool) {
+	r.t.Helper()
+	r.await(fmt.Sprint("cutover_failing to be ", want), func() bool {
+		_, out, _ := ctl(r.server, "status", "--output", "json")
+		return strings.Contains(out, "cutover_failing") == want
+	})
 }
 
 func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {

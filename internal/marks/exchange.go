@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Cluster is this cluster's side of the counters; a dispatch.Remote is one.
@@ -73,7 +76,8 @@ func (m *Marks) Database(ctx context.Context) (rediskey.Database, error) {
 
 // Exchange applies operations to keys, and keeps the invariant in three steps. It reads this
 // cluster's counters and the fence. The script continues from the higher of that counter and Redis'
-// value, or refuses an earlier turn. In this cluster's turn, its counters are then raised to the result.
+// value, or refuses an earlier turn. This cluster's counters are then raised to the result, so that
+// no number returned from here is repeated after Redis loses writes.
 func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	valid, ours, fence, err := m.readOurs(ctx, keys)
 	if err != nil {
@@ -85,16 +89,20 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	}
 	var behind []*dispatch.Item
 	for i, k := range valid {
-		if it := ours[i]; (turn.Here() && k.Op != Read || k.Op == Copy) && k.Exists && (k.After > it.Value || !it.Exists()) {
+		if it := ours[i]; k.Op != Read && (k.Op != Follow || turn.Here()) && k.Exists && (k.After > it.Value || !it.Exists()) {
 			it.To, it.Issued = k.After, true
 			behind = append(behind, it)
 		}
 	}
-	// Numbers that Redis has already counted do not wait for the fence.
+	// Only this cluster's turns need the fence before they are used.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}
-	return turn, all(ctx, m.cluster.Advance, behind)
+	err = all(ctx, m.cluster.Advance, behind)
+	if err != nil && !turn.Here() && slices.ContainsFunc(valid, func(k *Key) bool { return k.Op == Count }) {
+		err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "Redis applied the increment, but seqsvr could not record it: %v", err)
+	}
+	return turn, err
 }
 
 // readOurs returns the keys that can be counters, their counters in this cluster, and the fence.

@@ -35,6 +35,7 @@ const (
 	CertificateExpiring Kind = "certificate_expiring"
 	CAExpiring          Kind = "ca_expiring"
 	MoveStalled         Kind = "move_stalled"
+	CutoverFailing      Kind = "cutover_failing"
 )
 
 const (
@@ -71,6 +72,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkReplication()
 		in.checkBackups()
 		in.checkAllocs()
+		in.checkCutover()
 		in.checkArenas()
 	}
 	in.checkLost()
@@ -174,6 +176,17 @@ func (s *inspection) checkAllocs() {
 		case n.State == "idle" && s.Moving == 0:
 			s.add(Problem{Kind: AllocIdle, Node: n.Id, Command: "seqctl rebalance", Why: "A node that failed repeatedly gets none for a few minutes. Rebalance to assign its share now."},
 				"%s has no sections", n.Id)
+		}
+	}
+}
+
+func (s *inspection) checkCutover() {
+	for _, n := range s.Allocs {
+		if failure := n.Report.GetCutoverFailure(); failure != "" {
+			s.add(Problem{
+				Kind: CutoverFailing, Node: n.Id, Bad: true, Command: "seqctl cutover",
+				Why: "Other keys are served. The cutover guide lists the remedies.",
+			}, "%s refuses the keys of the cutover: %s", n.Id, failure)
 		}
 	}
 }

@@ -138,6 +138,14 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 	if err := s.checkKeys(ctx, x); err != nil {
 		return err
 	}
+	if running != nil {
+		if state, err := x.marks.State(ctx); err == nil && !state.Here {
+			if err := x.confirm(c, fmt.Sprintf("repeat numbers that applications took directly from %s and that %s did not receive: "+
+				"import the counters from your database first", running.Addr, x.Addr)); err != nil {
+				return err
+			}
+		}
+	}
 	if dangers := x.marks.Dangers(ctx); len(dangers) > 0 {
 		return x.confirm(c, "rely on a server that may lose counters: "+strings.Join(dangers, "; "))
 	}

@@ -392,6 +392,9 @@ type NodeReport struct {
 	// The arena's file was deleted or replaced.
 	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted" json:"arena_deleted,omitempty"`
 	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes" json:"arena_limit_bytes,omitempty"`
+
+	// Why the node refuses the keys of a running cutover; empty if it serves them.
+	CutoverFailure string `protobuf:"bytes,10,opt,name=cutover_failure" json:"cutover_failure,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -433,6 +436,13 @@ func (x *NodeReport) GetArenaLimitBytes() int64 {
 		return x.ArenaLimitBytes
 	}
 	return 0
+}
+
+func (x *NodeReport) GetCutoverFailure() string {
+	if x != nil {
+		return x.CutoverFailure
+	}
+	return ""
 }
 
 // SpaceSteps says how far raises of one space's keys go, and what came of them.
