@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 )
 
 // Counter gives each number of a key once, from 1 on. A cluster of this service
@@ -24,6 +25,8 @@ type pool struct {
 	key string
 	// size is a multiple of part.
 	size, part uint32
+	// opens is the earliest time at which any process may have claimed a share.
+	opens time.Time
 }
 
 // take gives up to n shares that nobody else has or will have: first …
@@ -33,6 +36,9 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 	for range counters {
 		key := p.key + "/" + strconv.Itoa(int(*at))
 		number, err := p.counter.Alloc(ctx, key, n)
+		if err == nil {
+			number, err = p.aboveFloor(ctx, key, *at, number, n)
+		}
 		if err != nil {
 			return 0, 0, fmt.Errorf("counter %s: %w", key, err)
 		}

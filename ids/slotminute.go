@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"sync/atomic"
+	"time"
 )
 
 // slotMinute is what this process owns of a minute of message time: places, the same ones
@@ -85,6 +86,7 @@ func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Contex
 		}
 		places := g.places
 		places.key += "/" + strconv.FormatInt(number, 10)
+		places.opens = time.Unix(number*secondsMinute-slotZone, 0).Add(-MessageAheadMax - claimLead)
 		at := m.at
 		first, count, err := places.take(ctx, &at, max(wanted, placesMin))
 		switch {

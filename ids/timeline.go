@@ -33,8 +33,6 @@ type timeline struct {
 type ownedMinute struct {
 	number, from, to int64
 	worker           uint32
-	// at is the counter of the pool that the worker came from.
-	at uint32
 	// next is claimed once a tick has reached ahead, for which renewed is set.
 	ahead   int64
 	renewed atomic.Bool
@@ -113,7 +111,7 @@ func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) 
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
 		follows := &l.minute
 		if from != nil {
-			m.at, follows = from.at, &from.next
+			follows = &from.next
 		}
 		old := follows.Load()
 		if old != nil && old.number >= number {
@@ -121,7 +119,9 @@ func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) 
 		}
 		workers := l.workers
 		workers.key += "/" + strconv.FormatInt(number, 10)
-		worker, _, err := workers.take(ctx, &m.at, 1)
+		workers.opens = l.time(m.from).Add(-claimLead)
+		// Every minute starts at the first counter: pool.withheld relies on that.
+		worker, _, err := workers.take(ctx, new(uint32), 1)
 		if errors.Is(err, ErrUsedUp) {
 			return fmt.Errorf("all %d are %w: have fewer processes start in a minute, or share a generator", workers.size, err)
 		}
