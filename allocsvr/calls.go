@@ -88,7 +88,8 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("this is node %q, not %q", s.cfg.Node, req.Node)}, nil
 	}
 	if s.cfg.Restart == nil {
-		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q shares its process with others: restart that process instead", s.cfg.Node)}, nil
+		return &seqpb.SuccessorReply{Refusal: status.Invalid("node %q shares its process with a store and cannot restart in place: "+
+			"restart that process instead (SIGTERM or systemctl restart), which skips no numbers", s.cfg.Node)}, nil
 	}
 	handsBack, err := s.cfg.Restart(ctx)
 	if err != nil {

@@ -69,8 +69,14 @@ type Alloc struct {
 }
 
 // StartAlloc starts and returns at once; see Server.Ready.
-func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
+func StartAlloc(cfg AllocConfig) (*Alloc, error) {
+	return startAlloc(cfg, func() error { return nil })
+}
+
+// startAlloc also reports the readiness and metrics of the rest of the process.
+func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometheus.Collector) (_ *Alloc, err error) {
 	a := &Alloc{}
+	ready := func() error { return errors.Join(othersReady(), a.Ready()) }
 	undo := newUndo()
 	defer func() {
 		if err != nil {
@@ -116,7 +122,7 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
-	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, a.Ready, pipeline.Metrics()
+	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
 	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids)}
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin = a.admin, a.admin
@@ -141,7 +147,7 @@ func StartAlloc(cfg AllocConfig) (_ *Alloc, err error) {
 			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
 		})
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
-			Ready: a.Ready, Collectors: []prometheus.Collector{a.Collector(), pipeline.Metrics()}, Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
+			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
 			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
 			TLS:   portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
 		}); err != nil {

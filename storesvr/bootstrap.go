@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
@@ -31,6 +32,9 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 			g.ClusterID = uuid.NewString()
 		}
 		todo = append(todo, g.OwningAll())
+		if cfg.InitialAdmin != "" && !cfg.FoundClosed { // A restore brings its own users.
+			todo = append(todo, state.PutUser{User: access.User{Name: cfg.InitialAdmin, Role: access.Admin}, Key: access.NewToken()})
+		}
 	} else {
 		rep, p, err := n.moves.AwaitDirectory(ctx, log)
 		if err != nil {

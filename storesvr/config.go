@@ -97,6 +97,8 @@ type Config struct {
 	Placement placement.Limits
 	// FoundClosed: a Set that is founded serves nobody until a backup was restored, or it is reopened.
 	FoundClosed bool
+	// InitialAdmin is an administrator without a token that a new cluster starts with; empty for none.
+	InitialAdmin string
 	// BackupDir is where the node writes a backup every BackupEvery, and keeps the newest
 	// BackupKeep; empty: none.
 	BackupDir   string

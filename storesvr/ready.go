@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -26,7 +25,7 @@ func (n *Node) Ready() error {
 	if why := n.group.Waits(); id == "" && why != "" {
 		return fmt.Errorf("%w: it does not bootstrap the Set from its empty directory: %s", ErrNotReady, why)
 	}
-	if id == "" && !n.isMember() {
+	if listed, _ := n.Membership(); id == "" && !listed {
 		return fmt.Errorf("%w: it is not a member of the Set: add it with seqctl nodes add-store", ErrNotReady)
 	}
 	if id == "" {
@@ -43,11 +42,6 @@ func (n *Node) Ready() error {
 		return fmt.Errorf("%w: it has not caught up with the leader yet", ErrNotReady)
 	}
 	return nil
-}
-
-// isMember, as far as the node has heard: one that has heard of no members is none.
-func (n *Node) isMember() bool {
-	return slices.ContainsFunc(n.group.Members(), func(m raftnode.Member) bool { return m.ID == n.cfg.ID })
 }
 
 // WaitReady waits for Ready to answer nil.

@@ -7,10 +7,10 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
+	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -39,14 +39,6 @@ const example = `  allocsvr --config /etc/seqsvr/allocsvr.yaml
   allocsvr --node a1 --rpc-listen 10.0.0.1:7100 --http-listen 10.0.0.1:7180 \
     --stores 10.0.0.1:7110,10.0.0.2:7110,10.0.0.3:7110`
 
-// orNever is how the configuration's 0 is said to package allocsvr.
-func orNever[T ~int | ~int64](v T) T {
-	if v == 0 {
-		return -1
-	}
-	return v
-}
-
 func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	own, err := c.Security.Open(c.Cluster, c.Node, log)
 	if err != nil {
@@ -56,24 +48,9 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	steps, nameSteps := c.Steps.Rules()
 	restarts := daemon.NewRestarts(heritage(c))
-	cfg := node.AllocConfig{
-		Config: allocsvr.Config{
-			Node: c.Node, Cluster: c.Cluster,
-			Addr:      daemon.Advertised(lns[0], c.RPCAdvertise),
-			RedisAddr: daemon.Advertised(lns[1], c.RedisAdvertise),
-			HTTPAddr:  daemon.Advertised(lns[2], c.HTTPAdvertise),
-			Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
-			IdleAfter: orNever(c.IdleAfter), ArenaHighWater: orNever(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
-			Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
-			MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
-			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Restart: restarts.Ask, Logger: log,
-		},
-		RPC: lns[0], Redis: lns[1], HTTP: lns[2], Admin: lns[3], AdminAddr: daemon.Advertised(lns[3], c.AdminAdvertise), Certs: own,
-		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
-		RedisDatabases: c.RedisDatabases,
-	}
+	cfg := tiers.Alloc(c, own, log, lns[0], lns[1], lns[2], lns[3])
+	cfg.Restart = restarts.Ask
 	n, err := node.StartAlloc(cfg)
 	if err != nil {
 		return nil, err

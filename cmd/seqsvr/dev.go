@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/config"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
 type devFlags struct {
@@ -160,6 +161,9 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("--data: %w", err)
+	}
+	if _, used, _ := disk.LoadIdentity(dir); used {
+		return fmt.Errorf("%s belongs to seqsvr run or storesvr: use that command, or choose another --data", dir)
 	}
 	// The counters of a temporary cluster go with its directory.
 	var arenas func(string) string

@@ -1,4 +1,4 @@
-// seqsvr runs a whole cluster in one process.
+// seqsvr sets up and runs production nodes, and runs a whole cluster for development.
 package main
 
 import (
@@ -8,13 +8,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 )
 
-func main() {
+func main() { cli.Main(rootCommand()) }
+
+func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:     "seqsvr",
 		Short:   "A two-tier, per-key sequence service in one process",
-		Example: "  seqsvr dev\n  seqsvr dev --data ./seq-data",
+		Example: "  seqsvr dev\n  seqsvr run --data ./seq-data\n  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster",
 		Version: buildinfo.Get().String(),
 	}
-	root.AddCommand(devCommand())
-	cli.Main(root)
+	root.AddCommand(devCommand(), initCommand(), runCommand(), healthCommand())
+	return root
 }

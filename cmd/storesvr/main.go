@@ -8,10 +8,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
+	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
-	"github.com/seqsvr/seqsvr/storesvr"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func main() {
@@ -35,22 +34,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := node.StoreConfig{
-		Config: storesvr.Config{
-			ID: c.Node, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
-			RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: daemon.Advertised(lns[1], c.HTTPAdvertise),
-			Bootstrap: c.Bootstrap, Sections: c.Sections, Spaces: c.SpaceList,
-			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
-			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
-			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
-			Certs: own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
-		},
-		Dir: c.Data, RaftListen: c.RaftListen, RPC: lns[0], HTTP: lns[1],
-		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,
-	}
-	for _, p := range c.PeerList {
-		cfg.Peers = append(cfg.Peers, state.StoreNode{ID: p.ID, RaftAddr: p.RaftAddr, RPCAddr: p.RPCAddr, HTTPAddr: p.HTTPAddr})
-	}
+	cfg := tiers.Store(c, own, log, lns[0], lns[1])
 	n, err := node.StartStore(cfg)
 	if err != nil {
 		return nil, err

@@ -8,5 +8,5 @@
 // and a setting that makes no sense are refused before anything is opened, all
 // of them at once, each naming where it was set, the key and the reason.
 //
-// It opens nothing but the file, and decides nothing: the servers do.
+// Preflight also checks certificates, directories and ports on this machine.
 package config

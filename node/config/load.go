@@ -2,10 +2,13 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"sort"
 	"strings"
 
@@ -17,6 +20,10 @@ import (
 type Keys struct {
 	fs     *pflag.FlagSet
 	source map[string]string // by flag name; absent: the default
+	file   string
+	// names maps a tier's flags to those of the program that embeds it.
+	names    map[string]string
+	warnings *[]error
 }
 
 const secretAnnotation = "secret"
@@ -27,7 +34,7 @@ func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	declare(own)
 	fs.AddFlagSet(own)
-	return &Keys{fs: own, source: map[string]string{}}
+	return &Keys{fs: own, source: map[string]string{}, warnings: new([]error)}
 }
 
 // Secret marks a key whose value is never shown, nor taken from a command line.
@@ -73,7 +80,7 @@ func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 			problems = append(problems, k.Problem(f.Name, "%v", reason(f, v, err)))
 		}
 	})
-	if file != "" {
+	if k.file = file; file != "" {
 		problems = append(problems, k.loadFile(file)...)
 	}
 	return errors.Join(problems...)
@@ -198,11 +205,62 @@ func reason(f *pflag.Flag, value string, err error) error {
 
 // Problem is an error about a key, naming where it was set.
 func (k *Keys) Problem(flag, format string, a ...any) error {
+	flag = cmp.Or(k.names[flag], flag)
 	at, ok := k.source[flag]
 	if !ok {
 		at = "not set"
 	}
 	return fmt.Errorf("%s: %s: %s", at, fileKey(flag), fmt.Sprintf(format, a...))
+}
+
+func (k *Keys) warn(flag, format string, a ...any) {
+	*k.warnings = append(*k.warnings, k.Problem(flag, format, a...))
+}
+
+// Warnings returns what the checks found doubtful, and the variables of environ that look like
+// misspelled keys. Other SEQ_ variables may be meant for seqctl, or be set by Kubernetes.
+func (k *Keys) Warnings(environ []string) []error {
+	warnings := slices.Clone(*k.warnings)
+	for _, entry := range environ {
+		variable, _, _ := strings.Cut(entry, "=")
+		key, ok := strings.CutPrefix(strings.ToLower(variable), "seq_")
+		if !ok || k.fs.Lookup(flagOf(key)) != nil {
+			continue
+		}
+		k.fs.VisitAll(func(f *pflag.Flag) {
+			if distance(fileKey(f.Name), key) <= min(2, len(f.Name)/4) {
+				warnings = append(warnings, fmt.Errorf("%s is not a setting and is ignored: did you mean %s?", variable, EnvName(f.Name)))
+			}
+		})
+	}
+	return warnings
+}
+
+// renamed returns a view that reports problems under other flag names.
+func (k *Keys) renamed(names map[string]string) *Keys {
+	view := *k
+	view.names = names
+	return &view
+}
+
+// absolutePaths resolves paths against the configuration file if they were set there,
+// and otherwise against the working directory.
+func (k *Keys) absolutePaths(flags ...string) error {
+	for _, flag := range flags {
+		value := k.fs.Lookup(flag).Value
+		path := value.String()
+		if path == "" {
+			continue
+		}
+		if !filepath.IsAbs(path) && strings.HasPrefix(k.source[flag], k.file+":") {
+			path = filepath.Join(filepath.Dir(k.file), path)
+		}
+		path, err := filepath.Abs(path)
+		if err = errors.Join(err, value.Set(path)); err != nil {
+			return k.Problem(flag, "%v", err)
+		}
+	}
+	return nil
 }
 
 // suggest finds a key that was probably meant.

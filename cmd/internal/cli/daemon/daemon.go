@@ -30,6 +30,7 @@ import (
 type Settings interface {
 	Declare(*pflag.FlagSet)
 	Check(*config.Keys) error
+	Preflight(*config.Keys) error
 }
 
 // Running is a started server.
@@ -68,23 +69,33 @@ Each key of the configuration file is also a flag and an environment variable:
 lease_ttl in the file, --lease-ttl, SEQ_LEASE_TTL. A flag overrides the environment,
 which overrides the file. SIGTERM stops gracefully; a second one exits at once. SIGHUP is ignored.`
 	c.Flags().StringVar(&file, "config", "", "configuration file (YAML)")
-	c.Flags().BoolVar(&checkOnly, "check-config", false, "validate, print the effective configuration with secrets masked, and exit")
+	c.Flags().BoolVar(&checkOnly, "check-config", false, "check the settings, certificates and directories, print the effective configuration with secrets masked, and exit")
 	keys := config.NewKeys(c.Flags(), s.Declare)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		err := keys.Load(file, os.LookupEnv)
 		if err == nil {
 			err = s.Check(keys)
 		}
+		if err == nil && checkOnly {
+			err = s.Preflight(keys)
+		}
 		if err != nil {
 			return cli.Usage(fmt.Errorf("configuration refused: %w", err))
 		}
+		warnings := keys.Warnings(os.Environ())
 		if checkOnly {
+			for _, w := range warnings {
+				fmt.Fprintln(c.ErrOrStderr(), "warning:", w)
+			}
 			_, err := io.WriteString(c.OutOrStdout(), keys.Effective())
 			return err
 		}
 		l, err := log.Logger()
 		if err != nil {
 			return cli.Usage(err)
+		}
+		for _, w := range warnings {
+			l.Warn(w.Error())
 		}
 		rpc.SetLogger(l)
 		defer func() { _ = l.Sync() }()

@@ -25,6 +25,8 @@ import (
 // settings are those of a server for tests.
 type settings struct{ Word string }
 
+func (*settings) Preflight(*config.Keys) error { return nil }
+
 func (s *settings) Declare(fs *pflag.FlagSet) { fs.StringVar(&s.Word, "word", "x", "a word") }
 func (s *settings) Check(k *config.Keys) error {
 	if s.Word == "bad" {

@@ -1,0 +1,66 @@
+// Package tiers turns checked settings into the configuration of a tier, for storesvr, allocsvr and seqsvr run.
+package tiers
+
+import (
+	"net"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/config"
+	"github.com/seqsvr/seqsvr/storesvr"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// Store configures a StoreSvr on open listeners; http may be nil.
+func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Listener) node.StoreConfig {
+	cfg := node.StoreConfig{
+		Config: storesvr.Config{
+			ID: c.Node, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
+			RPCAddr: c.RPCAdvertise, RaftAddr: c.RaftAdvertise, HTTPAddr: daemon.Advertised(http, c.HTTPAdvertise),
+			Bootstrap: c.Bootstrap, Sections: c.Sections, Spaces: c.SpaceList,
+			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
+			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
+			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
+			Certs: own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
+		},
+		Dir: c.Data, RaftListen: c.RaftListen, RPC: rpc, HTTP: http,
+		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,
+	}
+	for _, p := range c.PeerList {
+		cfg.Peers = append(cfg.Peers, state.StoreNode{ID: p.ID, RaftAddr: p.RaftAddr, RPCAddr: p.RPCAddr, HTTPAddr: p.HTTPAddr})
+	}
+	return cfg
+}
+
+// Alloc configures an AllocSvr on open listeners; all but rpc may be nil.
+func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http, admin net.Listener) node.AllocConfig {
+	steps, nameSteps := c.Steps.Rules()
+	return node.AllocConfig{
+		Config: allocsvr.Config{
+			Node: c.Node, Cluster: c.Cluster,
+			Addr:      daemon.Advertised(rpc, c.RPCAdvertise),
+			RedisAddr: daemon.Advertised(redis, c.RedisAdvertise),
+			HTTPAddr:  daemon.Advertised(http, c.HTTPAdvertise),
+			Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
+			IdleAfter: orNever(c.IdleAfter), ArenaHighWater: orNever(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
+			Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
+			MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
+			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
+		},
+		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: daemon.Advertised(admin, c.AdminAdvertise), Certs: own,
+		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
+		RedisDatabases: c.RedisDatabases,
+	}
+}
+
+// orNever is how the configuration's 0 is said to package allocsvr.
+func orNever[T ~int | ~int64](v T) T {
+	if v == 0 {
+		return -1
+	}
+	return v
+}

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/node/config"
+)
+
+func healthCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "health",
+		Short: "Check whether the node on this machine is ready",
+		Long: `Check whether the node on this machine is ready: exit with status 0 if so, else print why not.
+
+It accepts the same file, environment variables and flags as seqsvr run, and uses
+them to find the node's HTTP port and certificates. It needs no login.`,
+		Example: "  seqsvr health\n  seqsvr health --config /etc/seqsvr/seqsvr.yaml",
+		Args:    cobra.NoArgs,
+	}
+	c := &config.Combined{}
+	keys := config.NewKeys(cmd.Flags(), c.Declare)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "http" })
+	file := cmd.Flags().String("config", os.Getenv(configVariable), "the node's configuration file (also "+configVariable+")")
+	timeout := cmd.Flags().Duration("timeout", 3*time.Second, "time limit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		err := keys.Load(*file, os.LookupEnv)
+		if err == nil {
+			err = c.Locate(keys)
+		}
+		if err != nil {
+			return cli.Usagef("configuration refused: %w", err)
+		}
+		if c.Alloc.HTTPListen == "" {
+			return cli.Usagef("the node has no HTTP port: set http, or use the gRPC health service on its client port")
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
+		defer cancel()
+		if err := checkReady(ctx, &c.Alloc); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), "ready")
+		return err
+	}
+	return cmd
+}
+
+func checkReady(ctx context.Context, c *config.AllocSvr) error {
+	own, err := c.Security.Open(c.Cluster, c.Node, zap.NewNop())
+	if err != nil {
+		return err
+	}
+	scheme, transport := "http", &http.Transport{DisableKeepAlives: true}
+	if own != nil {
+		scheme, transport.TLSClientConfig = "https", own.ToNodes()
+	}
+	host, port, _ := net.SplitHostPort(c.HTTPListen)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+net.JoinHostPort(host, port)+"/readyz", http.NoBody)
+	if err != nil {
+		return err
+	}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return fmt.Errorf("no answer from %s: %w: check that the node is running with this configuration", req.URL, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		reason, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
+		return fmt.Errorf("%s: %s", req.URL, strings.TrimSpace(string(reason)))
+	}
+	return nil
+}

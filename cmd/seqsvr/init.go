@@ -1,0 +1,159 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+)
+
+const maxInitNodes = 9
+
+// initPlan is what seqsvr init was asked to write.
+type initPlan struct {
+	out, data, cluster string
+	join, hosts        []string
+	days               int
+	nodes              []plannedNode
+}
+
+type plannedNode struct {
+	Name string
+	Addr nodeaddr.Addr
+}
+
+// RedisPort moves with the client port, so that nodes can share a host.
+func (n plannedNode) RedisPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.RedisPort }
+
+// HTTPPort moves with the client port too.
+func (n plannedNode) HTTPPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.HTTPPort }
+
+func initCommand() *cobra.Command {
+	var p initPlan
+	var nodes []string
+	cmd := &cobra.Command{
+		Use:   "init --nodes NAME=HOST,… --out DIR",
+		Short: "Write the configuration and certificates for a cluster",
+		Long: `Write the configuration and certificates for a cluster, and print how to start it.
+
+DIR gets a folder per node, admin/ with credentials for seqctl, and ca/ with the
+certificate authority. The cluster requires TLS and a login from its first start.
+Existing folders are never overwritten.`,
+		Example: `  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
+  seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
+  seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := p.parseNodes(nodes); err != nil {
+				return cli.Usagef("--nodes: %w", err)
+			}
+			if err := p.check(); err != nil {
+				return err
+			}
+			if err := p.write(); err != nil {
+				return err
+			}
+			if len(p.join) == 0 && len(p.nodes)%2 == 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %d nodes tolerate no more failures than %d: use an odd number\n", len(p.nodes), len(p.nodes)-1)
+			}
+			p.printNextSteps(cmd.OutOrStdout())
+			return nil
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringSliceVar(&nodes, "nodes", nil, "the machines, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
+	fs.StringVar(&p.out, "out", "", "directory to write to")
+	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
+	fs.StringVar(&p.cluster, "cluster", "seqsvr", "name of the cluster")
+	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
+	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out")
+	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
+	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
+	return cmd
+}
+
+func (p *initPlan) parseNodes(texts []string) error {
+	if len(texts) < 1 || len(texts) > maxInitNodes {
+		return fmt.Errorf("want 1 to %d nodes, as in n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3", maxInitNodes)
+	}
+	names, ports := map[string]bool{}, map[nodeaddr.Addr]string{}
+	for _, text := range texts {
+		name, addr, err := nodeaddr.ParseNamed(text)
+		n, folder := plannedNode{name, addr}, strings.ToLower(name) // File systems may ignore case.
+		switch {
+		case err != nil:
+			return err
+		case folder == adminDir || folder == caDir || folder == backupDir:
+			return fmt.Errorf("the name %q is reserved: choose another", name)
+		case names[folder]:
+			return fmt.Errorf("%q is listed twice", name)
+		case n.RedisPort() > math.MaxUint16:
+			return fmt.Errorf("%q: its Redis port would be %d: choose a lower port", text, n.RedisPort())
+		}
+		for _, port := range []int{addr.Port, addr.Port + nodeaddr.StoreOffset, addr.Port + nodeaddr.RaftOffset, addr.Port + nodeaddr.AdminOffset, n.HTTPPort(), n.RedisPort()} {
+			at := nodeaddr.Addr{Host: strings.ToLower(addr.Host), Port: port}
+			if other := ports[at]; other != "" {
+				return fmt.Errorf("%s and %s would both listen on %s: give them different hosts or ports", other, name, at)
+			}
+			ports[at] = name
+		}
+		names[folder], p.nodes = true, append(p.nodes, n)
+	}
+	return nil
+}
+
+func (p *initPlan) check() error {
+	switch {
+	case p.out == "":
+		return cli.Usagef("--out is missing: name the directory to write to")
+	case p.data == "":
+		return cli.Usagef("--data is empty: name a directory")
+	case p.days < 1 || p.days > caDays:
+		return cli.Usagef("--days %d: want 1 to %d", p.days, caDays)
+	}
+	if err := nodeaddr.CheckName(p.cluster); err != nil {
+		return cli.Usagef("--cluster: %w", err)
+	}
+	for i, host := range p.hosts {
+		p.hosts[i] = strings.TrimSpace(host)
+		if err := nodeaddr.CheckHost(strings.TrimPrefix(p.hosts[i], "*.")); err != nil {
+			return cli.Usagef("--hosts: %w", err)
+		}
+	}
+	for _, text := range p.join {
+		if _, err := nodeaddr.Parse(text); err != nil {
+			return cli.Usagef("--join: %w", err)
+		}
+	}
+	return nil
+}
+
+func (p *initPlan) printNextSteps(w io.Writer) {
+	path := func(names ...string) string { return shellQuote(filepath.Join(p.out, filepath.Join(names...))) }
+	fmt.Fprintf(w, "Copy each node's folder to its machine, and start it there:\n\n")
+	for _, n := range p.nodes {
+		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
+	}
+	fmt.Fprintf(w, "\nThen check the cluster, and create a token for your application:\n\n")
+	fmt.Fprintf(w, "  . %s\n  seqctl status\n  seqctl user add app --role allocate > app.token\n\n", path(adminDir, "env"))
+	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and to\nrenew the certificates, which expire in %d days.\n", path(caDir), p.days)
+	if len(p.join) > 0 {
+		fmt.Fprintf(w, "\nIf the cluster began as a single node, set join in that node's %s afterwards.\n", configFile)
+	}
+}
+
+var shellSafe = regexp.MustCompile(`^[\w./:,-]+$`)
+
+func shellQuote(s string) string {
+	if shellSafe.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"bytes"
+	_ "embed"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/files"
+)
+
+const (
+	caDir, adminDir, backupDir = "ca", "admin", "backups"
+	configFile                 = "seqsvr.yaml"
+	caDays                     = 3650
+	day                        = 24 * time.Hour
+)
+
+//go:embed seqsvr.yaml.tmpl
+var configTemplate string
+
+// folder maps file names to their contents.
+type folder map[string][]byte
+
+func (f folder) write(dir string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	for name, content := range f {
+		mode := os.FileMode(0o644)
+		if filepath.Ext(name) == ".key" {
+			mode = 0o600
+		}
+		if err := files.Replace(filepath.Join(dir, name), content, mode); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// write prepares all folders in a temporary directory and then moves them into
+// place, so that a failed run can be repeated.
+func (p *initPlan) write() (err error) {
+	var names []string
+	if len(p.join) == 0 {
+		names = []string{caDir, adminDir}
+	}
+	for _, n := range p.nodes {
+		names = append(names, n.Name)
+	}
+	for _, name := range names {
+		if _, err := os.Lstat(filepath.Join(p.out, name)); err == nil {
+			return fmt.Errorf("%s already exists, so nothing was written: choose another --out, or add nodes with new names and --join", filepath.Join(p.out, name))
+		}
+	}
+	if err := os.MkdirAll(p.out, 0o755); err != nil {
+		return err
+	}
+	staging, err := os.MkdirTemp(p.out, ".init-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
+	if err := p.stage(staging); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := os.Rename(filepath.Join(staging, name), filepath.Join(p.out, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *initPlan) stage(staging string) error {
+	dir := filepath.Join(p.out, caDir)
+	if len(p.join) == 0 {
+		dir = filepath.Join(staging, caDir)
+		pem, err := certs.NewAuthority(p.cluster, caDays*day)
+		if err != nil {
+			return err
+		}
+		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key}).write(dir); err != nil {
+			return err
+		}
+	}
+	ca, err := certs.OpenAuthority(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
+	if err != nil {
+		return fmt.Errorf("no certificate authority in %s: %w: with --join, --out must be the directory of the first seqsvr init", dir, err)
+	}
+	caCert, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
+	if err != nil {
+		return err
+	}
+	folders := map[string]folder{}
+	if len(p.join) == 0 {
+		if folders[adminDir], err = p.adminFolder(ca); err != nil {
+			return err
+		}
+	}
+	for _, n := range p.nodes {
+		if folders[n.Name], err = p.nodeFolder(ca, n); err != nil {
+			return err
+		}
+	}
+	for name, f := range folders {
+		f["ca.crt"] = caCert
+		if err := f.write(filepath.Join(staging, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error) {
+	hosts := slices.Concat([]string{n.Addr.Host}, p.hosts, []string{"localhost", "127.0.0.1", "::1"})
+	for i, host := range hosts {
+		hosts[i] = strings.TrimSuffix(host, ".") // Certificates name hosts without the root label.
+	}
+	pem, err := ca.Node(n.Name, hosts, time.Duration(p.days)*day)
+	if err != nil {
+		return nil, err
+	}
+	var peers []string
+	for _, peer := range p.nodes {
+		peers = append(peers, peer.Name+"="+peer.Addr.String())
+	}
+	var yaml bytes.Buffer
+	err = template.Must(template.New(configFile).Funcs(template.FuncMap{"quote": strconv.Quote}).Parse(configTemplate)).Execute(&yaml, map[string]any{
+		"Cluster": ca.Cluster(), "Name": n.Name, "Addr": n.Addr, "RedisPort": n.RedisPort(), "HTTPPort": n.HTTPPort(),
+		"Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
+	})
+	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
+}
+
+// joinTargets includes the other new nodes, so that n does not depend on one machine later.
+func (p *initPlan) joinTargets(n plannedNode) []string {
+	targets := slices.Clone(p.join)
+	for _, other := range p.nodes {
+		if len(p.join) > 0 && other != n {
+			targets = append(targets, other.Addr.String())
+		}
+	}
+	return targets
+}
+
+const adminEnv = `# Load into a shell to use seqctl as the administrator: . THIS_FILE
+# Update seq_admin if you move this folder.
+seq_admin=%s
+export SEQ_SERVER=%s
+export SEQ_CA="$seq_admin/ca.crt" SEQ_CERT="$seq_admin/admin.crt" SEQ_KEY="$seq_admin/admin.key"
+`
+
+func (p *initPlan) adminFolder(ca *certs.Authority) (folder, error) {
+	pem, err := ca.User("admin", time.Duration(p.days)*day)
+	if err != nil {
+		return nil, err
+	}
+	var servers []string
+	for _, n := range p.nodes {
+		servers = append(servers, n.Addr.String())
+	}
+	dir, err := filepath.Abs(filepath.Join(p.out, adminDir))
+	env := fmt.Appendf(nil, adminEnv, shellQuote(dir), shellQuote(strings.Join(servers, ",")))
+	return folder{"admin.crt": pem.Cert, "admin.key": pem.Key, "env": env}, err
+}

@@ -1,0 +1,154 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/certs/expiry"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	membershipPoll = 20 * time.Millisecond
+	joinRetry      = time.Second
+)
+
+// Combined is a StoreSvr and an AllocSvr in one process. The AllocSvr's HTTP port
+// reports the metrics and the readiness of both.
+type Combined struct {
+	store *Store
+	alloc *Alloc
+	// member is set once the store has caught up as a voter. It stays set, so that
+	// an election does not take all nodes out of a load balancer.
+	member atomic.Bool
+	failed chan error
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+}
+
+// StartCombined starts both tiers and returns at once. Without store.Bootstrap, a new
+// store adds itself to the Set of alloc.Stores. It owns the listeners, also if it fails.
+func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
+	n := &Combined{failed: make(chan error, 1)}
+	if store.Logger == nil {
+		store.Logger = zap.NewNop()
+	}
+	if n.store, err = StartStore(store); err != nil {
+		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
+		return nil, err
+	}
+	if n.alloc, err = startAlloc(alloc, n.storeReady, withoutExpiry{n.store.Collector()}); err != nil {
+		n.store.Kill()
+		return nil, err
+	}
+	var ctx context.Context
+	ctx, n.cancel = context.WithCancel(context.Background())
+	n.wg.Go(func() { n.awaitMembership(ctx, &store) })
+	n.wg.Go(func() {
+		select {
+		case err := <-n.store.Failed():
+			n.failed <- err
+		case err := <-n.alloc.Failed():
+			n.failed <- err
+		case <-ctx.Done():
+		}
+	})
+	return n, nil
+}
+
+// awaitMembership returns when the store is a full member, and asks for that if it is joining.
+func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
+	for notify.Pause(ctx, membershipPoll) {
+		var recorded bool
+		var stores int
+		_ = n.store.Inspect(func(_ uint64, st *state.State) {
+			_, recorded = st.Meta.Stores[cfg.ID]
+			stores = len(st.Meta.Stores)
+		})
+		listed, votes := n.store.Membership()
+		switch {
+		case recorded && votes && n.store.Ready() == nil:
+			n.member.Store(true)
+			warnAboutSingleNode(cfg, stores)
+			return
+		case cfg.Bootstrap, recorded, n.alloc.Leader() == "":
+		case listed, stores == 0: // A store that was removed has state but is not listed, and stays out.
+			if err := n.join(ctx, cfg); err != nil && ctx.Err() == nil {
+				cfg.Logger.Warn("could not join the cluster; retrying", zap.Error(err))
+			}
+			notify.Pause(ctx, joinRetry)
+		}
+	}
+}
+
+func (n *Combined) join(ctx context.Context, cfg *StoreConfig) error {
+	reply, err := n.alloc.admin.AddStore(ctx, &seqpb.AddStoreRequest{Id: cfg.ID, RaftAddr: cfg.RaftAddr, Addr: cfg.RPCAddr})
+	if err == nil && reply.Refusal != nil {
+		return errors.New(reply.Refusal.Message)
+	}
+	return err
+}
+
+func warnAboutSingleNode(cfg *StoreConfig, stores int) {
+	switch {
+	case stores == 1 && cfg.BackupDir == "":
+		cfg.Logger.Warn("this node has the only copy of the counters and makes no backups: set backup_dir, or add nodes")
+	case stores > 1 && len(cfg.Peers) == 1:
+		cfg.Logger.Warn("the cluster has grown, but this node would bootstrap a new one after losing its disk: set join to the other nodes")
+	}
+}
+
+func (n *Combined) storeReady() error {
+	if n.member.Load() {
+		return nil
+	}
+	if err := n.store.Ready(); err != nil {
+		return err
+	}
+	return errors.New("the store is still joining the cluster")
+}
+
+// Ready returns nil when the node serves and its store has caught up.
+func (n *Combined) Ready() error { return errors.Join(n.storeReady(), n.alloc.Ready()) }
+
+// Failed delivers the first fatal error of either tier.
+func (n *Combined) Failed() <-chan error { return n.failed }
+
+// Stop releases the AllocSvr's sections and then stops the store.
+func (n *Combined) Stop(ctx context.Context) error {
+	n.cancel()
+	n.wg.Wait()
+	err := n.alloc.Stop(ctx)
+	if storeErr := n.store.Stop(ctx); storeErr != nil {
+		return errors.Join(err, fmt.Errorf("store: %w", storeErr))
+	}
+	return err
+}
+
+// withoutExpiry drops the certificate metric, which the AllocSvr already exports.
+type withoutExpiry struct{ prometheus.Collector }
+
+// Describe sends nothing, which registers the collector as unchecked.
+func (withoutExpiry) Describe(chan<- *prometheus.Desc) {}
+
+func (c withoutExpiry) Collect(out chan<- prometheus.Metric) {
+	all := make(chan prometheus.Metric)
+	go func() {
+		defer close(all)
+		c.Collector.Collect(all)
+	}()
+	for m := range all {
+		if m.Desc() != expiry.Desc {
+			out <- m
+		}
+	}
+}

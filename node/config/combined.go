@@ -1,0 +1,162 @@
+package config
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/access"
+)
+
+// Combined is the configuration of seqsvr run. Check completes both tiers from it.
+type Combined struct {
+	Store StoreSvr
+	Alloc AllocSvr
+	// Join has members of the existing Set that this node adds itself to.
+	Join []string
+	// InitialAdmin is a user to create at bootstrap; empty for none.
+	InitialAdmin string
+
+	advertiseHost, listenHost string
+	peers                     []string
+	arenaDir, tlsDir          string
+	// storeFlags are the store's own keys, including those that mirror the AllocSvr's.
+	storeFlags *pflag.FlagSet
+}
+
+// derivedKeys are set from other keys, as are all listen and advertise addresses of the tiers.
+var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
+
+func isDerived(flag string) bool {
+	return slices.Contains(derivedKeys, flag) || strings.HasSuffix(flag, "-listen") || strings.HasSuffix(flag, "-advertise")
+}
+
+// Declare declares the keys: its own, and the tuning keys of both tiers.
+func (c *Combined) Declare(fs *pflag.FlagSet) {
+	allocFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.storeFlags = pflag.NewFlagSet("", pflag.ContinueOnError)
+	c.Alloc.Declare(allocFlags)
+	c.Store.Declare(c.storeFlags)
+	allocFlags.Lookup("spaces").Name = "space-settings"
+	for _, tier := range []*pflag.FlagSet{allocFlags, c.storeFlags} {
+		tier.VisitAll(func(f *pflag.Flag) {
+			if !isDerived(f.Name) && fs.Lookup(f.Name) == nil {
+				fs.AddFlag(f)
+			}
+		})
+	}
+	fs.StringVar(&c.Alloc.Node, "node", "", "name of this node, unique in the cluster (default without peers and join: n1)")
+	fs.StringVar(&c.Store.Data, "data", "", "directory of this node's state; required")
+	fs.StringSliceVar(&c.peers, "peers", nil, "initial nodes, including this one, each NAME=HOST[:CLIENT_PORT] or NAME=RAFT_ADDR/STORE_ADDR; empty for a single node")
+	fs.StringSliceVar(&c.Join, "join", nil, "join an existing cluster through these nodes, each HOST[:CLIENT_PORT], and never bootstrap one")
+	fs.StringVar(&c.arenaDir, "arena-dir", "", "directory of the arena, on a memory file system (default: /dev/shm)")
+	fs.StringVar(&c.tlsDir, "tls-dir", "", "directory with ca.crt, NODE.crt and NODE.key, as defaults for tls_ca, tls_cert and tls_key")
+	fs.StringVar(&c.InitialAdmin, "initial-admin", "", "administrator to create at bootstrap, who logs in with a client certificate")
+	c.declareAddresses(fs)
+}
+
+// Locate resolves only the node's name, paths and addresses, which is enough to call it.
+func (c *Combined) Locate(k *Keys) error {
+	a := &c.Alloc
+	if len(c.peers)+len(c.Join) == 0 {
+		a.Node = cmp.Or(a.Node, "n1")
+	}
+	if problems := checkName(k, "node", a.Node); problems != nil {
+		return problems[0]
+	}
+	if err := k.absolutePaths("data", "backup-dir", "arena-dir", "tls-dir", "tls-cert", "tls-key", "tls-ca"); err != nil {
+		return err
+	}
+	if f := &a.Security.Files; c.tlsDir != "" {
+		f.CA = cmp.Or(f.CA, filepath.Join(c.tlsDir, "ca.crt"))
+		f.Cert = cmp.Or(f.Cert, filepath.Join(c.tlsDir, a.Node+".crt"))
+		f.Key = cmp.Or(f.Key, filepath.Join(c.tlsDir, a.Node+".key"))
+	}
+	return errors.Join(c.resolveAddresses(k)...)
+}
+
+// Check validates the keys and completes Store and Alloc.
+func (c *Combined) Check(k *Keys) error {
+	if err := c.Locate(k); err != nil {
+		return err
+	}
+	if err := c.mirrorSharedKeys(k); err != nil {
+		return err
+	}
+	a, s := &c.Alloc, &c.Store
+	s.Node, a.Data, a.Arena = a.Node, filepath.Join(s.Data, "cache"), c.arenaPath()
+
+	problems := checkDistinct(k, c.listeners())
+	if err := checkNotDev(s.Data); err != nil {
+		problems = append(problems, k.Problem("data", "%v", err))
+	}
+	// A key that both tiers have is reported once.
+	for _, tier := range []error{a.Check(c.allocKeys(k)), s.Check(storeKeys(k)), errors.Join(c.checkInitialAdmin(k))} {
+		var joined interface{ Unwrap() []error }
+		if !errors.As(tier, &joined) {
+			continue
+		}
+		for _, p := range joined.Unwrap() {
+			if !slices.ContainsFunc(problems, func(seen error) bool { return seen.Error() == p.Error() }) {
+				problems = append(problems, p)
+			}
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// mirrorSharedKeys gives the store the values of the keys that both tiers declare.
+func (c *Combined) mirrorSharedKeys(k *Keys) (err error) {
+	c.storeFlags.VisitAll(func(f *pflag.Flag) {
+		shared := k.fs.Lookup(f.Name)
+		if isDerived(f.Name) || shared == f {
+			return
+		}
+		values := []string{shared.Value.String()}
+		if list, ok := shared.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		err = errors.Join(err, set(f, values))
+	})
+	return err
+}
+
+func (c *Combined) allocKeys(k *Keys) *Keys {
+	names := map[string]string{
+		"rpc-listen": "listen", "redis-listen": "redis", "http-listen": "http",
+		"spaces": "space-settings", "arena": "arena-dir", "stores": "peers",
+	}
+	if c.tlsDir != "" && !k.given("tls-cert") {
+		names["tls-cert"] = "tls-dir"
+	}
+	return k.renamed(names)
+}
+
+func storeKeys(k *Keys) *Keys { return k.renamed(map[string]string{"rpc-listen": "store-listen"}) }
+
+// arenaPath depends on the data directory, so that unrelated nodes with default names can share a machine.
+func (c *Combined) arenaPath() string {
+	sum := sha256.Sum256([]byte(c.Store.Data))
+	path := region.DefaultPath(c.Alloc.Cluster, fmt.Sprintf("%s-%x", c.Alloc.Node, sum[:4]), "arena")
+	return filepath.Join(cmp.Or(c.arenaDir, filepath.Dir(path)), filepath.Base(path))
+}
+
+func (c *Combined) checkInitialAdmin(k *Keys) error {
+	if c.InitialAdmin == "" {
+		return nil
+	}
+	if !c.Alloc.Security.secure() {
+		return k.Problem("initial-admin", "requires TLS, because that user logs in with a certificate")
+	}
+	if _, err := (access.Users{}).Add(access.User{Name: c.InitialAdmin, Role: access.Admin}, "unused"); err != nil {
+		return k.Problem("initial-admin", "%v", err)
+	}
+	return nil
+}

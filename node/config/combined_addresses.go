@@ -1,0 +1,175 @@
+package config
+
+import (
+	"cmp"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+)
+
+func (c *Combined) declareAddresses(fs *pflag.FlagSet) {
+	a, s := &c.Alloc, &c.Store
+	fs.StringVar(&c.advertiseHost, "advertise-host", "", "name or IP address by which others reach this node (default: its host in peers, the host it listens on, or 127.0.0.1)")
+	fs.StringVar(&c.listenHost, "listen-host", "", "host to listen on where only a port is given (default: the host in listen; otherwise all interfaces, unless advertise_host is loopback)")
+	fs.StringVar(&a.RPCListen, "listen", strconv.Itoa(nodeaddr.ClientPort), "[HOST:]PORT for the SDK, gRPC clients and seqctl")
+	fs.StringVar(&a.RedisListen, "redis", strconv.Itoa(nodeaddr.RedisPort), "[HOST:]PORT for Redis clients; empty for none")
+	fs.StringVar(&a.HTTPListen, "http", strconv.Itoa(nodeaddr.HTTPPort), "[HOST:]PORT for the HTTP API, console, metrics and health checks; empty for none")
+	fs.StringVar(&s.RPCListen, "store-listen", "", "[HOST:]PORT of the store, for other nodes (default: the client port + 10)")
+	fs.StringVar(&s.RaftListen, "raft-listen", "", "[HOST:]PORT for Raft (default: the client port + 20)")
+	fs.StringVar(&a.AdminListen, "admin-listen", "", "[HOST:]PORT for administration and other nodes (default: the client port + 30)")
+
+	// The client port alone must be enough for seqctl.
+	c.Alloc.adminOnRPC = "true"
+	fs.Lookup("admin-on-rpc").DefValue = "true"
+}
+
+// resolveAddresses fills in the addresses and the membership of both tiers.
+func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
+	a, s := &c.Alloc, &c.Store
+	if problems = c.resolveMembers(k); problems != nil {
+		return problems
+	}
+	host, clientPort, err := address(withHost("", a.RPCListen))
+	if err != nil {
+		return []error{k.Problem("listen", "%q: want PORT or HOST:PORT", a.RPCListen)}
+	}
+	if problems = c.resolveHosts(k, host); problems != nil {
+		return problems
+	}
+	// The tiers must know each other's ports before they start, so port 0 is resolved
+	// here. Holding the listeners until the end keeps the chosen ports distinct.
+	var reserved []net.Listener
+	defer func() {
+		for _, ln := range reserved {
+			ln.Close()
+		}
+	}()
+	for _, l := range c.listeners() {
+		switch {
+		case *l.listen != "":
+		case l.offset == 0:
+			continue
+		case clientPort == 0:
+			*l.listen = "0"
+		default:
+			*l.listen = strconv.Itoa(clientPort + l.offset)
+		}
+		*l.listen = withHost(c.listenHost, *l.listen)
+		host, port, err := address(*l.listen)
+		if err == nil && port == 0 {
+			var ln net.Listener
+			if ln, err = net.Listen("tcp", *l.listen); err == nil {
+				reserved, port = append(reserved, ln), ln.Addr().(*net.TCPAddr).Port
+			}
+		}
+		if err != nil {
+			problems = append(problems, k.Problem(l.flag, "%v", err))
+		}
+		*l.listen, *l.advertise = net.JoinHostPort(host, strconv.Itoa(port)), net.JoinHostPort(c.advertiseHost, strconv.Itoa(port))
+	}
+	if s.Bootstrap = len(c.Join) == 0; s.Bootstrap && len(c.peers) == 0 {
+		s.Peers = []string{a.Node + "=" + s.RaftAdvertise + "/" + s.RPCAdvertise}
+	}
+	if !slices.Contains(a.Stores, s.RPCAdvertise) {
+		a.Stores = append(a.Stores, s.RPCAdvertise)
+	}
+	return problems
+}
+
+// listener is one port of a combined node.
+type listener struct {
+	flag              string
+	listen, advertise *string
+	// offset from the client port gives the default of an internal port; 0 for the others.
+	offset int
+}
+
+func (c *Combined) listeners() []listener {
+	a, s := &c.Alloc, &c.Store
+	return []listener{
+		{"listen", &a.RPCListen, &a.RPCAdvertise, 0},
+		{"redis", &a.RedisListen, &a.RedisAdvertise, 0},
+		{"http", &a.HTTPListen, &a.HTTPAdvertise, 0},
+		{"store-listen", &s.RPCListen, &s.RPCAdvertise, nodeaddr.StoreOffset},
+		{"raft-listen", &s.RaftListen, &s.RaftAdvertise, nodeaddr.RaftOffset},
+		{"admin-listen", &a.AdminListen, &a.AdminAdvertise, nodeaddr.AdminOffset},
+	}
+}
+
+// withHost completes an address that is only a port.
+func withHost(host, addr string) string {
+	if _, err := strconv.Atoi(addr); err == nil {
+		return net.JoinHostPort(host, addr)
+	}
+	return addr
+}
+
+// resolveHosts applies the defaults of advertise_host and listen_host.
+func (c *Combined) resolveHosts(k *Keys, clientHost string) []error {
+	if !wildcard(clientHost) {
+		c.listenHost = cmp.Or(c.listenHost, clientHost)
+	}
+	if !wildcard(c.listenHost) {
+		c.advertiseHost = cmp.Or(c.advertiseHost, c.listenHost)
+	}
+	c.advertiseHost = cmp.Or(c.advertiseHost, "127.0.0.1")
+	if err := nodeaddr.CheckHost(c.advertiseHost); err != nil {
+		return []error{k.Problem("advertise-host", "%v", err)}
+	}
+	if !Loopback(c.advertiseHost) {
+		return nil
+	}
+	c.listenHost = cmp.Or(c.listenHost, c.advertiseHost)
+	for _, store := range c.Alloc.Stores {
+		if host, _, _ := address(store); !Loopback(host) {
+			return []error{k.Problem("advertise-host", "%s cannot reach this node at %s: set this machine's name or address", host, c.advertiseHost)}
+		}
+	}
+	return nil
+}
+
+// resolveMembers expands peers and join to the stores' addresses.
+func (c *Combined) resolveMembers(k *Keys) (problems []error) {
+	if len(c.peers) > 0 && len(c.Join) > 0 {
+		return []error{k.Problem("join", "cannot be combined with peers: peers bootstraps a new cluster, join enters an existing one")}
+	}
+	for _, text := range c.Join {
+		addr, err := nodeaddr.Parse(text)
+		if err != nil {
+			problems = append(problems, k.Problem("join", "%v", err))
+		} else if !slices.Contains(c.Alloc.Stores, addr.Store()) {
+			c.Alloc.Stores = append(c.Alloc.Stores, addr.Store())
+		}
+	}
+	listed := len(c.peers) == 0
+	for _, text := range c.peers {
+		p, err := parseCombinedPeer(text)
+		if err != nil {
+			problems = append(problems, k.Problem("peers", "%v", err))
+			continue
+		}
+		c.Store.Peers = append(c.Store.Peers, p.ID+"="+p.RaftAddr+"/"+p.RPCAddr)
+		c.Alloc.Stores = append(c.Alloc.Stores, p.RPCAddr)
+		if p.ID == c.Alloc.Node {
+			host, _, _ := address(p.RPCAddr)
+			listed, c.advertiseHost = true, cmp.Or(c.advertiseHost, host)
+		}
+	}
+	if !listed && problems == nil {
+		return []error{k.Problem("peers", "this node, %q, is not among %s: correct node, or use join to add it to a running cluster", c.Alloc.Node, joined(c.peers))}
+	}
+	return problems
+}
+
+func parseCombinedPeer(text string) (Peer, error) {
+	if strings.Contains(text, "/") {
+		return parsePeer(text)
+	}
+	name, addr, err := nodeaddr.ParseNamed(text)
+	return Peer{ID: name, RaftAddr: addr.Raft(), RPCAddr: addr.Store()}, err
+}

@@ -1,0 +1,129 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
+)
+
+// Preflight checks a valid configuration against this machine, without changing anything.
+func (c *AllocSvr) Preflight(k *Keys) error {
+	arenaDir, _ := filepath.Split(c.Arena)
+	return errors.Join(
+		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise),
+		checkWritable(k, "data", c.Data), checkWritable(k, "arena", arenaDir))
+}
+
+// Preflight checks a valid configuration against this machine, without changing anything.
+func (c *StoreSvr) Preflight(k *Keys) error {
+	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), c.checkDirs(k))
+}
+
+// Preflight checks a valid configuration against this machine, without changing anything.
+func (c *Combined) Preflight(k *Keys) error {
+	a := &c.Alloc
+	problems := []error{
+		a.Security.preflight(c.allocKeys(k), a.Cluster, a.Node, a.RPCAdvertise),
+		c.Store.checkDirs(k), checkWritable(k, "arena-dir", filepath.Dir(a.Arena)),
+	}
+	for _, l := range c.listeners() {
+		problems = append(problems, checkBindable(k, l.flag, *l.listen))
+	}
+	return errors.Join(problems...)
+}
+
+func (s *Security) preflight(k *Keys, cluster, node, advertised string) error {
+	if !s.secure() {
+		return nil
+	}
+	own, err := certs.Open(s.Files, cluster, node, nil)
+	if err != nil {
+		return k.Problem("tls-cert", "%v", err)
+	}
+	if host, _, _ := address(advertised); !own.Covers(host) {
+		k.warn("tls-cert", "the certificate does not name %s, so clients reject it at that address", host)
+	}
+	return nil
+}
+
+func (c *StoreSvr) checkDirs(k *Keys) error {
+	if err := errors.Join(checkWritable(k, "data", c.Data), checkWritable(k, "backup-dir", c.BackupDir)); err != nil {
+		return err
+	}
+	id, exists, err := disk.LoadIdentity(c.Data)
+	if exists {
+		err = id.Check(c.Data, disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.Node, ClusterID: c.ClusterID})
+	}
+	if err != nil {
+		return k.Problem("data", "%v", err)
+	}
+	return nil
+}
+
+// checkWritable tries to create a file in dir or, if dir is missing, in its nearest existing parent.
+func checkWritable(k *Keys, flag, dir string) error {
+	if dir == "" {
+		return nil
+	}
+	existing := dir
+	for existing != filepath.Dir(existing) {
+		if _, err := os.Lstat(existing); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		existing = filepath.Dir(existing)
+	}
+	f, err := os.CreateTemp(existing, ".seqsvr-check-")
+	switch {
+	case err == nil:
+		return errors.Join(f.Close(), os.Remove(f.Name()))
+	case existing != dir && errors.Is(err, fs.ErrPermission):
+		// A package or service manager usually creates it.
+		k.warn(flag, "%s does not exist and this user cannot create it: create it before the first start", dir)
+		return nil
+	}
+	return k.Problem(flag, "cannot write to %s: %v", dir, errors.Unwrap(err))
+}
+
+func checkBindable(k *Keys, flag, addr string) error {
+	if addr == "" {
+		return nil
+	}
+	ln, err := net.Listen("tcp", addr)
+	switch {
+	case err == nil:
+		return ln.Close()
+	case errors.Is(err, syscall.EADDRINUSE):
+		k.warn(flag, "%s is in use, which is expected only if this node is running", addr)
+		return nil
+	}
+	return k.Problem(flag, "%v", err)
+}
+
+// checkDistinct refuses two listeners on one port.
+func checkDistinct(k *Keys, listeners []listener) (problems []error) {
+	for i, l := range listeners {
+		host, port, _ := address(*l.listen)
+		for _, other := range listeners[:i] {
+			otherHost, otherPort, _ := address(*other.listen)
+			if port != 0 && port == otherPort && (host == otherHost || wildcard(host) || wildcard(otherHost)) {
+				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, fileKey(other.flag)))
+			}
+		}
+	}
+	return problems
+}
+
+// checkNotDev refuses the directory of seqsvr dev, where a new store would start all counters again at 1.
+func checkNotDev(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, "cluster.json")); dir != "" && err == nil {
+		return fmt.Errorf("%s belongs to seqsvr dev: choose another directory, and move the counters with seqctl backup and restore", dir)
+	}
+	return nil
+}
