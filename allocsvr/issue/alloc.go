@@ -30,6 +30,7 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
+	s.prefetch(asks)
 	var ahead [seekAhead]sought
 	for i := range asks[:min(seekAhead, len(asks))] {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
@@ -40,6 +41,9 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		at := &ahead[i%seekAhead]
 		key := *at
 		if i+seekAhead < len(asks) {
+			if (i+seekAhead)%arena.PrefetchMax == 0 {
+				s.prefetch(asks[i+seekAhead:])
+			}
 			at.cell, at.found = s.cfg.Arena.Seek(asks[i+seekAhead].Key)
 		}
 		a := &asks[i]
@@ -61,6 +65,18 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		}
 	}
 	return cold
+}
+
+// prefetch loads the next names of a batch into the CPU cache.
+func (s *Issuer) prefetch(asks []Ask) {
+	if len(asks) < 2 || asks[0].Key.Lo == 0 {
+		return
+	}
+	keys := make([]terms.Key, 0, arena.PrefetchMax)
+	for i := range min(len(asks), arena.PrefetchMax) {
+		keys = append(keys, asks[i].Key)
+	}
+	s.cfg.Arena.Prefetch(keys)
 }
 
 // sought is what Arena.Seek said of a key.

@@ -140,6 +140,15 @@ func inline(line []byte, args [][]byte) ([][]byte, error) {
 // line finds the line that b begins with, up to CR LF (or LF), without it. n is
 // its length with it, 0 while its end has not arrived.
 func line(b []byte) (line []byte, n int, err error) {
+	// Nearly all lines are headers such as "$16", which are too short to be worth a search.
+	if len(b) > 4 && b[0] > '\r' && b[1] > '\r' {
+		switch {
+		case string(b[2:4]) == "\r\n":
+			return b[:2], 4, nil
+		case b[2] > '\r' && string(b[3:5]) == "\r\n":
+			return b[:3], 5, nil
+		}
+	}
 	i := bytes.IndexByte(b[:min(len(b), maxInlineBytes)], '\n')
 	if i < 0 {
 		if len(b) >= maxInlineBytes {

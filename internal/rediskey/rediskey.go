@@ -70,6 +70,9 @@ func (db Database) Key(key []byte) (Counter, error) {
 	if err := db.checkName("key", key); err != nil {
 		return Counter{}, err
 	}
+	if k, err := db.Names.NameKeyOf(key); err == nil { // validates the common case only once
+		return Counter{db.Names, k, key}, nil
+	}
 	return db.named(Name(key))
 }
 

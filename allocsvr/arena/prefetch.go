@@ -1,0 +1,54 @@
+package arena
+
+import (
+	"math/bits"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// PrefetchMax is the most keys that one call of Prefetch takes.
+const PrefetchMax = 16
+
+// Prefetch loads the entries of names into the CPU cache. Finding a name is a chain of cache
+// misses; taking each step for all keys before the next lets their misses overlap. It covers
+// the first table of each section and ignores dense uids, which Seek prefetches. Hold the Guard.
+func (a *Arena) Prefetch(keys []terms.Key) {
+	m := a.mem.Load()
+	if m == nil {
+		return
+	}
+	type lookup struct {
+		table    *nameTable
+		lo, word uint64
+	}
+	lookups := make([]lookup, 0, PrefetchMax)
+	for _, k := range keys {
+		if sp := m.space(k.Space); sp != nil && !sp.inPages(k) {
+			if tables := sp.names[k.Section(m.header.sections)].all(); len(tables) > 0 && tables[0] != nil {
+				lookups = append(lookups, lookup{table: tables[0], lo: k.Lo})
+			}
+		}
+	}
+	for i := range lookups {
+		l := &lookups[i]
+		words := *l.table.index.Load()
+		l.word = words[homeWord(l.lo, len(words))].Load()
+	}
+	for _, l := range lookups {
+		if local := firstTagged(l.word, l.lo); local >= 0 {
+			if p := l.table.slots[local/namesPerSlot].Load(); p != nil {
+				region.FetchLine(&nameEntry(p, local%namesPerSlot)[0])
+			}
+		}
+	}
+}
+
+// firstTagged returns the entry in the first lane of word that has the tag of lo, or -1.
+// It has no branches, whose misprediction would discard the loads in flight.
+func firstTagged(word, lo uint64) int {
+	const eachLane = 0x0001_0001_0001_0001
+	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)
+	same := ^(differ + 0xF*eachLane) >> 4 & eachLane
+	return int(word>>bits.TrailingZeros64(same)&0xFFF) - 1
+}
