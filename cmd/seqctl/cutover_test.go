@@ -189,6 +189,7 @@ func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
 	r.replies(r.port, "SETNX seq:2 9", "1")
 
 	r.redis.Kill()
+	r.fails("", "with the new address")
 	r.awaitCutoverProblem(true)
 	r.redis = replica
 	if errs := r.succeeds("start"); !strings.Contains(errs, "directly") {

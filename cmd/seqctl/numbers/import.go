@@ -267,7 +267,9 @@ func (im *importing) write(ctx context.Context) error {
 		}
 		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected\n", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
 	}
-	if err = cmp.Or(err, endErr); err != nil {
+	if err = cmp.Or(err, endErr); err != nil && ctx.Err() != nil {
+		return errors.New("the import was interrupted: it is incomplete, and safe to repeat")
+	} else if err != nil {
 		return fmt.Errorf("the import is incomplete, and safe to repeat: %w", app.OneLine(err))
 	}
 	if j.Rejected > 0 {

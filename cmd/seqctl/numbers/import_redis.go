@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -43,6 +44,9 @@ func (in *redisInput) declare(fs *pflag.FlagSet) {
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
+// endsInsidePassword matches a URL whose host would be read from an unencoded password.
+var endsInsidePassword = regexp.MustCompile(`^rediss?://.*[/?#].*@`)
+
 // configure builds the source from the flags. A database in the URL is stored in db.
 func (in *redisInput) configure(fs *pflag.FlagSet, db *int) error {
 	address := in.address
@@ -50,7 +54,7 @@ func (in *redisInput) configure(fs *pflag.FlagSet, db *int) error {
 		address = "redis://" + address
 	}
 	o, err := redis.ParseURL(address)
-	if err != nil { // its text may contain the password
+	if err != nil || endsInsidePassword.MatchString(address) { // the error may contain the password
 		return cli.Usagef("--redis: want HOST:PORT or redis[s]://[USER:PASSWORD@]HOST:PORT[/DB], with special characters percent-encoded")
 	}
 	u, _ := url.Parse(address)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -99,7 +100,11 @@ func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cuto
 	defer cl.Close()
 	x := openCutover(a, *at, cl, flags)
 	defer x.marks.Close()
-	return do(x)
+	err = do(x)
+	if failure, ok := errors.AsType[*marks.Error](err); ok && c.HasSubCommands() && errors.As(failure, new(*net.OpError)) {
+		return fmt.Errorf("%w: after a failover, run seqctl cutover start with the new address; if Redis is gone for good, see seqctl cutover end --help", err)
+	}
+	return err
 }
 
 // cutover is the one that the cluster knows of; nil for none.

@@ -141,7 +141,7 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 	if running != nil {
 		if state, err := x.marks.State(ctx); err == nil && !state.Here {
 			if err := x.confirm(c, fmt.Sprintf("repeat numbers that applications took directly from %s and that %s did not receive: "+
-				"import the counters from your database first", running.Addr, x.Addr)); err != nil {
+				"first import the counters from your database, and point all applications at seqsvr", running.Addr, x.Addr)); err != nil {
 				return err
 			}
 		}

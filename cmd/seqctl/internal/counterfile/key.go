@@ -46,6 +46,8 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		return key, nil
 	case artifact.MatchString(key):
 		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass --key-format text", key)
+	case len(key) > 1 && key[0] == '\'' && key[len(key)-1] == '\'':
+		return "", fmt.Errorf("key %.60q is in SQL quotes: export it as CSV, or pass --key-format text if they belong to it", key)
 	case format == escapedKeys:
 		return unescape.Replace(key), nil
 	case reformatted.MatchString(key) && format == integerKeys:

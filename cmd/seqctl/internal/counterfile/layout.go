@@ -73,6 +73,11 @@ func (r *Reader) mayBeHeader(rec record) bool {
 
 // findLayout locates the header, the titles above it and the columns.
 func (r *Reader) findLayout(head []line) error {
+	if len(head) > 0 && r.options.Delimiter == "" {
+		if err := refuseForeignFormat(head[0]); err != nil {
+			return err
+		}
+	}
 	if err := r.chooseDialect(head); err != nil {
 		return err
 	}

@@ -85,6 +85,21 @@ func TestOutputOfDatabaseClients(t *testing.T) {
 	}
 }
 
+func TestForeignFormatsAreNamed(t *testing.T) {
+	for text, want := range map[string]string{
+		"-[ RECORD 1 ]\nid      | 42\nmax_seq | 5\n":          "psql -x",
+		"*** 1. row ***\nid: 42\n":                            "one field per line",
+		`{"key":"a","number":5}`:                              "JSON",
+		"[{\"key\":\"a\",\"n\":5},\n{\"key\":\"b\",\"n\":6}]": "JSON",
+		"┌───┬───┐\n│ a │ 5 │\n":                              "drawn table",
+	} {
+		if rows, err := readAll(strings.NewReader(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, %v; want %s", text, rows, err, want)
+		}
+	}
+	expectRows(t, "{chat}:1,5", Options{}, "{chat}:1=5")
+}
+
 var ambiguousFiles = []struct {
 	text    string
 	line    int
@@ -101,6 +116,7 @@ var ambiguousFiles = []struct {
 	{`"42.0","5"`, 1, "--key-format", Options{KeyFormat: "text"}, "42.0=5"},
 	{`"-1,234,567",5`, 1, "--key-format", Options{KeyFormat: "integer"}, "-1234567=5"},
 	{"1.38E+10,5", 1, "--key-format", Options{KeyFormat: "text"}, "1.38E+10=5"},
+	{"'a',5", 1, "--key-format", Options{KeyFormat: "text"}, "'a'=5"},
 	{"NULL\t5", 1, "--key-format", Options{KeyFormat: "text"}, "NULL=5"},
 	{"a\\tb\\\\c\t5", 1, "--key-format", Options{KeyFormat: "escaped"}, "a\tb\\c=5"},
 	{"a\u200b,5", 1, "--key-format", Options{KeyFormat: "text"}, "a\u200b=5"},

@@ -1,0 +1,25 @@
+package counterfile
+
+import (
+	"fmt"
+	"regexp"
+)
+
+// foreignFormats are recognized by their first line. Read as tables, they would yield wrong keys or obscure errors.
+var foreignFormats = []struct {
+	firstLine    *regexp.Regexp
+	name, remedy string
+}{
+	{regexp.MustCompile(`^\s*(\[?\s*\{\s*"[^"]*"\s*:.*\}[,\]]?|\[|\{)\s*$`), "JSON", "convert it to CSV"},
+	{regexp.MustCompile(`^(-\[ RECORD \d+ \]|\*+ \d+\. row \*+)`), "one field per line", `export it without psql -x or mysql \G`},
+	{regexp.MustCompile(`^[┌╭]─`), "a drawn table", "export it as CSV"},
+}
+
+func refuseForeignFormat(first line) error {
+	for _, f := range foreignFormats {
+		if f.firstLine.MatchString(first.text) {
+			return fmt.Errorf("line %d: the input is %s, not delimited rows: %s", first.number, f.name, f.remedy)
+		}
+	}
+	return nil
+}
