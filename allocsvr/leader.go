@@ -80,7 +80,8 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		Bugs: l.cfg.Bugs,
 	})}
 	next.evicter = evict.Start(evict.Config{
-		Arena: l.arena, Table: next.Table, Queue: l.queue, IdleAfter: l.cfg.IdleAfter, HighWater: l.cfg.ArenaHighWater, Crowded: &l.issued.Crowded, Returning: &l.held.Returning,
+		Window: l.window,
+		Arena:  l.arena, Table: next.Table, Queue: l.queue, IdleAfter: l.cfg.IdleAfter, HighWater: l.cfg.ArenaHighWater, Crowded: &l.issued.Crowded, Returning: &l.held.Returning,
 	})
 	makeRoom := next.evicter.MakeRoom
 	if l.cfg.ArenaHighWater < 0 {

@@ -27,6 +27,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		r := &seqpb.NodeReport{ArenaDeleted: s.arena.Deleted(), ArenaLimitBytes: s.arena.RefreshLimit()}
 		r.CertExpiryMs, r.CaExpiryMs = s.cfg.Certificate.ExpiryMillis()
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
+		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
+		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
 		// Touching the limit is normal as long as eviction makes progress.
 		_, used, limit := s.arena.Usage()

@@ -112,7 +112,9 @@ func Start(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("allocsvr %s: %w", cfg.Node, err)
 	}
-	s.window = requestid.NewWindow(requestid.Options{Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, Window: cfg.Window, Logger: log})
+	s.window = requestid.NewWindow(requestid.Options{
+		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, FillPercent: cfg.ArenaHighWater - evict.Hysteresis, Window: cfg.Window, Logger: log,
+	})
 	previous, err := s.arena.Previous()
 	if err != nil && !errors.Is(err, arena.ErrNone) {
 		log.Warn("arena of an earlier process is not used; a new session starts empty", zap.Error(err))

@@ -55,6 +55,8 @@ type Stats struct {
 	RequestIDs, RequestIDsMax int
 	RequestIDBytes            int64
 	RequestIDsForgotten       uint64
+	// RequestWindowEffective is below RequestWindow while request IDs are evicted early.
+	RequestWindowEffective, RequestWindow time.Duration
 	// Batches of operations sent and repeated, and operations queued now.
 	Batches, BatchRetries uint64
 	Queued                int
@@ -75,6 +77,7 @@ func (s *Server) Stats() Stats {
 		RequestIDs: win.Entries, RequestIDsMax: win.EntriesMax, RequestIDBytes: win.Bytes, RequestIDsForgotten: win.Forgotten,
 		WindowsSent: s.held.WindowsSent.Load(), WindowsUnsent: s.held.WindowsUnsent.Load(), WindowsTaken: s.held.WindowsTaken.Load(),
 	}
+	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
 	sv := s.serving.Load()
 	if sv == nil {
 		return st
@@ -208,6 +211,8 @@ var metrics = []metric{
 	gauge("request_ids", "Request IDs in the deduplication cache.", func(s *Stats) float64 { return float64(s.RequestIDs) }),
 	gauge("request_ids_limit", "Capacity of the deduplication cache, in request IDs.", func(s *Stats) float64 { return float64(s.RequestIDsMax) }),
 	gauge("request_id_bytes", "Memory used by the deduplication cache, inside and outside the arena.", func(s *Stats) float64 { return float64(s.RequestIDBytes) }),
+	gauge("request_window_effective_seconds", "Age of the youngest request ID that was evicted early, or the configured window if there is none.", func(s *Stats) float64 { return s.RequestWindowEffective.Seconds() }),
+	gauge("request_window_seconds", "Configured deduplication window; during early eviction, that of the space most affected.", func(s *Stats) float64 { return s.RequestWindow.Seconds() }),
 	counter("request_ids_forgotten_total", "Request IDs evicted because the deduplication cache was full.", func(s *Stats) float64 { return float64(s.RequestIDsForgotten) }),
 	counter("windows_sent_total", "Deduplication caches sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsSent) }),
 	counter("windows_unsent_total", "Deduplication caches that could not be sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsUnsent) }),

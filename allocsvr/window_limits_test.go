@@ -97,6 +97,9 @@ func TestAFullWindowSaysSinceWhenItIsComplete(t *testing.T) {
 				if st := a.Stats(); st.RequestIDsForgotten == 0 || st.RequestIDs > 1200 {
 					t.Errorf("%d ids, %d forgotten", st.RequestIDs, st.RequestIDsForgotten)
 				}
+				if r := a.report.Load(); r.RequestWindowEffectiveMs < 700 || r.RequestWindowEffectiveMs > 1100 || r.RequestWindowMs != 1_200_000 {
+					t.Errorf("reported a window of %d ms out of %d", r.RequestWindowEffectiveMs, r.RequestWindowMs)
+				}
 				rep, err := a.Alloc(context.Background(), conv)
 				if err != nil {
 					t.Fatal(err)

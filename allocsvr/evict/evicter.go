@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -16,6 +17,8 @@ type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
+	// Window, if set, is trimmed before any key is evicted.
+	Window *requestid.Window
 	// IdleAfter and HighWater: see allocsvr.Config.
 	IdleAfter time.Duration
 	HighWater int
@@ -120,6 +123,9 @@ func (v *Evicter) run(ctx context.Context) {
 // step looks at some shelves, if it is time to, and hands back what should go.
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
+	if v.cfg.Window != nil {
+		v.cfg.Window.Trim(uint64(time.Now().UnixMilli()))
+	}
 	// Nobody else has pages that names have left serve other keys.
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()

@@ -82,6 +82,9 @@ func (p *pace) old(youngest int, crowded bool) bool {
 // stays tells of a page that does not go.
 func (p *pace) stays(youngest int) { p.left[youngest]++ }
 
+// Hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
+const Hysteresis = 10
+
 // waterMark says when room is wanted: from high on, until low.
 type waterMark struct{ high, low int64 }
 
@@ -89,7 +92,7 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	if percent < 0 {
 		return waterMark{high: limit, low: limit}
 	}
-	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-10, 0)) / 100}
+	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
 }
 
 // pressed: keys must go. Records of request ids alone are no reason: they are bounded elsewhere.

@@ -284,6 +284,10 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 			zap.Int("records", len(e.Entries)), zap.Error(err))
 		return nil
 	}
+	if c.cfg.Window.SectionEntries(it.Section) > transferMax {
+		c.cfg.Logger.Warn("section has too many request IDs to move; only the newest are transferred",
+			zap.Uint32("section", uint32(it.Section)), zap.Int("records", len(e.Entries)))
+	}
 	parts, req := make([]*seqpb.WindowPart, len(encoded)), c.request(to)
 	for i, b := range encoded {
 		parts[i] = &seqpb.WindowPart{
@@ -296,13 +300,14 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 }
 
 // call repeats what may succeed if it is repeated, while there is time: a next owner
-// that has just started may not know its session yet.
+// that has just started may not know its session yet, and a busy one is still importing.
 func call(ctx context.Context, conn PeerConn, req *seqpb.TakeWindowRequest) error {
 	for pause := pauseMin; ; pause *= 2 {
 		rep, err := conn.TakeWindow(ctx, req)
 		if r := rep.GetRefusal(); err == nil && r != nil && r.Code != seqpb.RefusalCode_REFUSAL_NONE {
 			err = fmt.Errorf("refused (%v): %s", r.Code, r.Message)
-			if r.Code != seqpb.RefusalCode_REFUSAL_NOT_READY && r.Code != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED {
+			if r.Code != seqpb.RefusalCode_REFUSAL_NOT_READY && r.Code != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED &&
+				r.Code != seqpb.RefusalCode_REFUSAL_BUSY {
 				return err
 			}
 		}

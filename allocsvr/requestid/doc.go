@@ -15,7 +15,7 @@
 // as its keys do: they are exported after the section was closed and its calls have
 // ended, and are gone with arena.FreeSection or OpenSection.
 //
-// A page has records of one space. When the window is full (Options.EntriesMax, or no
+// A page has records of one space. When the window is full (see capacity.go; or no
 // room in the arena), the oldest page of records of any section and space is dropped,
 // when a space is (SpaceOptions.EntriesMax), the oldest of that space; and Since moves
 // past them, of that section and space. There is no bound for single keys: it would

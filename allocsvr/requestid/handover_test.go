@@ -377,6 +377,9 @@ func TestAFailureLetsEverySectionGo(t *testing.T) {
 func TestANextOwnerThatIsNotReadyYetIsAskedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{fate: func(call int) error {
+			if call == 3 {
+				return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_BUSY}}
+			}
 			if call < 4 {
 				return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_READY}}
 			}
@@ -390,7 +393,7 @@ func TestANextOwnerThatIsNotReadyYetIsAskedAgain(t *testing.T) {
 
 func TestAFinalRefusalIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &network{fate: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_BUSY}} }}
+		n := &network{fate: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID}} }}
 		if released, _, failed, took := carry(t, n, 10); len(released) != 4 || failed != 4 || took != 0 || n.calls != 1 {
 			t.Errorf("%d released, %d failed, after %v and %d calls", len(released), failed, took, n.calls)
 		}

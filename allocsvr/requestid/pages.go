@@ -1,6 +1,7 @@
 package requestid
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -27,9 +28,7 @@ func (p *page) fits(now uint64) bool { return now <= p.base || now-p.base <= del
 
 // newPage begins a page, after those are given back that are too old for any space.
 func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
-	for len(s.pages) > 0 && s.pages[0].reserved == 0 && s.pages[0].newest+s.t.longest() < now {
-		s.t.records.Give(s.drop(s.pages[0]))
-	}
+	s.expire(now)
 	mem, err := s.t.page(s, space)
 	if err != nil {
 		return nil, err
@@ -61,10 +60,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 		return got, nil
 	}
 	var full error
-	t.mu.Lock()
-	room := t.live < t.pagesMax
-	t.mu.Unlock()
-	if room {
+	if t.room() > 0 {
 		mem, err := t.records.Take(s.no)
 		var fe *region.FullError
 		if err == nil || !errors.As(err, &fe) {
@@ -77,7 +73,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	}
 	if full == nil {
 		full = &region.FullError{
-			Path: "deduplication cache", Need: int64(t.pagesMax+1) * arena.PageWords * 8, Limit: int64(t.pagesMax) * arena.PageWords * 8,
+			Path: "deduplication cache", Need: int64(t.capacity()+1) * arena.PageWords * 8, Limit: int64(t.capacity()) * arena.PageWords * 8,
 		}
 	}
 	return nil, full
@@ -130,7 +126,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			}
 		}
 		p := s.oldest(of...)
-		if p == nil || oldest != nil && oldest.serial < p.serial {
+		if p == nil || oldest != nil && byAge(oldest, p) < 0 {
 			unlock(s)
 			continue
 		}
@@ -143,6 +139,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 		return nil
 	}
 	defer unlock(oldest.s)
+	t.noteEvicted(oldest)
 	live := oldest.s.index.live
 	mem := oldest.s.drop(oldest)
 	t.forgotten.Add(uint64(live - oldest.s.index.live))
@@ -151,11 +148,35 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 
 // oldest is the oldest page that is not written to this moment, of one space or of all.
 func (s *section) oldest(of ...terms.SpaceID) *page {
-	i := slices.IndexFunc(s.pages, func(p *page) bool { return p.reserved == 0 && (len(of) == 0 || p.space == of[0]) })
-	if i < 0 {
-		return nil
+	var oldest *page
+	for _, p := range s.pages {
+		if p.reserved > 0 || len(of) > 0 && p.space != of[0] {
+			continue
+		}
+		if oldest == nil || byAge(p, oldest) < 0 {
+			oldest = p
+		}
+		if p.next == pageEntries {
+			break // all later pages have newer records
+		}
 	}
-	return s.pages[i]
+	return oldest
+}
+
+// byAge orders pages by their newest records: a page that fills slowly may have been
+// created long ago and still hold recent ones.
+func byAge(a, b *page) int {
+	return cmp.Or(cmp.Compare(a.newest, b.newest), cmp.Compare(a.serial, b.serial))
+}
+
+// filled moves a page that has just become full behind all others.
+func (s *section) filled(p *page) {
+	for i, q := range slices.Backward(s.pages) {
+		if q == p {
+			s.pages = append(slices.Delete(s.pages, i, i+1), p)
+			return
+		}
+	}
 }
 
 // drop forgets a page of records, after Since no longer promises them.
@@ -177,8 +198,10 @@ func (s *section) drop(p *page) *arena.Page {
 			s.index.remove(w[0].Load(), placeOf(p.ord, i), s.digestA)
 		}
 	}
-	s.pages = slices.DeleteFunc(s.pages, func(q *page) bool { return q == p })
-	s.ords[p.ord] = nil
+	// The page is near the front of what may be a long list.
+	copy(s.pages[1:], s.pages[:slices.Index(s.pages, p)])
+	s.pages[0], s.pages = nil, s.pages[1:]
+	s.ords[p.ord], s.freeOrds = nil, append(s.freeOrds, p.ord)
 	if s.writing[p.space] == p {
 		delete(s.writing, p.space)
 	}

@@ -148,14 +148,25 @@ func readEntry(w *entryMem, base, salt uint64) (e Entry, used, ok bool) {
 // 7/8 full. Records come and go all the time, so a removal closes the gap instead
 // of leaving a mark.
 type index struct {
-	slots []uint32 // place + 1; 0: empty
+	slots []uint32 // [place + 1:27][tag:5]; 0: empty
 	live  int
 }
 
 // place is where a record is: page ordinal and entry.
 type place uint32
 
-const placeShift = 7
+const (
+	placeShift = 7
+	// A slot's tag is the low bits of the digest. It saves most probes a cache miss on the record.
+	tagBits = 5
+	tagMask = 1<<tagBits - 1
+	// indexPagesMax is less than what a slot can address, since concurrent writers can exceed the capacity.
+	indexPagesMax = 1 << (32 - tagBits - placeShift) * 3 / 4
+)
+
+func slotOf(a uint64, p place) uint32 { return uint32(p+1)<<tagBits | uint32(a&tagMask) }
+
+func placeIn(slot uint32) place { return place(slot>>tagBits - 1) }
 
 func placeOf(ord, entry int) place { return place(ord<<placeShift | entry) }
 
@@ -173,7 +184,7 @@ func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 		if s == 0 {
 			return 0, false
 		}
-		if p := place(s - 1); is(p) {
+		if p := placeIn(s); s&tagMask == uint32(a&tagMask) && is(p) {
 			return p, true
 		}
 		if i++; i == len(x.slots) {
@@ -185,16 +196,21 @@ func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 // put adds a place; digest tells the first half of any place's digest.
 func (x *index) put(a uint64, p place, digest func(place) uint64) {
 	if (x.live+1)*8 > len(x.slots)*7 {
-		old := x.slots
-		x.slots = make([]uint32, max(8, (x.live+1)*10/7))
-		for _, s := range old {
-			if s != 0 {
-				x.set(digest(place(s-1)), s)
-			}
+		x.resize(x.live+1, digest)
+	}
+	x.set(a, slotOf(a, p))
+	x.live++
+}
+
+// resize rebuilds the table for n records, which must be at least those that it has.
+func (x *index) resize(n int, digest func(place) uint64) {
+	old := x.slots
+	x.slots = make([]uint32, max(8, n*10/7))
+	for _, s := range old {
+		if s != 0 {
+			x.set(digest(placeIn(s)), s)
 		}
 	}
-	x.set(a, uint32(p)+1)
-	x.live++
 }
 
 func (x *index) set(a uint64, s uint32) {
@@ -214,7 +230,7 @@ func (x *index) remove(a uint64, p place, digest func(place) uint64) {
 	}
 	n := len(x.slots)
 	i := x.home(a)
-	for x.slots[i] != uint32(p)+1 {
+	for x.slots[i] != slotOf(a, p) {
 		if x.slots[i] == 0 {
 			return
 		}
@@ -233,7 +249,7 @@ func (x *index) remove(a uint64, p place, digest func(place) uint64) {
 				return
 			}
 			// It may move to the gap unless its home lies behind the gap.
-			h := x.home(digest(place(x.slots[j] - 1)))
+			h := x.home(digest(placeIn(x.slots[j])))
 			if (j-h+n)%n >= (j-i+n)%n {
 				break
 			}

@@ -26,6 +26,7 @@ type section struct {
 	begun     bool    // a request was carried out, or is, in this life
 	pages     []*page // oldest first
 	ords      []*page // by ordinal; nil: free
+	freeOrds  []int
 	// writing has the newest page of each space, which is written to.
 	writing map[terms.SpaceID]*page
 	// cut is since when a space's answers are on record, where that is later than since.
@@ -109,7 +110,7 @@ func (s *section) load() {
 	for _, p := range s.pages {
 		s.t.unlist(p)
 	}
-	s.pages, s.ords, s.index = nil, nil, index{}
+	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
 	s.writing, s.cut = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
 	s.pending = make(map[Digest]*pending) // those of before end by themselves
@@ -121,7 +122,7 @@ func (s *section) load() {
 		for _, p := range s.pages {
 			s.t.unlist(p)
 		}
-		s.pages, s.ords, s.index, s.since = nil, nil, index{}, 0
+		s.pages, s.ords, s.freeOrds, s.index, s.since = nil, nil, nil, index{}, 0
 		clear(s.writing)
 		s.t.records.NoteSince(s.no, 0)
 		for _, p := range found {
@@ -145,6 +146,7 @@ func (s *section) read(found []*arena.Page) error {
 		pages = append(pages, &page{s: s, mem: mem, space: space, base: base, serial: serial, salt: salt, newest: base})
 	}
 	slices.SortFunc(pages, func(a, b *page) int { return cmp.Compare(a.serial, b.serial) })
+	s.index.resize(len(pages)*pageEntries, s.digestA)
 	for n, p := range pages {
 		s.add(p)
 		for i := range pageEntries {
@@ -163,13 +165,15 @@ func (s *section) read(found []*arena.Page) error {
 			s.index.put(e.A, placeOf(p.ord, i), s.digestA)
 		}
 	}
+	slices.SortFunc(s.pages, byAge)
 	return nil
 }
 
 // add lists a page as the newest.
 func (s *section) add(p *page) {
-	p.ord = slices.Index(s.ords, nil)
-	if p.ord < 0 {
+	if n := len(s.freeOrds); n > 0 {
+		p.ord, s.freeOrds = s.freeOrds[n-1], s.freeOrds[:n-1]
+	} else {
 		p.ord = len(s.ords)
 		s.ords = append(s.ords, nil)
 	}
@@ -198,7 +202,9 @@ func (s *section) reserveLocked(space terms.SpaceID, now uint64) (reserved, erro
 		}
 	}
 	r := reserved{p, p.next}
-	p.next++
+	if p.next++; p.next == pageEntries {
+		s.filled(p)
+	}
 	p.reserved++
 	p.newest = max(p.newest, now)
 	return r, nil
@@ -238,14 +244,23 @@ func (s *section) abandon(d Digest, pending *pending) {
 	}
 }
 
-// resumed reads all that a dead process left.
+// resumeEntries bounds the records that are indexed during a resume, while the lease is
+// running out. The other sections are indexed on first use or by Trim.
+const resumeEntries = 100_000
+
+// resumed reads what a dead process left.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
+	budget := resumeEntries
 	for no := range terms.Section(sections) {
-		if pages, _ := t.records.Pages(no); len(pages) == 0 {
+		pages, _ := t.records.Pages(no)
+		if len(pages) == 0 {
 			continue
 		}
 		s := t.section(no)
+		if budget -= len(pages) * pageEntries; budget < 0 {
+			continue
+		}
 		s.mu.Lock()
 		s.load()
 		s.mu.Unlock()

@@ -3,6 +3,7 @@ package requestid
 import (
 	"crypto/hmac"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -166,6 +167,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		return Export{}, false
 	}
 	all := *w.parts[0]
+	all.Entries = slices.Grow(all.Entries, (len(w.parts)-1)*len(all.Entries))
 	for _, part := range w.parts[1:] {
 		if part.Since != all.Since {
 			return Export{}, false

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -48,6 +49,11 @@ func (t *Window) NotBefore(no terms.Section, ms uint64) {
 // Export copies the section's window, without what is too old for any space. It is
 // complete when the section was closed before and its calls have ended.
 func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
+	return t.export(no, now, math.MaxInt)
+}
+
+// export copies at most limit records, the newest ones, and moves Since past the rest.
+func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
 	if err != nil {
@@ -55,7 +61,14 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	}
 	defer s.mu.Unlock()
 	e := Export{Since: s.sinceForAll()}
-	for _, p := range s.pages {
+	e.Entries = slices.Grow(e.Entries, min(s.index.live, limit))
+	pages := s.pages
+	if excess := len(pages) - limit/pageEntries; excess > 0 {
+		pages = slices.SortedFunc(slices.Values(pages), byAge)
+		e.Since = max(e.Since, pages[excess-1].newest+1)
+		pages = pages[excess:]
+	}
+	for _, p := range pages {
 		if p.newest+t.longest() < now {
 			continue
 		}
@@ -73,7 +86,7 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 // use, and the keys that it held. With an error it has the keys alone.
 func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Export, err error) {
 	if t.Used(no) {
-		e, err = t.Export(no, now)
+		e, err = t.export(no, now, transferMax)
 	}
 	e.Held = held
 	return e, err
@@ -97,6 +110,7 @@ func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer func() { s.importing = false }()
 	entries := slices.Clone(e.Entries)
 	slices.SortStableFunc(entries, func(a, b Entry) int { return int(int64(a.At) - int64(b.At)) })
+	s.index.resize(s.index.live+len(entries), s.digestA)
 	for _, r := range entries {
 		if r.At+t.longest() < now || r.First == 0 || r.Count == 0 {
 			continue
@@ -129,6 +143,7 @@ const (
 // Append encodes the export.
 func (e Export) Append(dst []byte) []byte {
 	start := len(dst)
+	dst = slices.Grow(dst, exportHead+len(e.Entries)*exportEntry+len(e.Held)*exportKey+exportTail)
 	dst = append(dst, exportVersion)
 	dst = binary.LittleEndian.AppendUint64(dst, e.Since)
 	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(e.Entries)))
@@ -172,6 +187,7 @@ func DecodeExport(b []byte) (Export, error) {
 			Space: terms.SpaceID(binary.LittleEndian.Uint16(p)), Hi: binary.LittleEndian.Uint64(p[2:]), Lo: binary.LittleEndian.Uint64(p[10:]),
 		})
 	}
+	e.Entries = slices.Grow(e.Entries, n)
 	for p := entries; len(p) > 0; p = p[exportEntry:] {
 		r := Entry{
 			Digest:    Digest{A: binary.LittleEndian.Uint64(p), B: binary.LittleEndian.Uint64(p[8:])},
@@ -197,8 +213,9 @@ const (
 	heldMax  = 2 * partKeys
 	// messageBytes is about how much is sent at once, if it is not one part.
 	messageBytes = 800_000
-	// partsMax of a window: more records than a Window has by default.
-	partsMax = 64
+	// partsMax and transferMax bound what moves with one section, which serves nothing meanwhile.
+	partsMax    = 64
+	transferMax = partsMax * partEntries
 	// partsLimit is that with the keys.
 	partsLimit = partsMax + heldMax/partKeys
 )
@@ -219,7 +236,7 @@ func checksum(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) uint32 {
 
 // split cuts an export into parts; there is always one. nil: it is too large to be sent.
 func split(e Export) (parts [][]byte) {
-	if len(e.Entries) > partsMax*partEntries {
+	if len(e.Entries) > transferMax {
 		return nil
 	}
 	for records := range slices.Chunk(e.Entries, partEntries) {

@@ -16,16 +16,18 @@ import (
 // DefaultWindow is how long a request id is remembered unless its space says otherwise.
 const DefaultWindow = 20 * time.Minute
 
-// DefaultEntriesMax bounds the table: some 40 MB.
+// DefaultEntriesMax is the smallest default capacity in an arena that has the space: about 40 MB.
 const DefaultEntriesMax = 1 << 20
 
 // Options of a Window.
 type Options struct {
 	Arena *arena.Arena
-	// EntriesMax bounds the records of all sections; 0 is DefaultEntriesMax. Records
+	// EntriesMax bounds the records of all sections; 0 follows the arena's size. Records
 	// come in pages of 127 that belong to one section, so a table for many sections
 	// needs some more to be of use.
 	EntriesMax int
+	// FillPercent is how far a cache without EntriesMax may fill the arena, counters included; 0 is 80.
+	FillPercent int
 	// Window is for how long records are of use; 0 is DefaultWindow.
 	Window time.Duration
 	Logger *zap.Logger
@@ -52,8 +54,11 @@ type Window struct {
 	records  *arena.Records
 	log      *zap.Logger
 	windowMS uint64
-	pagesMax int
+	pagesMax int // 0: see capacity
 	limits   atomic.Pointer[limits]
+
+	fillPercent int
+	swept       atomic.Uint64 // Unix second of the last search for expired pages
 
 	sectionsMu sync.RWMutex
 	sections   []*section
@@ -63,14 +68,16 @@ type Window struct {
 	pages  map[terms.SpaceID]int // how many there are of each space
 	live   int                   // and of all
 	serial uint64                // of the newest
+	// evictedUpTo is the time of the newest evicted record of each space.
+	evictedUpTo map[terms.SpaceID]uint64
 	// forgotten counts records dropped for want of room, before their time or after.
 	forgotten atomic.Uint64
 }
 
 // NewWindow makes the window of an arena. Call it before the arena's Adopt.
 func NewWindow(o Options) *Window {
-	if o.EntriesMax <= 0 {
-		o.EntriesMax = DefaultEntriesMax
+	if o.FillPercent <= 0 {
+		o.FillPercent = defaultFillPercent
 	}
 	if o.Window <= 0 {
 		o.Window = DefaultWindow
@@ -80,9 +87,11 @@ func NewWindow(o Options) *Window {
 	}
 	t := &Window{
 		arena: o.Arena, records: &o.Arena.Records, log: o.Logger,
-		windowMS: uint64(o.Window.Milliseconds()),
-		pagesMax: pagesFor(o.EntriesMax),
-		pages:    make(map[terms.SpaceID]int),
+		windowMS:    uint64(o.Window.Milliseconds()),
+		pagesMax:    min(pagesFor(o.EntriesMax), indexPagesMax),
+		fillPercent: o.FillPercent,
+		evictedUpTo: make(map[terms.SpaceID]uint64),
+		pages:       make(map[terms.SpaceID]int),
 	}
 	t.SetSpaces(nil)
 	t.records.OnAdopt(t.resumed, t.keep)
@@ -237,7 +246,7 @@ type Stats struct {
 
 // Stats takes each section's lock for a moment.
 func (t *Window) Stats() Stats {
-	st := Stats{EntriesMax: t.pagesMax * pageEntries, Forgotten: t.forgotten.Load()}
+	st := Stats{EntriesMax: t.capacity() * pageEntries, Forgotten: t.forgotten.Load()}
 	t.sectionsMu.RLock()
 	defer t.sectionsMu.RUnlock()
 	for _, s := range t.sections {

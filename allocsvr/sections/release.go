@@ -38,7 +38,8 @@ import (
 // ending cleanly. In the same batch the state machine sees to that, in a later
 // one release.doubt does.
 //
-// Sections close in groups of up to groupKeys keys, so that a section is frozen for
+// Sections close in groups of up to groupKeys keys and groupRequests request IDs,
+// so that a section is frozen for
 // about one batch, however much there is to move. After a group there is a rest of
 // restShare times as long as its hand-back took, and restMax at most. In that time the
 // next owner raises what came: who goes on at once leaves it a heap of cold keys that
@@ -47,6 +48,7 @@ import (
 // rest: it spreads its sections over the time that it has.
 const (
 	groupKeys     = 1024
+	groupRequests = 250_000
 	groupSections = 256
 	restShare     = 20
 	restMax       = 500 * time.Millisecond
@@ -72,10 +74,11 @@ type release struct {
 // back, and sends its keys. The others keep serving until their turn.
 func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	if len(secs) > 0 && k.outstanding == 0 && !k.resting {
-		n, keys := 0, 0
+		n, keys, requests := 0, 0, 0
 		for n < len(secs) && n < groupSections {
 			keys += int(k.t.cfg.Arena.SectionKeys(secs[n]))
-			if n > 0 && keys > groupKeys {
+			requests += k.t.cfg.Window.SectionEntries(secs[n])
+			if n > 0 && (keys > groupKeys || requests > groupRequests) {
 				break
 			}
 			n++

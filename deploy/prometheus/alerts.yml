@@ -60,6 +60,14 @@ groups:
           summary: "The arena file of {{ $labels.node_id }} was deleted"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrarenadeleted
 
+      - alert: SeqsvrRequestWindowShort
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="request_window_short"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The deduplication window of {{ $labels.node_id }} is shorter than configured"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrrequestwindowshort
+
       - alert: SeqsvrCertificateExpiring
         expr: seqsvr_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
@@ -100,7 +108,7 @@ groups:
       - alert: SeqsvrProblem
         expr: |
           max by (job, set, kind, node_id, severity) (seqsvr_health_problem{
-            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|certificate_expiring|ca_expiring|backup_failing|backup_overdue"
+            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue"
           })
         for: 2m
         annotations:

@@ -114,6 +114,23 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="request_window_short",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n2",set="s1",kind="request_window_short",node_id="a1",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrRequestWindowShort, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrRequestWindowShort
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: a1, severity: warning}
+            exp_annotations:
+              summary: The deduplication window of a1 is shorter than configured
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrrequestwindowshort
+      - {alertname: SeqsvrProblem, eval_time: 30m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - series: 'seqsvr_certificate_expiry_timestamp_seconds{job="seqsvr",instance="n1",certificate="node"}'
         values: 1210200x60
     alert_rule_test:

@@ -83,14 +83,14 @@ const (
 
 func (r *Requests) declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&r.Window, "request-window", requestid.DefaultWindow, "how long a request ID stays in the deduplication cache")
-	fs.IntVar(&r.EntriesMax, "request-entries-max", requestid.DefaultEntriesMax, "maximum request IDs in the deduplication cache, at up to 48 bytes each inside and outside the arena; the oldest are evicted first")
+	fs.IntVar(&r.EntriesMax, "request-entries-max", 0, "maximum request IDs in the deduplication cache, at up to 48 bytes each inside and outside the arena; the oldest are evicted first (0: a third of the arena, less when the counters need the space)")
 }
 
 func (r *Requests) check(problem ProblemOf) (problems []error) {
 	if r.Window < requestWindowMin || r.Window > requestWindowMax {
 		problems = append(problems, problem("request_window", "%v is outside [%v, %v]", r.Window, requestWindowMin, requestWindowMax))
 	}
-	if r.EntriesMax < requestEntriesMin || r.EntriesMax > requestEntriesMax {
+	if r.EntriesMax != 0 && (r.EntriesMax < requestEntriesMin || r.EntriesMax > requestEntriesMax) {
 		problems = append(problems, problem("request_entries_max", "%d is outside [%d, %d]", r.EntriesMax, requestEntriesMin, requestEntriesMax))
 	}
 	return problems

@@ -32,6 +32,7 @@ const (
 	AllocLost           Kind = "alloc_lost"
 	ArenaFull           Kind = "arena_full"
 	ArenaDeleted        Kind = "arena_deleted"
+	RequestWindowShort  Kind = "request_window_short"
 	CertificateExpiring Kind = "certificate_expiring"
 	CAExpiring          Kind = "ca_expiring"
 	MoveStalled         Kind = "move_stalled"
@@ -213,6 +214,12 @@ func (s *inspection) checkArenas() {
 				Kind: ArenaDeleted, Node: n.Id, Command: "seqctl restart " + n.Id,
 				Why: "A crash would now leave gaps. A restart releases its keys without gaps and creates a new file.",
 			}, "The arena file of %s was deleted", n.Id)
+		}
+		if have, want := n.Report.GetRequestWindowEffectiveMs(), n.Report.GetRequestWindowMs(); have < want {
+			s.add(Problem{
+				Kind: RequestWindowShort, Node: n.Id, Command: "seqctl restart " + n.Id,
+				Why: "Its deduplication cache overflowed, so a later retry gets a new number. Increase arena_max_mb, or request_entries_max if it is set, and restart it.",
+			}, "AllocSvr %s deduplicates retries for %v instead of %v", n.Id, time.Duration(have/1000)*time.Second, time.Duration(want)*time.Millisecond)
 		}
 	}
 }

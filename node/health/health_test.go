@@ -48,6 +48,9 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		{"arena", func(s *seqpb.SetStatus) {
 			s.Allocs[0].Report = &seqpb.NodeReport{ArenaFull: true, ArenaDeleted: true, ArenaLimitBytes: 64 << 20}
 		}, []string{"The arena of a1 is full at 64 MB", "The arena file of a1 was deleted"}},
+		{"short deduplication window", func(s *seqpb.SetStatus) {
+			s.Allocs[0].Report = &seqpb.NodeReport{RequestWindowMs: 1_200_000, RequestWindowEffectiveMs: 10_400}
+		}, []string{"AllocSvr a1 deduplicates retries for 10s instead of 20m0s"}},
 		{"certificates", func(s *seqpb.SetStatus) {
 			in := func(days time.Duration) int64 { return now.Add(days * 24 * time.Hour).UnixMilli() }
 			s.Stores[0].Report = &seqpb.NodeReport{CertExpiryMs: in(14), CaExpiryMs: in(5)}

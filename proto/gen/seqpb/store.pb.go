@@ -393,6 +393,10 @@ type NodeReport struct {
 	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted" json:"arena_deleted,omitempty"`
 	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes" json:"arena_limit_bytes,omitempty"`
 
+	// The configured deduplication window, and what early eviction leaves of it.
+	RequestWindowMs          int64 `protobuf:"varint,30,opt,name=request_window_ms" json:"request_window_ms,omitempty"`
+	RequestWindowEffectiveMs int64 `protobuf:"varint,31,opt,name=request_window_effective_ms" json:"request_window_effective_ms,omitempty"`
+
 	// Why the node refuses the keys of a running cutover; empty if it serves them.
 	CutoverFailure string `protobuf:"bytes,10,opt,name=cutover_failure" json:"cutover_failure,omitempty"`
 }
@@ -434,6 +438,20 @@ func (x *NodeReport) GetArenaDeleted() bool {
 func (x *NodeReport) GetArenaLimitBytes() int64 {
 	if x != nil {
 		return x.ArenaLimitBytes
+	}
+	return 0
+}
+
+func (x *NodeReport) GetRequestWindowMs() int64 {
+	if x != nil {
+		return x.RequestWindowMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetRequestWindowEffectiveMs() int64 {
+	if x != nil {
+		return x.RequestWindowEffectiveMs
 	}
 	return 0
 }

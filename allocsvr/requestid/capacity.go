@@ -1,0 +1,107 @@
+package requestid
+
+import (
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+const defaultFillPercent = 80
+
+// capacity is the number of pages that the cache may hold now. Unless it is configured, it
+// is a third of the arena, and shrinks to a small reserve as the counters need the space.
+func (t *Window) capacity() int {
+	if t.pagesMax > 0 {
+		return t.pagesMax
+	}
+	keys, _, limit := t.arena.Usage()
+	base := int64(pagesFor(DefaultEntriesMax))
+	share, reserve := max(limit/3, base), min(limit/8, base)
+	spare := limit*int64(t.fillPercent)/100 - keys
+	return int(max(reserve, min(share, spare, indexPagesMax)))
+}
+
+// room is the number of pages that the cache may add; it is negative above the capacity.
+func (t *Window) room() int {
+	capacity := t.capacity()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return capacity - t.live
+}
+
+// Trim returns pages to the arena: expired ones, at most once a second, and then the oldest
+// ones until the cache fits its capacity.
+func (t *Window) Trim(now uint64) {
+	if second := now / 1000; t.swept.Swap(second) != second {
+		t.sectionsMu.RLock()
+		sections := t.sections
+		t.sectionsMu.RUnlock()
+		for _, s := range sections {
+			s.sweep(now)
+		}
+	}
+	for excess := -t.room(); excess > 0 && t.evictPage(); {
+		excess--
+	}
+}
+
+func (t *Window) evictPage() bool {
+	defer t.arena.Guard().Enter().Exit()
+	mem := t.dropOldest(nil)
+	if mem != nil {
+		t.records.Give(mem)
+	}
+	return mem != nil
+}
+
+func (s *section) sweep(now uint64) {
+	defer s.t.arena.Guard().Enter().Exit()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refresh(0)
+	s.expire(now)
+	if s.index.live < len(s.index.slots)/16 {
+		s.index.resize(s.index.live, s.digestA)
+	}
+}
+
+// expireBatch bounds the pages that one call frees while it holds a section's lock.
+const expireBatch = 256
+
+// expire frees pages that are too old for every space.
+func (s *section) expire(now uint64) {
+	for range expireBatch {
+		p := s.oldest()
+		if p == nil || p.newest+s.t.longest() >= now {
+			return
+		}
+		s.t.records.Give(s.drop(p))
+	}
+}
+
+func (t *Window) noteEvicted(p *page) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.evictedUpTo[p.space] = max(t.evictedUpTo[p.space], p.newest)
+}
+
+// Retention returns the age of the youngest request ID that was evicted before its window
+// ended, and the length of that window. If there is none, both are Options.Window.
+func (t *Window) Retention(now uint64) (effective, configured time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	have, want := t.windowMS, t.windowMS
+	for space, at := range t.evictedUpTo {
+		if age := now - min(at, now); age < t.window(space) && (have == want || age < have) {
+			have, want = age, t.window(space)
+		}
+	}
+	return time.Duration(have) * time.Millisecond, time.Duration(want) * time.Millisecond
+}
+
+// SectionEntries is an upper bound of the number of request IDs in a section.
+func (t *Window) SectionEntries(no terms.Section) int {
+	defer t.arena.Guard().Enter().Exit()
+	pages, _ := t.records.Pages(no)
+	return len(pages) * pageEntries
+}

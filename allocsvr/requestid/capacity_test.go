@@ -1,0 +1,121 @@
+package requestid
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// sizedFixture has the default capacity in an arena of the given size.
+func sizedFixture(t *testing.T, bytes int64) *fixture {
+	a, err := arena.Open(arena.Options{BootID: "boot-1", Region: region.NewHeap("heap", 0), MaxBytes: bytes})
+	check(t, err)
+	f := &fixture{t: t, a: a, table: testTable(a, 0)}
+	check(t, a.Reset(testIdentity, testSections, testSpaces))
+	for no := range terms.Section(testSections) {
+		check(t, a.OpenSection(no, 1))
+	}
+	return f
+}
+
+// send makes n requests for a new key, one per millisecond from start.
+func (f *fixture) send(k terms.Key, n uint64) {
+	for i := range n {
+		f.want(k, reqID(i), 1, start+i, terms.Seq(i+1), false)
+	}
+}
+
+func TestDefaultCapacityCoversTheWindowAt8000RequestsASecond(t *testing.T) {
+	f := sizedFixture(t, arena.DefaultMaxBytes)
+	const partlyFilled = 1024 * 4 * pageEntries
+	if got, want := f.table.Stats().EntriesMax, 8000*int(DefaultWindow.Seconds())+partlyFilled; got < want {
+		t.Errorf("capacity %d, want at least %d", got, want)
+	}
+	if reserved := f.a.Stats().Reserved; reserved > 2<<20 {
+		t.Errorf("an empty cache reserves %d bytes", reserved)
+	}
+}
+
+func TestCacheYieldsToCountersAndReportsItsRetention(t *testing.T) {
+	const n, now = 20_000, start + 20_000
+	f := sizedFixture(t, 2<<20) // 256 pages
+	f.send(uid(0), n)
+	if effective, configured := f.table.Retention(now); effective != configured {
+		t.Fatalf("retention %v before any eviction", effective)
+	}
+	for block := range uint64(200) {
+		in := f.a.Guard().Enter()
+		_, err := f.a.Ensure(uid(block * terms.BlockSize))
+		in.Exit()
+		check(t, err)
+		f.table.Trim(now)
+	}
+	kept := uint64(f.table.Stats().Entries)
+	if kept < 31*pageEntries || kept > 32*pageEntries {
+		t.Errorf("%d request IDs remain, want the reserve of 32 pages", kept)
+	}
+	if effective, _ := f.table.Retention(now); effective != time.Duration(kept+1)*time.Millisecond {
+		t.Errorf("retention %v with the requests of %d ms", effective, kept)
+	}
+	f.want(uid(0), reqID(n-kept), 1, now, terms.Seq(n-kept+1), true)
+
+	f.table.Trim(now + 20*minute)
+	if effective, configured := f.table.Retention(now + 20*minute); effective != configured {
+		t.Errorf("retention %v a whole window after the last eviction", effective)
+	}
+	if keys, used, _ := f.a.Usage(); used != keys {
+		t.Errorf("%d expired pages were not freed", used-keys)
+	}
+}
+
+func TestEvictionSparesRecentRequestsOfAQuietSpace(t *testing.T) {
+	f := newFixture(t, 8*pageEntries)
+	quiet := terms.Key{Space: 2, Hi: 1}
+	for i := range uint64(5000) {
+		if n := i / 20; i%20 == 0 {
+			f.want(quiet, reqID(n), 1, start+i, terms.Seq(n+1), false)
+		}
+		f.want(uid(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
+		if effective, _ := f.table.Retention(start + i); effective < 4*pageEntries*time.Millisecond {
+			t.Fatalf("request %d: retention %v", i, effective)
+		}
+	}
+}
+
+func TestOversizedSectionExportsItsNewestRequests(t *testing.T) {
+	f := newFixture(t, 0)
+	f.send(uid(0), 5*pageEntries)
+	e, err := f.table.export(sectionOf(uid(0)), start+minute, 2*pageEntries)
+	check(t, err)
+	if len(e.Entries) != 2*pageEntries || e.Since != start+3*pageEntries || e.Entries[0].At != e.Since {
+		t.Fatalf("%d entries since %d", len(e.Entries), e.Since-start)
+	}
+}
+
+func TestLargeCacheIsIndexedAfterTheResume(t *testing.T) {
+	testenv.Slow(t)
+	const n = resumeEntries + 1000
+	f := newFixture(t, 0)
+	f.send(uid(0), n)
+	f.die()
+	if got := f.table.Stats().Entries; got != 0 {
+		t.Errorf("the resume waited for %d entries", got)
+	}
+	f.want(uid(0), reqID(0), 1, start+n, 1, true)
+	f.die()
+	f.table.Trim(start + n)
+	if got := f.table.Stats().Entries; got != n {
+		t.Errorf("%d entries, want %d", got, n)
+	}
+}
