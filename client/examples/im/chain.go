@@ -47,10 +47,12 @@ const (
 	Stray
 	// Missing: it was issued to a message, which is lost.
 	Missing
+	// Purged: it is below the start of the history that this device can read.
+	Purged
 )
 
 func (w Why) String() string {
-	return [...]string{Declared: "declared", Void: "void", Stray: "stray", Missing: "missing"}[w]
+	return [...]string{Declared: "declared", Void: "void", Stray: "stray", Missing: "missing", Purged: "purged"}[w]
 }
 
 // Blank is numbers without a message.
@@ -67,6 +69,14 @@ func (c *Chain) Top() int64 { return c.top }
 
 // Tell notes the last number of the conversation, as the service says.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
+
+// StartAfter marks every number up to floor that has no message yet as Purged.
+func (c *Chain) StartAfter(floor int64) {
+	c.Tell(floor)
+	for _, open := range c.Open() {
+		c.fill(open.cut(Span{1, floor}), Purged)
+	}
+}
 
 // Add takes a message, and tells whether it was not known.
 func (c *Chain) Add(m Message) (fresh bool) {

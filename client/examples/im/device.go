@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -164,28 +165,55 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 	return nil
 }
 
-// read takes in all that the store has after what is accounted for, and tells
-// whether numbers are open still.
+// read fetches the messages that the device lacks, and tells whether numbers are still open.
 func (d *Device) read(ctx context.Context, conv string, f *following) (open bool, err error) {
 	d.mu.Lock()
-	after := f.chain.done
+	last := max(f.chain.done, f.chain.top)
+	spans := slices.DeleteFunc(f.chain.Open(), func(s Span) bool { return s.From > last })
 	d.mu.Unlock()
-	for {
-		page, err := d.Store.Range(ctx, conv, after, pageMax)
+	for _, span := range append(spans, Span{last + 1, math.MaxInt64}) {
+		if err := d.readSpan(ctx, conv, f, span); err != nil {
+			return false, err
+		}
+	}
+	// The floor is read last, so that a purge during the reads is not mistaken for a loss.
+	if store, ok := d.Store.(PurgingStore); ok && d.Behind(conv) > 0 {
+		floor, err := store.Floor(ctx, conv)
 		if err != nil {
 			return false, err
+		}
+		d.StartAfter(conv, floor)
+	}
+	return d.Behind(conv) > 0, nil
+}
+
+func (d *Device) readSpan(ctx context.Context, conv string, f *following, span Span) error {
+	for span.Len() > 0 {
+		limit := int(min(span.Len(), pageMax))
+		page, err := d.Store.Range(ctx, conv, span.From-1, limit)
+		if err != nil {
+			return err
 		}
 		d.mu.Lock()
 		for _, m := range page {
 			d.add(f, m)
-			after = m.Seq
+			span.From = m.Seq + 1
 		}
-		open = len(f.chain.Open()) > 0
 		d.mu.Unlock()
-		if len(page) < pageMax {
-			return open, nil
+		if len(page) < limit {
+			break
 		}
 	}
+	return nil
+}
+
+// StartAfter makes the device neither read nor miss the messages up to floor, such as
+// those from before a member joined. With a PurgingStore it skips purged history by itself.
+func (d *Device) StartAfter(conv string, floor int64) {
+	f := d.conv(conv)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f.chain.StartAfter(floor)
 }
 
 // Follow keeps conversations up to date until the context ends: the numbers are

@@ -21,7 +21,8 @@
 //	           the first message after it carries the Hole, and Gaps has it
 //	under way  its sender has it and has not stored the message yet: the draft
 //	           is among the store's pending ones
-//	void       its message was found to be stored under another number
+//	void       its message was abandoned, or found to be stored under another number
+//	purged     it is at or below the store's floor (PurgingStore, Device.StartAfter)
 //	stray      an earlier attempt took it, its answer was lost, and so was the
 //	           window that would have given it again: the message, stored under
 //	           another number, says where it may be

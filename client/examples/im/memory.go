@@ -3,6 +3,7 @@ package im
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,10 +17,11 @@ type Memory struct {
 	// Now is the time; nil is time.Now.
 	Now func() time.Time
 
-	mu    sync.Mutex
-	convs map[string][]Message // ascending
-	ids   map[ID]Message
-	begun map[ID]pending
+	mu     sync.Mutex
+	convs  map[string][]Message // ascending
+	ids    map[ID]Message
+	begun  map[ID]pending
+	floors map[string]int64
 }
 
 type pending struct {
@@ -27,11 +29,11 @@ type pending struct {
 	draft Draft
 }
 
-var _ Store = (*Memory)(nil)
+var _ PurgingStore = (*Memory)(nil)
 
 // NewMemory makes an empty one.
 func NewMemory() *Memory {
-	return &Memory{convs: map[string][]Message{}, ids: map[ID]Message{}, begun: map[ID]pending{}}
+	return &Memory{convs: map[string][]Message{}, ids: map[ID]Message{}, begun: map[ID]pending{}, floors: map[string]int64{}}
 }
 
 // Begin implements Store.
@@ -47,7 +49,7 @@ func (s *Memory) Begin(_ context.Context, d Draft) (Begun, error) {
 		if s.Now != nil {
 			now = s.Now
 		}
-		p = pending{Begun: Begun{At: now()}, draft: d}
+		p = pending{Begun: Begun{At: now(), Last: s.floors[d.Conv]}, draft: d}
 		if all := s.convs[d.Conv]; len(all) > 0 {
 			p.Last = all[len(all)-1].Seq
 		}
@@ -74,7 +76,7 @@ func (s *Memory) Put(_ context.Context, m Message) (Message, error) {
 	}
 	delete(s.begun, m.ID)
 	if known {
-		m.Void, m.From, m.Body = true, "", ""
+		m = m.voided()
 	} else {
 		if s.Lose != nil && s.Lose(m) {
 			return m, nil
@@ -106,4 +108,20 @@ func (s *Memory) Pending(_ context.Context, conv string) ([]Draft, error) {
 		}
 	}
 	return all, nil
+}
+
+// Purge deletes the messages of a conversation up to a number that has been issued.
+func (s *Memory) Purge(conv string, upto int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.floors[conv] = max(s.floors[conv], upto)
+	s.convs[conv] = slices.DeleteFunc(s.convs[conv], func(m Message) bool { return m.Seq <= upto })
+	maps.DeleteFunc(s.ids, func(_ ID, m Message) bool { return m.Conv == conv && m.Seq <= upto })
+}
+
+// Floor implements PurgingStore.
+func (s *Memory) Floor(_ context.Context, conv string) (int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.floors[conv], nil
 }

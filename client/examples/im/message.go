@@ -34,6 +34,11 @@ type Message struct {
 	Void bool
 }
 
+func (m Message) voided() Message {
+	m.Void, m.From, m.Body = true, "", ""
+	return m
+}
+
 // Span is the numbers From … To, inclusive.
 type Span struct{ From, To int64 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -44,36 +45,79 @@ const (
 // failures until the context ends or what failed cannot be mended by trying; then
 // the draft stays pending, and Send or Resume may take it up again, here or in
 // another process, also after this one has died.
+//
+// A draft that the store answers with ErrRejected is abandoned, and the error is ErrAbandoned.
 func (s *Sender) Send(ctx context.Context, d Draft) (Message, error) {
+	return s.finish(ctx, d, s.attempt)
+}
+
+// ErrAbandoned reports a draft that was given up. To send its text after all, use a new ID.
+var ErrAbandoned = errors.New("abandoned")
+
+// Abandon gives up a draft that Send could not finish. It stores a void message under the
+// draft's number, so that readers neither wait for it nor report a loss. If the draft
+// turns out to be stored, it stays, and the result is not Void.
+func (s *Sender) Abandon(ctx context.Context, d Draft) (Message, error) {
+	return s.finish(ctx, d, func(ctx context.Context, d Draft) (Message, error) {
+		m, stored, err := s.begin(ctx, d)
+		if err != nil || stored {
+			return m, err
+		}
+		return s.Store.Put(ctx, m.voided())
+	})
+}
+
+// finish validates a draft and repeats a step until it succeeds.
+func (s *Sender) finish(ctx context.Context, d Draft, step func(context.Context, Draft) (Message, error)) (m Message, err error) {
 	if d.ID == (ID{}) {
 		return Message{}, errors.New("a message without an id cannot be sent again: give it a UUID on the device that wrote it")
 	}
 	if len(d.Conv) == 0 || len(d.Conv) > convBytesMax || !utf8.ValidString(d.Conv) {
 		return Message{}, fmt.Errorf("conversation %q: want a name of 1 to %d bytes in UTF-8", d.Conv, convBytesMax)
 	}
-	var m Message
-	err := again(ctx, func() error {
-		begun, err := s.Store.Begin(ctx, d)
-		if err != nil {
-			return err
-		}
-		if begun.Stored != nil {
-			m = *begun.Stored
-			return nil
-		}
-		if m, err = s.number(ctx, d, begun); err != nil {
-			return err
-		}
-		m, err = s.Store.Put(ctx, m)
-		return err
-	})
-	if err != nil {
-		return Message{}, fmt.Errorf("message %s of conversation %q: %w", d.ID, d.Conv, err)
+	if err := again(ctx, func() error { m, err = step(ctx, d); return err }); err != nil {
+		return Message{}, d.failed(err)
 	}
-	if s.Push != nil {
+	return m, nil
+}
+
+func (d Draft) failed(err error) error {
+	return fmt.Errorf("message %s of conversation %q: %w", d.ID, d.Conv, err)
+}
+
+// attempt tries once to number, store and push a draft.
+func (s *Sender) attempt(ctx context.Context, d Draft) (Message, error) {
+	m, stored, err := s.begin(ctx, d)
+	abandoned := ErrAbandoned
+	if err == nil && !stored {
+		void := m.voided()
+		if m, err = s.Store.Put(ctx, m); errors.Is(err, ErrRejected) {
+			abandoned = fmt.Errorf("%w: %w", ErrAbandoned, err)
+			m, err = s.Store.Put(ctx, void)
+		}
+	}
+	switch {
+	case err != nil:
+		return Message{}, err
+	case m.Void:
+		return Message{}, abandoned
+	case s.Push != nil:
 		s.Push(m)
 	}
 	return m, nil
+}
+
+// begin records a draft and numbers it, unless its message is already stored.
+func (s *Sender) begin(ctx context.Context, d Draft) (m Message, stored bool, err error) {
+	begun, err := s.Store.Begin(ctx, d)
+	if err != nil {
+		return Message{}, false, err
+	}
+	if begun.Stored != nil {
+		return *begun.Stored, true, nil
+	}
+	m, err = s.number(ctx, d, begun)
+	return m, false, err
 }
 
 // number gives a draft its number. The id makes that repeatable: within the window
@@ -98,18 +142,36 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 }
 
 // Resume finishes the drafts of processes that died. Nobody else may be sending
-// them. It tries all, and answers the first failure.
+// them. It tries them in rounds, so that one that keeps failing does not hold up the rest.
 func (s *Sender) Resume(ctx context.Context) error {
 	drafts, err := s.Store.Pending(ctx, "")
 	if err != nil {
 		return err
 	}
-	for _, d := range drafts {
-		if _, e := s.Send(ctx, d); err == nil {
-			err = e
-		}
-	}
-	return err
+	var failures error
+	err = again(ctx, func() (retry error) {
+		drafts = slices.DeleteFunc(drafts, func(d Draft) bool {
+			_, err := s.attempt(ctx, d)
+			switch {
+			case err == nil:
+			case permanent(err):
+				failures = errors.Join(failures, d.failed(err))
+			default:
+				retry = d.failed(err)
+				return false
+			}
+			return true
+		})
+		return retry
+	})
+	return errors.Join(failures, err)
+}
+
+// permanent reports whether retrying cannot help.
+func permanent(err error) bool {
+	var taken *TakenError
+	return errors.As(err, &taken) || errors.Is(err, ErrAbandoned) || errors.Is(err, ErrRejected) ||
+		errors.Is(err, client.ErrInvalidArgument) || errors.Is(err, client.ErrExhausted) || errors.Is(err, client.ErrUnauthorized)
 }
 
 // again repeats what fails until the context ends, unless that is of no use.
@@ -117,9 +179,7 @@ func again(ctx context.Context, try func() error) error {
 	pause := againFirst
 	for {
 		err := try()
-		var taken *TakenError
-		if err == nil || errors.As(err, &taken) || errors.Is(err, client.ErrInvalidArgument) ||
-			errors.Is(err, client.ErrExhausted) || errors.Is(err, client.ErrUnauthorized) {
+		if err == nil || permanent(err) {
 			return err
 		}
 		t := time.NewTimer(pause)

@@ -2,6 +2,7 @@ package im
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -16,7 +17,8 @@ type Store interface {
 	// Put stores a message under its number and ends its draft, both or neither.
 	// If its id is stored already under another number, Put stores a void message
 	// under this one. It answers the message that is stored under the id. It may be
-	// repeated. Another id under this number is a *TakenError.
+	// repeated. Another id under this number is a *TakenError. A message that can
+	// never be stored is ErrRejected; a void one must be accepted in its place.
 	Put(ctx context.Context, m Message) (Message, error)
 	// Range reads at most limit messages with numbers above after, ascending.
 	Range(ctx context.Context, conv string, after int64, limit int) ([]Message, error)
@@ -24,6 +26,17 @@ type Store interface {
 	// did not end. What Put has stored before is seen by a Range after.
 	Pending(ctx context.Context, conv string) ([]Draft, error)
 }
+
+// PurgingStore is a Store that deletes old messages.
+type PurgingStore interface {
+	Store
+	// Floor returns the number up to which a conversation was purged, or 0. It must be
+	// raised before the messages are deleted, or in the same transaction.
+	Floor(ctx context.Context, conv string) (int64, error)
+}
+
+// ErrRejected is wrapped by an error of Store.Put that no retry can fix, such as for an oversized body.
+var ErrRejected = errors.New("the store rejects this message")
 
 // Begun is how a draft stands.
 type Begun struct {
