@@ -66,6 +66,7 @@ linters:
           files:
             - "**/internal/**/*.go"
             - "!**/cmd/internal/**/*.go"
+            - "!**/cmd/seqchaos/internal/**/*.go"
             - "!**/cmd/seqctl/internal/**/*.go"
             - "!**/storesvr/**/*.go"
             - "!**/node/internal/**/*.go"

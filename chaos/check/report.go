@@ -105,6 +105,10 @@ type Report struct {
 	Unproven int `json:"unproven"`
 	// Violations holds the first ones found, by key.
 	Violations []Violation `json:"violations,omitempty"`
+	// Incomplete is set by seqchaos if nothing was violated but a requested fault was not injected.
+	Incomplete bool `json:"incomplete"`
+	// Simulation is the simulated part of a seqchaos run.
+	Simulation *history.Simulation `json:"simulation,omitempty"`
 }
 
 // Has says whether a violation of this kind was kept.

@@ -22,7 +22,7 @@ type kind struct {
 	strike func(*run, string) error
 	// sets: it takes several Sets.
 	sets bool
-	// skip is why it cannot be done here; empty if it can.
+	// skip is why it cannot be done to a plain Cluster; empty if it can.
 	skip string
 }
 
@@ -36,9 +36,11 @@ var kinds = []kind{
 	{name: "drain", planned: true, target: anAlloc, strike: drain},
 	{name: "restart-alloc", planned: true, target: anAlloc, strike: restart},
 	{name: "restart-store", planned: true, target: aStore, strike: restart},
-	{name: "partition", skip: "needs network namespaces, which this program does not set up yet"},
-	{name: "clock", skip: "needs a clock of its own for each process, which this program does not set up yet"},
-	{name: "disk-full", skip: "needs a file system of its own for each node, which this program does not set up yet"},
+	{name: "partition", losses: 1, target: allocOrLeader, strike: partition, skip: needsMachines},
+	{name: "power-loss", losses: 1, target: anAlloc, strike: powerLoss, skip: needsMachines},
+	{name: "power-loss-leader", losses: 1, target: anAllocAndItsLeader, strike: powerLoss, skip: needsMachines},
+	{name: "clock", skip: "runs only in the simulator"},
+	{name: "disk-full", target: aWritingStore, strike: diskFull, skip: needsMachines},
 	{name: "migrate", planned: true, sets: true, target: theHalf, strike: migrate},
 }
 

@@ -16,7 +16,7 @@ import (
 
 // Config of a run.
 type Config struct {
-	// Names of the faults to draw from; each must be one that Plan allows.
+	// Names of the faults to draw from; each must be one that Plan allows; see also NeedsMachines.
 	Names []string
 	Seed  uint64
 	// Calm is how long the cluster is left alone between two faults; 0 means 2 s.
@@ -38,6 +38,9 @@ type run struct {
 	rng          *rand.Rand
 	// half is the number of the Set that has the half of the keys which is moved about.
 	half int
+	// machines is c, if it implements that.
+	machines   Machines
+	partitions int
 }
 
 // Run injects faults until the context is done, and returns with all of them
@@ -49,10 +52,12 @@ func Run(ctx context.Context, cfg Config, c Cluster, rec *history.Recorder) erro
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	if _, skipped, err := Plan(cfg.Names, len(c.Sets())); err != nil || len(skipped) > 0 {
+	machines, _ := c.(Machines)
+	plain := slices.DeleteFunc(slices.Clone(cfg.Names), func(name string) bool { return machines != nil && NeedsMachines(name) })
+	if _, skipped, err := Plan(plain, len(c.Sets())); err != nil || len(skipped) > 0 {
 		return errors.Join(err, fmt.Errorf("faults that cannot be injected: %v", skipped))
 	}
-	r := &run{running: ctx, c: c, rec: rec, rng: rand.New(rand.NewPCG(cfg.Seed, 1))}
+	r := &run{running: ctx, c: c, machines: machines, rec: rec, rng: rand.New(rand.NewPCG(cfg.Seed, 1))}
 	var bag []string
 	for done := 0; len(cfg.Names) > 0 && (cfg.Count == 0 || done < cfg.Count); done++ {
 		if !notify.Pause(ctx, cfg.Calm) {

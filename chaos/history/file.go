@@ -18,10 +18,11 @@ const Version = 1
 const lineBytesMax = 1 << 20
 
 type header struct {
-	History int      `json:"history"`
-	Seed    uint64   `json:"seed"`
-	Step    int64    `json:"step,omitempty"`
-	Skipped []string `json:"skipped,omitempty"`
+	History    int         `json:"history"`
+	Seed       uint64      `json:"seed"`
+	Step       int64       `json:"step,omitempty"`
+	Skipped    []string    `json:"skipped,omitempty"`
+	Simulation *Simulation `json:"simulation,omitempty"`
 }
 
 type trailer struct {
@@ -43,7 +44,7 @@ func (h *History) Write(w io.Writer) error {
 	b := bufio.NewWriterSize(w, 1<<16)
 	enc := json.NewEncoder(b)
 	enc.SetEscapeHTML(false)
-	if err := enc.Encode(header{History: Version, Seed: h.Seed, Step: h.Step, Skipped: h.Skipped}); err != nil {
+	if err := enc.Encode(header{History: Version, Seed: h.Seed, Step: h.Step, Skipped: h.Skipped, Simulation: h.Simulation}); err != nil {
 		return err
 	}
 	for i := range h.Ops {
@@ -177,7 +178,7 @@ func (r *reader) takeHeader(b []byte) string {
 	if hd.History != Version {
 		return fmt.Sprintf("format version %d: this program reads version %d", hd.History, Version)
 	}
-	r.h = &History{Seed: hd.Seed, Step: hd.Step, Skipped: hd.Skipped}
+	r.h = &History{Seed: hd.Seed, Step: hd.Step, Skipped: hd.Skipped, Simulation: hd.Simulation}
 	return ""
 }
 

@@ -151,6 +151,17 @@ type History struct {
 	Ops     []Op
 	Faults  []Fault
 	Ledger  []Gap
+	// Simulation is the part of the run that took place in the simulator, if any.
+	Simulation *Simulation
+}
+
+// Simulation is the result of a simulated run, which checks its own operations.
+type Simulation struct {
+	Faults     map[string]int `json:"faults"`
+	Operations int            `json:"operations"`
+	Violations []string       `json:"violations,omitempty"`
+	// Log is the file with the events that led to a violation.
+	Log string `json:"log,omitempty"`
 }
 
 func (k Kind) String() string    { return text(kindText[:], k) }

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -34,7 +35,7 @@ func checkCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%w: pass a file that a run of seqchaos has written", err)
 			}
-			r := check.Check(h, check.Options{Step: step})
+			r := judge(h, check.Options{Step: step})
 			if err := show(cmd.OutOrStdout(), r, output); err != nil {
 				return err
 			}
@@ -44,6 +45,19 @@ func checkCommand() *cobra.Command {
 	c.Flags().Int64Var(&step, "step", 0, "maximum numbers that a key may skip per failure (default: from the history)")
 	outputFlag(c, &output)
 	return c
+}
+
+// judge checks a history. A run succeeds only if every requested fault was injected.
+func judge(h *history.History, o check.Options) *check.Report {
+	r := check.Check(h, o)
+	if r.Simulation = h.Simulation; r.Simulation != nil {
+		maps.Copy(r.Faults, r.Simulation.Faults)
+		r.OK = r.OK && len(r.Simulation.Violations) == 0
+	}
+	if r.OK && len(r.Skipped) > 0 {
+		r.OK, r.Incomplete = false, true
+	}
+	return r
 }
 
 func outputFlag(c *cobra.Command, output *string) {
@@ -77,6 +91,14 @@ func verdict(w io.Writer, r *check.Report) error {
 	for _, v := range r.Violations {
 		fmt.Fprintln(w, v)
 	}
+	if r.Simulation != nil {
+		for _, v := range r.Simulation.Violations {
+			fmt.Fprintf(w, "simulator: %s (events: %s)\n", v, r.Simulation.Log)
+		}
+	}
+	for _, s := range r.Skipped {
+		fmt.Fprintln(w, "not injected:", s)
+	}
 	return cli.Silent(cli.ExitFailed)
 }
 
@@ -94,6 +116,9 @@ func table(w io.Writer, r *check.Report) error {
 	for _, s := range r.Skipped {
 		row("skipped", s)
 	}
+	if s := r.Simulation; s != nil {
+		row("simulator", fmt.Sprintf("%d operations, %d violations", s.Operations, len(s.Violations)))
+	}
 	row("duplicates (G1)", r.Duplicates)
 	row("order violations (G2)", r.OrderViolations)
 	row("undeclared gaps (G3)", r.UndeclaredGaps)
@@ -102,7 +127,9 @@ func table(w io.Writer, r *check.Report) error {
 	row("outages (G5)", r.Outages)
 	row("malformed answers (G7)", r.MalformedAnswers)
 	verdict := "the guarantees hold"
-	if !r.OK {
+	if r.Incomplete {
+		verdict = "INCOMPLETE: not every requested fault was injected"
+	} else if !r.OK {
 		verdict = "VIOLATED"
 	}
 	_, err := fmt.Fprintln(w, verdict)

@@ -50,6 +50,9 @@ func drive(c *cobra.Command) {
   seqchaos check ./chaos-report/history.jsonl`
 	c.Args = cobra.NoArgs
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if f.sets > 1 && !c.Flags().Changed("faults") {
+			f.faults = append(f.faults, "migrate")
+		}
 		if err := f.check(); err != nil {
 			return err
 		}
@@ -63,11 +66,11 @@ func drive(c *cobra.Command) {
 	fs.IntVar(&f.clients, "clients", 8, "number of clients")
 	fs.IntVar(&f.keys, "keys", 200, "number of keys, half uids, half conversations")
 	fs.Float64Var(&f.rate, "rate", 100, "calls per second of each client; 0 for as many as it can")
-	fs.StringSliceVar(&f.faults, "faults", []string{"kill-alloc", "pause-alloc", "kill-leader", "partition", "clock", "disk-full", "migrate"}, fmt.Sprintf("faults to draw from: %v", faults.Names()))
+	fs.StringSliceVar(&f.faults, "faults", []string{"kill-alloc", "lose-alloc", "pause-alloc", "kill-leader", "partition", "clock", "disk-full"}, fmt.Sprintf("faults to inject, each at least once: %v; with several Sets the default includes migrate", faults.Names()))
 	fs.StringToStringVar(&f.limits, "limit", nil, "longest time that a key may go unserved around a fault, e.g. lose-alloc=2.5s")
 	fs.Uint64Var(&f.seed, "seed", 0, "seed of faults and load (default: a random one)")
 	fs.DurationVar(&f.leaseTTL, "lease-ttl", lease.DefaultTTL, "lease of the AllocSvrs")
-	fs.StringVar(&f.report, "report", "", "directory for history and logs (default: a temporary one, kept when the guarantees do not hold)")
+	fs.StringVar(&f.report, "report", "", "directory for history and logs (default: a temporary one, kept unless the run succeeds)")
 	fs.StringVar(&f.bin, "bin", "", "directory of storesvr and allocsvr (default: where seqchaos is, else they are built)")
 	fs.StringVar(&f.logLevel, "log-level", "info", "minimum level logged to stderr: debug, info, warn, error")
 	outputFlag(c, &f.output)
@@ -92,7 +95,7 @@ func (f *runFlags) check() (err error) {
 	case f.rate < 0:
 		return cli.Usagef("--rate %v: want 0 or more", f.rate)
 	}
-	if f.can, f.skipped, err = faults.Plan(f.faults, f.sets); err != nil {
+	if err = f.plan(); err != nil {
 		return cli.Usagef("--faults: %w", err)
 	}
 	f.unserved = map[string]time.Duration{}
@@ -112,8 +115,18 @@ func (f *runFlags) run(c *cobra.Command) (err error) {
 	if err != nil {
 		return cli.Usagef("--log-level: %w", err)
 	}
+	if os.Getenv(stageEnv) == stageSimulator {
+		f.simulate()
+	}
 	ctx, _, release := cli.Signals(c.Context())
 	defer release()
+	if os.Getenv(stageEnv) == stageSandbox {
+		h, err := f.play(ctx, f.report, true, log)
+		if err != nil {
+			return err
+		}
+		return h.Save(filepath.Join(f.report, historyFile))
+	}
 	dir, keep := f.report, true
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "seqchaos-"); err != nil {
@@ -126,22 +139,24 @@ func (f *runFlags) run(c *cobra.Command) (err error) {
 	if _, err := os.Stat(filepath.Join(dir, "cluster")); err == nil {
 		return fmt.Errorf("%s holds an earlier run: remove it, or name another directory with --report", dir)
 	}
-	log.Info("chaos begins", zap.Uint64("seed", f.seed), zap.Strings("faults", f.can), zap.Strings("skipped", f.skipped))
-	h, err := f.play(ctx, dir, log)
+	log.Info("chaos begins", zap.Uint64("seed", f.seed), zap.Strings("faults", f.faults), zap.Strings("skipped", f.skipped))
+	h, err := f.inject(ctx, dir, log)
 	if err != nil {
 		return fmt.Errorf("%w: logs are in %s", err, dir)
 	}
-	r := check.Check(h, check.Options{Limits: f.unserved})
+	r := judge(h, check.Options{Limits: f.unserved})
 	keep = keep || !r.OK
 	if keep {
-		err = errors.Join(h.Save(filepath.Join(dir, "history.jsonl")), saveReport(r, filepath.Join(dir, "report.json")))
+		err = errors.Join(h.Save(filepath.Join(dir, historyFile)), saveReport(r, filepath.Join(dir, "report.json")))
 	} else {
 		err = os.RemoveAll(dir)
 	}
 	if err = errors.Join(err, show(c.OutOrStdout(), r, f.output)); err != nil {
 		return err
 	}
-	if !r.OK {
+	if r.Incomplete {
+		log.Warn("the run is incomplete", zap.String("report", dir))
+	} else if !r.OK {
 		log.Error("the guarantees do not hold", zap.String("report", dir))
 	}
 	return verdict(c.ErrOrStderr(), r)
@@ -156,14 +171,8 @@ func saveReport(r *check.Report, path string) error {
 }
 
 // play runs the cluster, the clients and the faults, and gives what the clients saw.
-func (f *runFlags) play(ctx context.Context, dir string, log *zap.Logger) (*history.History, error) {
-	bin, err := f.programs(ctx, dir)
-	if err != nil {
-		return nil, err
-	}
-	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{
-		Bin: bin, Dir: filepath.Join(dir, "cluster"), Sets: f.sets, Stores: f.stores, Allocs: f.allocs, LeaseTTL: f.leaseTTL,
-	})
+func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *zap.Logger) (*history.History, error) {
+	p, nodes, err := f.start(ctx, dir, sandboxed)
 	if err != nil {
 		return nil, fmt.Errorf("the cluster did not start: %w", err)
 	}
@@ -183,8 +192,10 @@ func (f *runFlags) play(ctx context.Context, dir string, log *zap.Logger) (*hist
 	}()
 	fctx, cancel := context.WithTimeout(ctx, f.duration)
 	defer cancel()
-	err = faults.Run(fctx, faults.Config{Names: f.can, Seed: f.seed, Logger: log}, faults.Processes(p, f.leaseTTL, f.half()...), rec)
-	<-fctx.Done() // also when there was no fault to inject
+	err = faults.Run(fctx, faults.Config{Names: f.can, Seed: f.seed, Logger: log}, nodes, rec)
+	if err == nil {
+		<-fctx.Done() // also when there was no fault to inject
+	}
 	stop()
 	if err = errors.Join(err, <-loaded); err != nil {
 		return nil, err
@@ -194,9 +205,7 @@ func (f *runFlags) play(ctx context.Context, dir string, log *zap.Logger) (*hist
 	if err := load.Finish(ectx, rec, f.keyNames(), targets[0]); err != nil {
 		return nil, fmt.Errorf("the service did not come back: %w", err)
 	}
-	h := rec.History()
-	h.Seed, h.Skipped = f.seed, f.skipped
-	return h, nil
+	return rec.History(), nil
 }
 
 // programs finds the servers' binaries, or builds them.

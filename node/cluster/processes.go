@@ -38,6 +38,8 @@ type ProcessOptions struct {
 	Settings func(node string) map[string]string
 	// Wrap changes the command of a node, to run it in a network namespace, say.
 	Wrap func(node string, argv []string) []string
+	// Host prepares the machine of a new node and returns its IPv4 address. Default: loopback.
+	Host func(*Process) (string, error)
 }
 
 // readyTimeout bounds the start of a node.
@@ -173,11 +175,11 @@ func ofSet(ms []*Process, set string) (of []*Process) {
 }
 
 func (p *Processes) newStore(id, set string) (*Process, error) {
-	addrs, err := freeAddrs(3)
+	m := p.newProcess("storesvr", id)
+	addrs, err := p.addrsFor(m)
 	if err != nil {
 		return nil, err
 	}
-	m := p.newProcess("storesvr", id)
 	m.Set = set
 	m.RPCAddr, m.RaftAddr, m.HTTPAddr = addrs[0], addrs[1], addrs[2]
 	s := m.settings
@@ -194,11 +196,11 @@ func (p *Processes) newStore(id, set string) (*Process, error) {
 }
 
 func (p *Processes) newAlloc(id, set string) (*Process, error) {
-	addrs, err := freeAddrs(3)
+	m := p.newProcess("allocsvr", id)
+	addrs, err := p.addrsFor(m)
 	if err != nil {
 		return nil, err
 	}
-	m := p.newProcess("allocsvr", id)
 	m.Set = set
 	m.RPCAddr, m.HTTPAddr = addrs[0], addrs[1]
 	m.ArenaPath = filepath.Join(p.arenas, id)
@@ -212,6 +214,19 @@ func (p *Processes) newAlloc(id, set string) (*Process, error) {
 	s["stores"] = "[" + strings.Join(addrsOf(p.StoresOf(set)), ", ") + "]"
 	p.Allocs = append(p.Allocs, m)
 	return m, nil
+}
+
+// addrsFor chooses the three addresses that a node listens on.
+func (p *Processes) addrsFor(m *Process) ([]string, error) {
+	addrs, err := freeAddrs(3)
+	if err != nil || p.opts.Host == nil {
+		return addrs, err
+	}
+	host, err := p.opts.Host(m)
+	for i, addr := range addrs {
+		addrs[i] = host + addr[strings.LastIndex(addr, ":"):]
+	}
+	return addrs, err
 }
 
 func putIf[T comparable](s map[string]string, key string, v T) {

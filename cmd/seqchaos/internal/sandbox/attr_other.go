@@ -1,0 +1,11 @@
+//go:build !linux
+
+package sandbox
+
+import (
+	"errors"
+	"syscall"
+)
+
+// Attr fails: only Linux has namespaces.
+func Attr() (*syscall.SysProcAttr, error) { return nil, errors.New("needs Linux") }

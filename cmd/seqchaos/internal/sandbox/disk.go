@@ -1,0 +1,36 @@
+package sandbox
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+const diskMB = 256
+
+// MountDisk mounts a small file system in memory at dir.
+func MountDisk(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return run([]string{"mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm,mode=700", diskMB), "tmpfs", dir})
+}
+
+// FillDisk uses up the free space of a file system that MountDisk created.
+func FillDisk(dir string) (free func() error, err error) {
+	file, err := os.Create(filepath.Join(dir, "filler"))
+	if err != nil {
+		return nil, err
+	}
+	free = func() error { return errors.Join(file.Close(), os.Remove(file.Name())) }
+	block := make([]byte, 1<<20)
+	for i := 0; i <= diskMB && err == nil; i++ {
+		_, err = file.Write(block)
+	}
+	if !errors.Is(err, syscall.ENOSPC) {
+		return nil, errors.Join(fmt.Errorf("%s did not fill up", dir), err, free())
+	}
+	return free, nil
+}

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/chaos/faults"
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// machines implements faults.Machines for a cluster in a sandbox.
+type machines struct {
+	faults.Cluster
+	*sandbox.Network
+	processes *cluster.Processes
+	coldKeys  int
+}
+
+var _ faults.Machines = (*machines)(nil)
+
+// start starts the cluster; sandboxed gives each node a network namespace.
+func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*cluster.Processes, faults.Cluster, error) {
+	o := cluster.ProcessOptions{
+		Bin: f.bin, Dir: filepath.Join(dir, "cluster"), Sets: f.sets, Stores: f.stores, Allocs: f.allocs, LeaseTTL: f.leaseTTL,
+	}
+	if !sandboxed {
+		p, err := cluster.StartProcesses(ctx, o)
+		return p, faults.Processes(p, f.leaseTTL, f.half()...), err
+	}
+	network, err := sandbox.NewNetwork()
+	if err != nil {
+		return nil, nil, err
+	}
+	o.Wrap = network.Wrap
+	o.Host = func(p *cluster.Process) (string, error) {
+		if p.Program == "storesvr" && slices.Contains(f.can, "disk-full") {
+			if err := sandbox.MountDisk(p.DataDir); err != nil {
+				return "", err
+			}
+		}
+		return network.Add(p.ID, filepath.Dir(p.DataDir))
+	}
+	p, err := cluster.StartProcesses(ctx, o)
+	return p, &machines{Cluster: faults.Processes(p, f.leaseTTL, f.half()...), Network: network, processes: p}, err
+}
+
+// NodesOf implements faults.Machines.
+func (m *machines) NodesOf(set string) (stores, allocs []string) {
+	for _, p := range m.processes.StoresOf(set) {
+		stores = append(stores, p.ID)
+	}
+	for _, p := range m.processes.AllocsOf(set) {
+		allocs = append(allocs, p.ID)
+	}
+	return stores, allocs
+}
+
+// FillDisk implements faults.Machines.
+func (m *machines) FillDisk(ctx context.Context, node string) (func() error, error) {
+	store := m.processes.Stores[slices.Index(m.Stores(), node)]
+	before, err := os.Stat(store.LogPath)
+	if err != nil {
+		return nil, err
+	}
+	free, err := sandbox.FillDisk(store.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.writeUntilFull(ctx, store.LogPath, before.Size()); err != nil {
+		return nil, errors.Join(err, free())
+	}
+	return free, nil
+}
+
+// writeUntilFull allocates for new keys until a store logs a failed write. The regular
+// load writes too little to use up the space that the store has preallocated.
+func (m *machines) writeUntilFull(ctx context.Context, logPath string, offset int64) error {
+	c, err := client.Dial(ctx, m.processes.Addrs())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	keys := make([]client.Request, 1000)
+	for notify.Pause(ctx, 20*time.Millisecond) {
+		log, err := os.ReadFile(logPath)
+		if err != nil || bytes.Contains(log[offset:], []byte("the disk is full")) {
+			return err
+		}
+		for i := range keys {
+			m.coldKeys++
+			keys[i] = client.Request{Key: client.Name("conv", fmt.Sprintf("disk-full-%d", m.coldKeys)), N: 1}
+		}
+		call, cancel := context.WithTimeout(ctx, time.Second)
+		_, _ = c.AllocMany(call, keys) // expected to fail when the leader's disk is full
+		cancel()
+	}
+	return errors.New("the store never reported a full disk")
+}

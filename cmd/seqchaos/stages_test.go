@@ -1,0 +1,71 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/chaos/check"
+	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestFaultThatCannotBeInjectedMakesTheRunIncomplete(t *testing.T) {
+	t.Setenv("PATH", "")
+	for _, fault := range []string{"partition", "disk-full", "migrate"} {
+		dir := t.TempDir()
+		for _, args := range [][]string{
+			{"--faults", fault, "--report", dir, "--log-level", "error"},
+			{"check", filepath.Join(dir, historyFile)},
+		} {
+			code, out, errs := run(append(args, "--output", "table")...)
+			if code != 1 || !strings.Contains(out, "INCOMPLETE") || !strings.Contains(errs, fault) {
+				t.Errorf("%v: exit %d\n%s\n%s", args, code, out, errs)
+			}
+		}
+	}
+}
+
+func TestViolationInTheSimulatorFailsTheCheck(t *testing.T) {
+	path := filepath.Join(t.TempDir(), historyFile)
+	h := history.History{Skipped: []string{"migrate: one Set"}, Simulation: &history.Simulation{Violations: []string{"7 was issued twice"}}}
+	if err := h.Save(path); err != nil {
+		t.Fatal(err)
+	}
+	if code, out, errs := run("check", path, "--output", "table"); code != 1 || !strings.Contains(out, "VIOLATED") || !strings.Contains(errs, "issued twice") {
+		t.Errorf("exit %d\n%s\n%s", code, out, errs)
+	}
+}
+
+func TestFaultsAreInjected(t *testing.T) {
+	testenv.Long(t)
+	if err := sandbox.Probe(); err != nil {
+		t.Skip(err)
+	}
+	bin := t.TempDir()
+	if err := cluster.BuildPrograms(t.Context(), bin, "seqchaos", "storesvr", "allocsvr"); err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		fault, duration string
+		injected        bool
+	}{
+		{"partition", "4s", true}, {"disk-full", "4s", true}, {"power-loss-leader", "4s", true}, {"clock", "1s", true}, {"drain", "1s", false},
+	} {
+		t.Run(tc.fault, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, "--seed=1", "--rate=20", "--report", t.TempDir())
+			cmd.Stderr = os.Stderr
+			out, err := cmd.Output()
+			var r check.Report
+			if json.Unmarshal(out, &r) != nil || (err == nil) != tc.injected || r.Incomplete == tc.injected || (r.Faults[tc.fault] > 0) != tc.injected {
+				t.Errorf("%v: %s", err, out)
+			}
+		})
+	}
+}
