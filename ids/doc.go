@@ -14,7 +14,7 @@
 //
 //	kind       what a number stands for                             counters
 //	Snowflake  a worker number, for one minute of the ids' time     some a minute
-//	Sessions   the same, of 16                                      up to 16 a minute
+//	Sessions   the same, of 16, or a lane of one                    up to 24 a minute
 //	TimeSlots  an n, for each second of one minute of message time  some a minute and node
 //	Segments   the id itself                                        one
 //

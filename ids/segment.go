@@ -17,6 +17,8 @@ type Segments struct {
 	counter Counter
 	current atomic.Pointer[segment]
 	claims  *claims
+	// floor is the largest argument of StartAbove.
+	floor atomic.Int64
 }
 
 // segment is the range first … first+size−1.
@@ -40,13 +42,49 @@ const (
 
 // NewSegments makes a generator.
 func NewSegments(c Counter, name string) (*Segments, error) {
-	key, err := counterKey(name, "segment")
+	key, err := SegmentKey(name)
 	if err != nil {
 		return nil, err
 	}
 	g := &Segments{key: key, counter: c, claims: newClaims()}
 	g.current.Store(&segment{})
 	return g, nil
+}
+
+// SegmentKey returns the key of the counter behind the segment IDs of a name.
+func SegmentKey(name string) (string, error) { return counterKey(name, "segment") }
+
+// AdvancingCounter is a Counter that Segments.StartAbove can raise.
+type AdvancingCounter interface {
+	Counter
+	// Advance makes every later number of the key greater than to. It never lowers a counter.
+	Advance(ctx context.Context, key string, to uint64) error
+}
+
+// SegmentFloorMax bounds StartAbove, so that a mistake cannot exhaust the counter.
+const SegmentFloorMax = 1 << 62
+
+// StartAbove makes all later IDs of this generator, and of new ones with its name, greater
+// than floor, such as the largest ID of existing rows. Other running generators use up
+// their ranges unless they call it too. It can be repeated at every start.
+func (g *Segments) StartAbove(ctx context.Context, floor int64) error {
+	counter, ok := g.counter.(AdvancingCounter)
+	switch {
+	case floor < 0 || floor > SegmentFloorMax:
+		return fmt.Errorf("%w floor %d for segment IDs: want 0 to 2^62", ErrInvalid, floor)
+	case floor <= g.floor.Load():
+		return nil
+	case !ok:
+		return fmt.Errorf("%w counter: %T is not an AdvancingCounter", ErrInvalid, g.counter)
+	}
+	if err := counter.Advance(ctx, g.key, uint64(floor)); err != nil {
+		return fmt.Errorf("counter %s: %w", g.key, err)
+	}
+	for {
+		if old := g.floor.Load(); old >= floor || g.floor.CompareAndSwap(old, floor) {
+			return nil
+		}
+	}
 }
 
 // Next makes an id, from 1 on. It waits only when a range ends before the next one has come.
@@ -58,7 +96,10 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 			g.claims.begin(s.first, g.fetch(s))
 		}
 		if i <= s.size {
-			return s.first + i - 1, nil
+			if id := s.first + i - 1; id > g.floor.Load() {
+				return id, nil
+			}
+			continue
 		}
 		if s.next.Load() == nil {
 			if err := g.claims.await(ctx, s.first, g.fetch(s)); err != nil {

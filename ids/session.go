@@ -124,11 +124,12 @@ func ConversationOf(name string) uint32 {
 }
 
 // Sessions makes session ids. The format has 16 worker numbers, so that 16 processes
-// can make ids of one name in a minute, with 256 a millisecond each.
+// can make ids of one name in a minute, with 256 a millisecond each. With a SharingCounter,
+// as from package counter, up to 472 processes divide those among themselves.
 type Sessions struct{ line timeline }
 
 // NewSessions makes a generator. Each start of a process takes one of the minute's 16
-// worker numbers.
+// worker numbers, or part of one.
 func NewSessions(c Counter, name string) (*Sessions, error) {
 	key, err := counterKey(name, "session")
 	if err != nil {
@@ -136,7 +137,7 @@ func NewSessions(c Counter, name string) (*Sessions, error) {
 	}
 	return &Sessions{timeline{
 		clock: newClock(), unit: int64(time.Millisecond),
-		ticks: 1 << 42, sequenceBits: 8,
+		ticks: 1 << 42, sequenceBits: 8, lanes: sessionLanes,
 		workers: pool{counter: c, key: key, size: 16, part: 1},
 		claims:  newClaims(),
 	}}, nil

@@ -66,6 +66,9 @@ func (l Layout) Parse(id int64) (Parts, error) {
 // minute, from the cluster. Its ids ascend, also when its clock is set back; those of
 // several processes are in order of time as far as their clocks agree. In a burst above the
 // layout's rate ids run ahead of the clock, by 0.1 s at most.
+//
+// Each tick starts at a random sequence number, so that id % n is uniform at low rates too.
+// If the clock jumps forward by over five minutes and is corrected, IDs return to the present.
 type Snowflake struct {
 	layout Layout
 	line   timeline
@@ -84,7 +87,7 @@ func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	workers := uint32(1) << l.WorkerBits
 	return &Snowflake{layout: l, line: timeline{
 		clock: newClock(), epoch: l.Epoch.UnixNano(), unit: int64(l.Unit),
-		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits,
+		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits, scatter: 1<<l.SequenceBits - 1,
 		workers: pool{counter: c, key: key, size: workers, part: max(1, workers/16)},
 		claims:  newClaims(),
 	}}, nil

@@ -30,7 +30,8 @@ func TestASnowflakeHasItsTimeWorkerAndSequence(t *testing.T) {
 		c := newCluster()
 		for worker := range uint32(3) {
 			g := flakes(t, c, Twitter)
-			for sequence := range uint32(5) {
+			first := uint32(must[int64](t)(g.Next(t.Context())) & 4095)
+			for sequence := first + 1; sequence < 4096; sequence++ {
 				id := must[int64](t)(g.Next(t.Context()))
 				want := (time.Now().UnixMilli()-1288834974657)<<22 | int64(worker)<<12 | int64(sequence)
 				p := must[Parts](t)(Twitter.Parse(id))

@@ -21,18 +21,28 @@ type timeline struct {
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
+	// lanes is how many processes may share each worker; nil for one.
+	lanes []uint32
+	// scatter masks the random sequence number with which each tick starts.
+	scatter int64
 
+	cursor atomic.Pointer[cursor]
+	claims *claims
+}
+
+// cursor is a timeline's position. After a clock correction a new one takes over, which
+// repeats nothing because it claims its own workers.
+type cursor struct {
 	// last is the last tick << sequenceBits | sequence that was given. It only grows.
 	last atomic.Int64
 	// minute is the one that ids are made in; nil before the first.
 	minute atomic.Pointer[ownedMinute]
-	claims *claims
 }
 
 // ownedMinute is a minute of ticks [from, to) in which a worker number is ours, for good.
 type ownedMinute struct {
 	number, from, to int64
-	worker           uint32
+	lane
 	// next is claimed once a tick has reached ahead, for which renewed is set.
 	ahead   int64
 	renewed atomic.Bool
@@ -53,63 +63,94 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 		if now < 0 {
 			return moment{}, l.outOfReach(now)
 		}
-		last := l.last.Load()
-		next := max(last+1, now<<l.sequenceBits)
+		c := l.cursor.Load()
+		if c == nil {
+			l.cursor.CompareAndSwap(nil, &cursor{})
+			continue
+		}
+		last := c.last.Load()
+		next := last + 1
+		if start := now << l.sequenceBits; last < start {
+			next = start | rand.Int64()&l.scatter
+		}
 		tick := next >> l.sequenceBits
 		if ahead := (tick - now) * l.unit; ahead > int64(runAhead) && tick > now+1 {
 			if err := ctx.Err(); err != nil {
 				return moment{}, err
 			}
-			pause(ctx, time.Duration(ahead)-runAhead/2)
+			if !l.rewind(c, tick) {
+				pause(ctx, min(time.Duration(ahead)-runAhead/2, rewindMin))
+			}
 			continue
 		}
-		m := l.minute.Load()
+		m := c.minute.Load()
 		if m == nil || tick >= m.to {
-			if err := l.enter(ctx, m, tick); err != nil {
+			if err := l.enter(ctx, c, m, tick); err != nil {
 				return moment{}, err
 			}
 			continue
 		}
 		// Again if others were faster, and perhaps in a later minute already.
-		if tick < m.from || !l.last.CompareAndSwap(last, next) {
+		if tick < m.from {
+			l.rewind(c, m.from)
+			continue
+		}
+		start := tick << l.sequenceBits
+		if next = max(next, start+m.first); next > start+m.last {
+			c.last.CompareAndSwap(last, start+1<<l.sequenceBits-1) // the rest of the tick belongs to other lanes
+			continue
+		}
+		if !c.last.CompareAndSwap(last, next) {
 			continue
 		}
 		if tick >= m.ahead && !m.renewed.Load() && m.renewed.CompareAndSwap(false, true) {
-			l.claims.begin(m.number+1, l.claim(m, m.number+1))
+			l.claims.begin(m.number+1, l.claim(c, m, m.number+1))
 		}
 		return moment{tick, m.worker, uint32(next & (1<<l.sequenceBits - 1))}, nil
 	}
 }
 
+// rewindMin is further ahead of the clock than any burst can take a cursor.
+const rewindMin = 3 * time.Second
+
+// rewind replaces a cursor that a clock correction has left at a future tick.
+func (l *timeline) rewind(c *cursor, tick int64) bool {
+	if tick-l.now() <= int64(rewindMin)/l.unit {
+		return false
+	}
+	l.cursor.CompareAndSwap(c, &cursor{})
+	return true
+}
+
 // enter goes on from a minute to that of a tick, which it claims if that was not done ahead.
-func (l *timeline) enter(ctx context.Context, from *ownedMinute, tick int64) error {
+func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick int64) error {
 	if tick >= l.ticks {
 		return l.outOfReach(tick)
 	}
 	number := tick / l.perMinute()
 	if from != nil {
 		if next := from.next.Load(); next != nil && next.number == number {
-			l.minute.CompareAndSwap(from, next)
+			c.minute.CompareAndSwap(from, next)
 			return nil
 		}
 	}
-	if err := l.claims.await(ctx, number, l.claim(from, number)); err != nil {
+	if err := l.claims.await(ctx, number, l.claim(c, from, number)); err != nil {
 		return fmt.Errorf("no worker number for the minute of %s: %w", l.time(tick), err)
 	}
 	if from == nil {
 		return nil
 	}
 	if next := from.next.Load(); next != nil {
-		l.minute.CompareAndSwap(from, next)
+		c.minute.CompareAndSwap(from, next)
 	}
 	return nil
 }
 
 // claim gets a worker number for a minute and has it follow another minute, or be the first.
-func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) error {
+func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
-		follows := &l.minute
+		follows := &c.minute
 		if from != nil {
 			follows = &from.next
 		}
@@ -120,15 +161,14 @@ func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) 
 		workers := l.workers
 		workers.key += "/" + strconv.FormatInt(number, 10)
 		workers.opens = l.time(m.from).Add(-claimLead)
-		// Every minute starts at the first counter: pool.withheld relies on that.
-		worker, _, err := workers.take(ctx, new(uint32), 1)
+		claimed, err := l.takeLane(ctx, workers)
 		if errors.Is(err, ErrUsedUp) {
 			return fmt.Errorf("all %d are %w: have fewer processes start in a minute, or share a generator", workers.size, err)
 		}
 		if err != nil {
 			return err
 		}
-		m.worker = worker
+		m.lane = claimed
 		// Some time in the second quarter, so that processes do not all ask at once; but
 		// not in a process's first second, which may be its last one, too.
 		m.ahead = max(m.from+l.perMinute()/4+rand.Int64N(l.perMinute()/4+1), l.now()+l.perMinute()/60)
@@ -138,6 +178,10 @@ func (l *timeline) claim(from *ownedMinute, number int64) func(context.Context) 
 }
 
 func (l *timeline) outOfReach(tick int64) error {
+	wall, _ := l.clock.read()
+	if actual := (wall - l.epoch) / l.unit; actual >= 0 && actual < l.ticks && tick-actual > int64(rewindMin)/l.unit {
+		return fmt.Errorf("%w: the clock was ahead when this generator started, which is still at %s: restart the process", ErrOutOfReach, l.time(tick))
+	}
 	return fmt.Errorf("%w: the clock says %s, and these ids cover times from %s to %s: set the clock, or use another layout and name",
 		ErrOutOfReach, l.time(tick), l.time(0), l.time(l.ticks-1))
 }

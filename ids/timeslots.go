@@ -163,7 +163,7 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 }
 
 // errSlotsReused: the clock was set back by days, and the slots are those of later days now.
-var errSlotsReused = fmt.Errorf("%w: its slots went to a later time: check the clock", ErrOutOfReach)
+var errSlotsReused = fmt.Errorf("%w: its slots went to a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {
 	return fmt.Errorf("no time-slot id for the second %s: %w", time.Unix(second-slotZone, 0).UTC().Format(time.RFC3339), err)

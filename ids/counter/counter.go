@@ -19,8 +19,30 @@ type counter struct {
 }
 
 func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	return c.alloc(ctx, key, n)
+}
+
+// sharedRequest must never change: all processes send it, and deduplication gives them one answer.
+var sharedRequest = [16]byte([]byte("ids/shared-claim"))
+
+// AllocShared implements ids.SharingCounter.
+func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
+	return c.alloc(ctx, key, 1, client.WithRequestID(sharedRequest))
+}
+
+// Advance implements ids.AdvancingCounter. It tries seeding first, which the allocate role may do.
+func (c counter) Advance(ctx context.Context, key string, to uint64) error {
+	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
+	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})
+	if err == nil && seeded[0].Current < target.To {
+		_, err = c.client.Advance(ctx, target.Key, target.To)
+	}
+	return err
+}
+
+func (c counter) alloc(ctx context.Context, key string, n uint32, opts ...client.CallOption) (uint64, error) {
 	for {
-		r, err := c.client.AllocN(ctx, client.Name(c.space, key), int64(n))
+		r, err := c.client.AllocN(ctx, client.Name(c.space, key), int64(n), opts...)
 		// Numbers whose answer was lost are nobody's, so others do as well.
 		if errors.Is(err, client.ErrUnknownResult) && ctx.Err() == nil {
 			continue

@@ -105,3 +105,30 @@ func ExampleOf() {
 	id, err := orders.Next(ctx)
 	_, _ = id, err
 }
+
+func TestFiftySessionGeneratorsStartAtOnce(t *testing.T) {
+	cl, err := client.Dial(t.Context(), cluster.StartFor(t, cluster.Options{}).Addrs())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	var seen sync.Map
+	var wg sync.WaitGroup
+	for range 50 {
+		g, err := ids.NewSessions(counter.Of(cl, "conv"), "fleet")
+		if err != nil {
+			t.Fatal(err)
+		}
+		wg.Go(func() {
+			defer g.Close()
+			for range 200 {
+				id, err := g.Next(t.Context(), 0, 1)
+				if _, repeated := seen.LoadOrStore(id, true); repeated || err != nil {
+					t.Errorf("%s: repeated %v, %v", id, repeated, err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+}

@@ -1,6 +1,8 @@
 package httpapi_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -33,6 +35,10 @@ func TestIDsAreMadeAndReadOverHTTP(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ method, path, body string }{
+		{"POST", "snowflake", `{"above":5}`},
+		{"POST", "segment", `{"above":-1}`},
+		{"POST", "segment", `{"above":9223372036854775807}`},
+		{"POST", "segment", `{"name":"` + strings.Repeat("x", 65) + `"}`},
 		{"POST", "ulid", `{}`},
 		{"POST", "snowflake", `{"count":0}`},
 		{"POST", "uuid4", `{"count":10001}`},
@@ -47,5 +53,37 @@ func TestIDsAreMadeAndReadOverHTTP(t *testing.T) {
 		if a.status != 400 || a.body["kind"] != "invalid_argument" || a.body["may_have_allocated"] != false {
 			t.Errorf("%s %s %s: %d %v", c.method, c.path, c.body, a.status, a.body)
 		}
+	}
+}
+
+func TestNamedGeneratorsAndSegmentFloors(t *testing.T) {
+	_, at := start(t)
+	next := func(kind, body string) any {
+		made := call(t, "POST", at+"/v1/ids/"+kind, body)
+		if made.status != 200 {
+			t.Fatalf("%s: %v", body, made.body)
+		}
+		return made.body["ids"].([]any)[0].(map[string]any)["id"]
+	}
+	for _, c := range []struct{ body, want string }{
+		{`{}`, "1"},
+		{`{"name":"orders"}`, "1"},
+		{`{"name":"orders","above":5000000}`, "5000001"},
+		{`{"name":"orders","above":5000000}`, "5000002"},
+		{`{"name":"orders"}`, "5000003"},
+		{`{"name":"users","above":"70"}`, "71"},
+		{`{}`, "2"},
+	} {
+		if got := next("segment", c.body); got != c.want {
+			t.Errorf("%s: %v, want %s", c.body, got, c.want)
+		}
+	}
+	// One name more than a node keeps, so that the first is evicted and started again.
+	first := next("timeslot", `{"name":"0"}`)
+	for i := range 16 {
+		next("timeslot", fmt.Sprintf(`{"name":"%d"}`, i+1))
+	}
+	if next("timeslot", `{"name":"0"}`) == first {
+		t.Errorf("%v was repeated", first)
 	}
 }

@@ -36,11 +36,24 @@ type Generator struct {
 type Message struct {
 	time         time.Time
 	conversation uint32
+	above        int64
+}
+
+// Above asks for IDs greater than floor, which only segments support. 0 asks for nothing.
+func (m Message) Above(k Kind, floor uint64) (Message, error) {
+	switch {
+	case floor > 0 && k.Name != "segment":
+		return m, fmt.Errorf("above is %w for %s IDs: only segments can start above a number", ids.ErrInvalid, k.Name)
+	case floor > ids.SegmentFloorMax:
+		return m, fmt.Errorf("above %d is %w: want at most 2^62", floor, ids.ErrInvalid)
+	}
+	m.above = int64(floor)
+	return m, nil
 }
 
 // MessageOf reads a message's time, which is now if empty.
 func MessageOf(at, conversation string) (Message, error) {
-	m := Message{time.Now(), ids.ConversationOf(conversation)}
+	m := Message{time: time.Now(), conversation: ids.ConversationOf(conversation)}
 	if at != "" {
 		var err error
 		if m.time, err = time.Parse(time.RFC3339, at); err != nil {
@@ -109,7 +122,12 @@ func startSegment(_ context.Context, c ids.Counter, name string) (*Generator, er
 	if err != nil {
 		return nil, err
 	}
-	return &Generator{func(ctx context.Context, _ Message) (string, error) { return number(g.Next(ctx)) }, g.Close}, nil
+	return &Generator{func(ctx context.Context, m Message) (string, error) {
+		if err := g.StartAbove(ctx, m.above); err != nil {
+			return "", err
+		}
+		return number(g.Next(ctx))
+	}, g.Close}, nil
 }
 
 func parseSegment(text string) (*seqpb.Id, error) {

@@ -10,10 +10,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
-	"github.com/seqsvr/seqsvr/ids/counter"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -29,7 +27,7 @@ const (
 )
 
 // Service makes and reads ids for callers of a node. It has one generator for each
-// kind and space, from the first call for it on.
+// kind, space and name, from the first call for it on.
 type Service struct {
 	client func(context.Context) (*client.Client, error)
 	// starting has a token while a generator is started: that may ask the cluster.
@@ -37,16 +35,15 @@ type Service struct {
 
 	mu sync.Mutex
 	// generators is nil once closed.
-	generators map[place]*Generator
+	generators map[place]*running
+	uses       uint64
 }
-
-type place struct{ kind, space string }
 
 var _ seqpb.Ids = (*Service)(nil)
 
 // NewService counts with the client that dial gives, which outlives the service.
 func NewService(dial func(context.Context) (*client.Client, error)) *Service {
-	return &Service{client: dial, starting: make(chan struct{}, 1), generators: map[place]*Generator{}}
+	return &Service{client: dial, starting: make(chan struct{}, 1), generators: map[place]*running{}}
 }
 
 // Close ends what the generators do in the background.
@@ -70,6 +67,9 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 		return nil, coded(fmt.Errorf("%w count %d: want 1 to %d", ids.ErrInvalid, q.Count, CountMax))
 	}
 	message, err := MessageOf(q.Time, q.Conversation)
+	if err == nil {
+		message, err = message.Above(kind, q.Above)
+	}
 	if err != nil {
 		return nil, coded(err)
 	}
@@ -78,13 +78,22 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	g, err := s.generator(ctx, kind, cmp.Or(q.Space, DefaultSpace))
+	at := place{kind.Name, cmp.Or(q.Space, DefaultSpace), cmp.Or(q.Name, DefaultName)}
+	g, err := s.generator(ctx, kind, at)
 	if err != nil {
 		return nil, coded(err)
+	}
+	if err := s.mayStartAbove(ctx, at, message.above); err != nil {
+		return nil, err
 	}
 	reply := &seqpb.NewIdsReply{Ids: make([]*seqpb.Id, q.Count)}
 	for i := range reply.Ids {
 		text, err := g.Next(ctx, message)
+		if errors.Is(err, ids.ErrClosed) { // evicted during this call
+			if g, err = s.generator(ctx, kind, at); err == nil {
+				text, err = g.Next(ctx, message)
+			}
+		}
 		if err != nil {
 			return nil, coded(err)
 		}
@@ -93,6 +102,34 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 		}
 	}
 	return reply, nil
+}
+
+// mayStartAbove applies the roles of Advance, since generators count with the node's own
+// rights: a caller that may not raise counters may only seed an unused one.
+func (s *Service) mayStartAbove(ctx context.Context, at place, floor int64) error {
+	if floor == 0 {
+		return nil
+	}
+	denied := access.LoginOf(ctx).May(access.RaiseRule)
+	if denied == nil {
+		return nil
+	}
+	key, err := ids.SegmentKey(at.name)
+	if err != nil {
+		return coded(err)
+	}
+	c, err := s.client(ctx)
+	if err != nil {
+		return coded(err)
+	}
+	seeded, err := c.AdvanceMany(ctx, []client.Target{{Key: client.Name(at.space, key), To: floor, IfNone: true}})
+	if err != nil {
+		return coded(err)
+	}
+	if seeded[0].Current < floor {
+		return denied
+	}
+	return nil
 }
 
 // Parse implements seqpb.Ids.
@@ -106,55 +143,6 @@ func (s *Service) Parse(_ context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, 
 		return nil, coded(err)
 	}
 	return id, nil
-}
-
-func (s *Service) generator(ctx context.Context, kind Kind, space string) (*Generator, error) {
-	if kind.Local {
-		return kind.Start(ctx, nil, "")
-	}
-	at := place{kind.Name, space}
-	if g, err := s.started(at); g != nil || err != nil {
-		return g, err
-	}
-	select {
-	case s.starting <- struct{}{}:
-		defer func() { <-s.starting }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if g, err := s.started(at); g != nil || err != nil {
-		return g, err
-	}
-	c, err := s.client(ctx)
-	if err != nil {
-		return nil, err
-	}
-	// Only spaces that there are: that bounds the generators.
-	if sp, ok := c.Routes().Space(space); !ok || sp.Kind != terms.KindName {
-		return nil, fmt.Errorf("%w space %.40q: the counters of ids need a space of names that the cluster has", ids.ErrInvalid, space)
-	}
-	g, err := kind.Start(ctx, counter.Of(c, space), DefaultName)
-	if err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.generators == nil {
-		g.Close()
-		return nil, ids.ErrClosed
-	}
-	s.generators[at] = g
-	return g, nil
-}
-
-// started is nil if no generator is.
-func (s *Service) started(at place) (*Generator, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.generators == nil {
-		return nil, ids.ErrClosed
-	}
-	return s.generators[at], nil
 }
 
 // coded takes an unknown result of a counter for a failure: what was lost is nobody's id.

@@ -24,7 +24,10 @@ func IDCommand(a *app.App) *cobra.Command {
 	}, idNewCommand(a), idParseCommand(a))
 }
 
-type idFlags struct{ name, message, conversation string }
+type idFlags struct {
+	name, message, conversation string
+	above                       uint64
+}
 
 func idNewCommand(a *app.App) *cobra.Command {
 	n := app.Count(1)
@@ -40,6 +43,7 @@ up a worker number, so generate many IDs in one run.`,
 		Example: `  seqctl id new snowflake
   seqctl id new session --conversation si_1001_1002 --output json
   seqctl id new timeslot --time 2026-09-15T10:00:00+08:00 -n 100
+  seqctl id new segment --name orders --above 5000000
   seqctl id new uuid7`,
 		Args:      oneIDKind,
 		ValidArgs: idkinds.Names(),
@@ -58,6 +62,7 @@ up a worker number, so generate many IDs in one run.`,
 	c.Flags().StringVar(&f.name, "name", idkinds.DefaultName, "generator name; IDs are unique only within one name")
 	c.Flags().StringVar(&f.message, "time", "", "time of the message for timeslot, like 2026-09-15T10:00:00+08:00 (now if empty)")
 	c.Flags().StringVar(&f.conversation, "conversation", "", "conversation of the message for session")
+	c.Flags().Uint64Var(&f.above, "above", 0, "for segment: start above this number, such as the largest existing ID")
 	return c
 }
 
@@ -78,6 +83,9 @@ func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n in
 	message, err := idkinds.MessageOf(f.message, f.conversation)
 	if err != nil {
 		return cli.Usagef("--time: %w", err)
+	}
+	if message, err = message.Above(kind, f.above); err != nil {
+		return cli.Usage(err)
 	}
 	// The time-out is that of the cluster's answers, not of all ids together.
 	starting, cancel := context.WithTimeout(ctx, a.Timeout)

@@ -23,6 +23,12 @@ type NewIdsRequest struct {
 
 	// Conversation of the message for session.
 	Conversation string `protobuf:"bytes,5,opt,name=conversation" json:"conversation,omitempty"`
+
+	// Name of the generator, up to 64 bytes; empty: default.
+	Name string `protobuf:"bytes,6,opt,name=name" json:"name,omitempty"`
+
+	// For segment: the IDs are greater than this, at most 2^62. The counter is raised if necessary.
+	Above uint64 `protobuf:"varint,7,opt,name=above" json:"above,omitempty"`
 }
 
 func (x *NewIdsRequest) Reset() { *x = NewIdsRequest{} }
@@ -64,6 +70,20 @@ func (x *NewIdsRequest) GetConversation() string {
 		return x.Conversation
 	}
 	return ""
+}
+
+func (x *NewIdsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NewIdsRequest) GetAbove() uint64 {
+	if x != nil {
+		return x.Above
+	}
+	return 0
 }
 
 type NewIdsReply struct {

@@ -1,0 +1,75 @@
+package ids
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+)
+
+// SharingCounter is a Counter that can give one number to a group of callers. With it,
+// more than 16 processes can generate session IDs of one name.
+type SharingCounter interface {
+	Counter
+	// AllocShared returns a number of the key that Alloc never returns. All callers should get
+	// the same one for some minutes; a new one costs capacity, but not uniqueness.
+	AllocShared(ctx context.Context, key string) (uint64, error)
+}
+
+// A lane is the part of a worker's sequence numbers that belongs to one process.
+type lane struct {
+	worker      uint32
+	first, last int64
+}
+
+// sessionLanes is how many processes share each worker of session IDs. The first processes
+// get whole workers. Both halves are alike, because a restore withholds the lower one.
+var sessionLanes = []uint32{
+	1, 1, 1, 1, 8, 32, 64, 128,
+	1, 1, 1, 1, 8, 32, 64, 128,
+}
+
+// takeLane claims a whole worker or, if the timeline and the counter allow it, part of one.
+func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
+	sequences := int64(1) << l.sequenceBits
+	counter, ok := workers.counter.(SharingCounter)
+	if !ok || l.lanes == nil {
+		// Every minute starts at the first counter: pool.withheld relies on that.
+		worker, _, err := workers.take(ctx, new(uint32), 1)
+		return lane{worker, 0, sequences - 1}, err
+	}
+	for worker, lanes := range l.lanes {
+		i, err := workers.join(ctx, counter, uint32(worker), lanes)
+		if !errors.Is(err, ErrUsedUp) {
+			width := sequences / int64(lanes)
+			return lane{uint32(worker), int64(i) * width, int64(i+1)*width - 1}, err
+		}
+	}
+	return lane{}, ErrUsedUp
+}
+
+// join claims one of a worker's lanes, in a pool with one counter per worker. The processes
+// that share a worker win its counter as a group, so one that does not know lanes finds it taken.
+func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
+	key := p.key + "/" + strconv.Itoa(int(worker))
+	var number uint64
+	if lanes == 1 {
+		number, err = counter.Alloc(ctx, key, 1)
+	} else {
+		number, err = counter.AllocShared(ctx, key)
+	}
+	if err == nil {
+		number, err = p.aboveFloor(ctx, key, worker, number, 1)
+	}
+	switch {
+	case err != nil:
+		return 0, fmt.Errorf("counter %s: %w", key, err)
+	case number != 1:
+		return 0, ErrUsedUp
+	case lanes == 1:
+		return 0, nil
+	}
+	p.key, p.size, p.part = key+"/lanes", lanes, lanes
+	i, _, err = p.take(ctx, new(uint32), 1)
+	return i, err
+}

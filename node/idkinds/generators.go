@@ -1,0 +1,102 @@
+package idkinds
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/ids"
+	"github.com/seqsvr/seqsvr/ids/counter"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Callers choose the names, so a node keeps only the most recently used generators of each
+// kind. One for time slots takes 7 MB.
+const (
+	namedMax          = 1024
+	namedTimeSlotsMax = 16
+)
+
+type place struct{ kind, space, name string }
+
+// running is a generator and the value of Service.uses at its last use.
+type running struct {
+	*Generator
+	used uint64
+}
+
+// evict closes the least recently used generator of a kind if there are too many. The caller holds s.mu.
+func (s *Service) evict(kind string) {
+	room := namedMax
+	if kind == "timeslot" {
+		room = namedTimeSlotsMax
+	}
+	var oldest place
+	for at, g := range s.generators {
+		if at.kind != kind || at.name == DefaultName {
+			continue
+		}
+		if room--; oldest == (place{}) || g.used < s.generators[oldest].used {
+			oldest = at
+		}
+	}
+	if room < 0 {
+		s.generators[oldest].Close()
+		delete(s.generators, oldest)
+	}
+}
+
+func (s *Service) generator(ctx context.Context, kind Kind, at place) (*Generator, error) {
+	if kind.Local {
+		return kind.Start(ctx, nil, "")
+	}
+	if g, err := s.started(at); g != nil || err != nil {
+		return g, err
+	}
+	select {
+	case s.starting <- struct{}{}:
+		defer func() { <-s.starting }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if g, err := s.started(at); g != nil || err != nil {
+		return g, err
+	}
+	c, err := s.client(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// Only spaces that there are: that bounds the generators.
+	if sp, ok := c.Routes().Space(at.space); !ok || sp.Kind != terms.KindName {
+		return nil, fmt.Errorf("%w space %.40q: the counters of ids need a space of names that the cluster has", ids.ErrInvalid, at.space)
+	}
+	g, err := kind.Start(ctx, counter.Of(c, at.space), at.name)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.generators == nil {
+		g.Close()
+		return nil, ids.ErrClosed
+	}
+	s.uses++
+	s.generators[at] = &running{g, s.uses}
+	s.evict(at.kind)
+	return g, nil
+}
+
+// started is nil if no generator is.
+func (s *Service) started(at place) (*Generator, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.generators == nil {
+		return nil, ids.ErrClosed
+	}
+	g := s.generators[at]
+	if g == nil {
+		return nil, nil
+	}
+	s.uses++
+	g.used = s.uses
+	return g.Generator, nil
+}
