@@ -86,6 +86,35 @@ func TestAStoppedNodeLeavesItsRequestIDsToTheOthers(t *testing.T) {
 	})
 }
 
+func TestStopLeavesRequestIDsBehindRatherThanTimeOut(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
+		r.store.Assign("a1")
+		settle()
+		// Enough keys and request IDs for each of the 8 sections to move alone, in 2 s.
+		for block := range uint64(64) {
+			q := &seqpb.AllocRequest{Space: "uid"}
+			for i := range uint64(terms.BlockSize) {
+				q.Uids, q.RequestIds = append(q.Uids, block*terms.BlockSize+i), append(q.RequestIds, rid(1)[:])
+			}
+			if rep, err := a.Alloc(context.Background(), q); err != nil || len(rep.Failures) > 0 {
+				t.Fatal(rep, err)
+			}
+		}
+		r.peers.SetDelay(2 * time.Second)
+		if err := a.Stop(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		settle()
+		for block := range uint64(64) {
+			b.wantNext(t, uid(block*terms.BlockSize), 2)
+		}
+		if taken := b.Stats().WindowsTaken; taken != 4 {
+			t.Errorf("%d caches arrived, want the 4 that there was time for", taken)
+		}
+	})
+}
+
 func TestAHoleIsDeclaredAgainByTheNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

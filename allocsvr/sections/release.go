@@ -64,6 +64,8 @@ type release struct {
 	held []terms.Key
 	// warm: its next owner was told which keys to raise.
 	warm bool
+	// hurried: its request IDs are discarded; see tooLateFor.
+	hurried bool
 	// doubt: a return was refused as impossible.
 	doubt atomic.Bool
 	// abandoned is for Bugs.ReopenClosing.
@@ -77,7 +79,9 @@ func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next 
 		n, keys, requests := 0, 0, 0
 		for n < len(secs) && n < groupSections {
 			keys += int(k.t.cfg.Arena.SectionKeys(secs[n]))
-			requests += k.t.cfg.Window.SectionEntries(secs[n])
+			if !k.tooLateFor(secs[n]) {
+				requests += k.t.cfg.Window.SectionEntries(secs[n])
+			}
 			if n > 0 && (keys > groupKeys || requests > groupRequests) {
 				break
 			}
@@ -109,7 +113,12 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 		rel.ops, rel.held = len(items), heldOf(items)
 		k.outstanding += rel.ops
 		k.log.Debug("section closed", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("keys", rel.ops-1))
-		if to := next[no]; k.goesAlong(rel, to) {
+		if k.tooLateFor(no) {
+			k.t.cfg.Count.WindowsUnsent.Add(1)
+			k.log.Warn("deduplication cache not transferred: stop_timeout is running out", zap.Uint32("section", uint32(no)))
+			rel.hurried = true
+		}
+		if to := next[no]; !rel.hurried && k.goesAlong(rel, to) {
 			rel.warm = rel.ops > 1
 			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() {
 				// The queue refuses only when it is closed, and the process with it.
@@ -122,6 +131,13 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	if len(along) > 0 {
 		k.carrier.Carry(along)
 	}
+}
+
+// tooLateFor reports whether a stopping node is behind schedule and must leave a section's
+// large deduplication cache behind. Missing the timeout would lose it too, and leave gaps.
+func (k *manager) tooLateFor(no terms.Section) bool {
+	by := k.t.by.Load()
+	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
 // closeSection closes the section in the arena and all its keys, and lists their hand-backs and the release.
@@ -178,7 +194,9 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	}
 	log.Debug("section released", zap.Int("keys", rel.ops-1))
 	k.t.cfg.Count.Released.Add(1)
-	k.keep(rel)
+	if !rel.hurried {
+		k.keep(rel)
+	}
 	k.forget(rel.sec, rel.epoch)
 }
 

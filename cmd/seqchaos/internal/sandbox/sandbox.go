@@ -5,6 +5,7 @@ package sandbox
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -34,7 +35,8 @@ func Probe() error {
 	cmd := exec.Command("sh", "-ec", "ip link add name br0 type bridge; ip link add type veth; mount -t tmpfs tmpfs /dev/shm")
 	cmd.SysProcAttr = attr
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot create namespaces; run as root or allow user namespaces: %w %s", err, bytes.TrimSpace(out))
+		cause := cmp.Or(string(bytes.TrimSpace(out)), err.Error())
+		return fmt.Errorf("needs root or unprivileged user namespaces (%s)", cause)
 	}
 	return nil
 }
