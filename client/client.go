@@ -46,6 +46,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 		opt(&o)
 	}
 	if o.transport == nil {
+		o.frames.dialer = o.relayDialer(servers)
 		o.transport = o.frames
 	}
 	if err := o.validate(); err != nil {

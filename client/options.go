@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/relay"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -24,6 +25,7 @@ const (
 )
 
 type options struct {
+	relay     RelayMode
 	transport Transport // nil: frames
 	frames    framesTransport
 	cluster   string
@@ -220,6 +222,7 @@ type NotSent = status.NotSent
 
 // framesTransport is the default.
 type framesTransport struct {
+	dialer *relay.Dialer
 	// secure puts TLS on a new connection to an address; nil: there is none. Programs
 	// without it so do not carry TLS.
 	secure func(c net.Conn, addr string) (net.Conn, error)
@@ -228,7 +231,7 @@ type framesTransport struct {
 }
 
 func (t framesTransport) Dial(addr string) (Conn, error) {
-	c, err := frames.Dial(addr, t.secure)
+	c, err := frames.DialVia(t.dialer, addr, t.secure)
 	if err != nil {
 		return nil, err
 	}

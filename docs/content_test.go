@@ -18,7 +18,7 @@ func TestSampleConfigurationsAreValid(t *testing.T) {
 		Declare(*pflag.FlagSet)
 		Check(*config.Keys) error
 	}{"allocsvr": &config.AllocSvr{}, "storesvr": &config.StoreSvr{}} {
-		sample := regexp.MustCompile("# " + server + " --config[^`]+").FindString(read(t, "docs/operate/deployment.md"))
+		sample := regexp.MustCompile("# " + server + " --config[^`]+").FindString(read(t, "docs/operate/separate-tiers.md"))
 		file := filepath.Join(t.TempDir(), server+".yaml")
 		if err := os.WriteFile(file, []byte(sample), 0o600); err != nil {
 			t.Fatal(err)

@@ -44,7 +44,7 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
-	opts := []client.Option{client.WithCluster(f.cluster), client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log))}
+	opts := []client.Option{client.WithCluster(f.cluster), client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log)), client.WithRelay(client.RelayNever)}
 	if f.as.TLS != nil {
 		opts = append(opts, client.WithTLS(f.as.TLS))
 	}

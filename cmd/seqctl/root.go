@@ -50,6 +50,7 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	fs.StringVar(&a.Server, "server", server, "HOST:PORT[,HOST:PORT…] to try (also "+app.ServerVariable+")")
 	fs.StringVar(&a.TokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")
 	a.TLS.Declare(fs)
+	fs.StringVar(&a.Relay, "relay", "auto", "reach the other nodes through --server: auto (if they are unreachable), always or never")
 	fs.StringVar(&a.Space, "space", client.DefaultSpace, "space of the keys")
 	fs.StringVarP(&a.Format, "output", "o", "table", "table or json")
 	fs.DurationVar(&a.Timeout, "timeout", app.DefaultTimeout, "time limit; drain, watch and membership changes have none unless this is set")

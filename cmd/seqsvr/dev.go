@@ -182,7 +182,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		Listen: f.listen, Redis: f.redis, HTTP: f.http,
 		LeaseTTL: f.leaseTTL, RaftTimeout: f.raftTimeout, Steps: steps, NameSteps: nameSteps, StopLinger: time.Millisecond,
 		Faults: true,
-		Alloc:  func(c *node.AllocConfig) { c.RedisDatabases = databases },
+		Alloc:  func(c *node.AllocConfig) { c.RedisDatabases, c.AdminOnRPC = databases, new(true) },
 		Logger: log,
 	})
 	if err != nil {

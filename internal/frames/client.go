@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
 // connectTimeout is for a server to accept a connection, and again to greet.
@@ -43,11 +43,16 @@ type dialling struct {
 // Dial prepares a client of the node at addr, host:port. secure puts TLS on a new
 // connection, or closes it; nil for none.
 func Dial(addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (*Client, error) {
+	return DialVia(nil, addr, secure)
+}
+
+// DialVia is Dial with a fallback for an unreachable addr.
+func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (*Client, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, err
 	}
 	return &Client{dial: func() (net.Conn, *under, error) {
-		c, err := tcp.Dial("tcp", addr, connectTimeout)
+		c, err := d.Dial(addr, connectTimeout)
 		if err != nil || secure == nil {
 			return c, nil, err
 		}
@@ -124,6 +129,12 @@ func (c *Client) connect(d *dialling) {
 	}
 	d.conn = startConn(nc, u, c.token, &c.wg)
 	c.conn = d.conn
+	if u != nil {
+		nc = u.Conn
+	}
+	if tunnel, ok := nc.(*relay.Conn); ok {
+		tunnel.OnStopping(func() { d.conn.usable.Store(false) })
+	}
 }
 
 // greet opens lean frames on a new connection, or closes it.

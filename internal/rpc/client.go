@@ -17,6 +17,7 @@ import (
 	"github.com/cloudwego/kitex/pkg/serviceinfo"
 	kitextransport "github.com/cloudwego/kitex/transport"
 
+	"github.com/seqsvr/seqsvr/internal/relay"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -52,6 +53,8 @@ type Dialer struct {
 	// Token is what to show with each call. Where it is nil or answers "", that is the
 	// token of the call's context.
 	Token func() string
+	// Relay reaches nodes whose addresses are unreachable; nil for direct connections only.
+	Relay *relay.Dialer
 }
 
 // connect makes a link, and carries a service's calls over it. admin: the service is one
@@ -69,7 +72,7 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, &Error{Method: "dial", Addr: addr, Code: seqpb.Code_CODE_INVALID_ARGUMENT, NotSent: true, Text: err.Error(), err: err}
 	}
-	l := &link{addr: addr, conns: conns{tls: d.TLS, admin: admin}, token: d.Token}
+	l := &link{addr: addr, conns: conns{tls: d.TLS, relay: d.Relay, admin: admin}, token: d.Token}
 	l.base, l.cancel = context.WithCancel(context.Background())
 	l.opts = []kitex.Option{
 		kitex.WithDestService("seqsvr"),

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
 // conns are the open connections of a link. Kitex closes one that it was told to
@@ -21,6 +21,7 @@ type conns struct {
 	tls *tls.Config // nil: plain connections
 	// admin: they are for administration, wherever the address's node has that.
 	admin bool
+	relay *relay.Dialer
 
 	mu     sync.Mutex
 	open   map[*conn]struct{}
@@ -31,8 +32,11 @@ type conns struct {
 const ALPN = "h2"
 
 // DialTimeout opens a Go connection.
-func (s *conns) DialTimeout(network, address string, timeout time.Duration) (net.Conn, error) {
-	c, err := s.connect(network, address, timeout)
+func (s *conns) DialTimeout(_, address string, timeout time.Duration) (net.Conn, error) {
+	c, err := s.relay.Dial(address, timeout)
+	if err == nil {
+		c, err = s.secure(c, address, timeout)
+	}
 	if err == nil && s.admin {
 		c, err = s.toAdmin(c, address, timeout)
 	}
@@ -53,10 +57,9 @@ func (s *conns) DialTimeout(network, address string, timeout time.Duration) (net
 	return k, nil
 }
 
-func (s *conns) connect(network, address string, timeout time.Duration) (net.Conn, error) {
-	c, err := tcp.Dial(network, address, timeout)
-	if err != nil || s.tls == nil {
-		return c, err
+func (s *conns) secure(c net.Conn, address string, timeout time.Duration) (net.Conn, error) {
+	if s.tls == nil {
+		return c, nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -73,7 +76,14 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	if err != nil {
 		return nil, err
 	}
-	if c, err = s.connect(c.RemoteAddr().Network(), at, timeout); err != nil {
+	if c, err = s.relay.DialAdmin(address, at, timeout); err == nil {
+		name := at
+		if _, relayed := c.(*relay.Conn); relayed {
+			name = address // A load balancer may have chosen another node this time.
+		}
+		c, err = s.secure(c, name, timeout)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("the admin port of %s is %s: %w", address, at, err)
 	}
 	return c, nil

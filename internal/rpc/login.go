@@ -94,7 +94,7 @@ var betweenNodes = map[string]bool{"Store": true, "Sets": true, "Peer": true}
 
 // forNodes refuses callers that are no nodes where these can prove that they are.
 func (s *Server) forNodes(ctx context.Context, service string) error {
-	if s.proven && betweenNodes[service] && access.From(ctx).Node == "" {
+	if betweenNodes[service] && (s.proven || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
 		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "%s is for nodes of the cluster: the caller presented no node certificate", service)
 	}
 	return nil

@@ -60,6 +60,8 @@ type Options struct {
 	// Admin is where this node's administration is, HOST:PORT or :PORT on the same host,
 	// for those who ask for it here; empty if it is here.
 	Admin string
+	// Relay opens tunnels to other nodes; nil for none.
+	Relay OpenRelay
 	// TLS secures the port. Then only nodes, as their certificates say, may call what
 	// is for nodes; without it that is open to anybody.
 	TLS *tls.Config
@@ -119,7 +121,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		trans: newTransport(o.MaxConns, o.HandshakeTimeout, o.Logger),
 		exit:  make(chan error, 1), ran: make(chan struct{}),
 	}
-	s.trans.admin = o.Admin
+	s.trans.admin, s.trans.relay = o.Admin, o.Relay
 	o.Metrics.TrackConnections(dispatch.Frames, func() int { return int(s.trans.framesConns.Load()) })
 	o.Metrics.TrackConnections(dispatch.GRPC, func() int { return int(s.trans.grpcConns.Load()) })
 	s.streams, s.stopStreams = context.WithCancelCause(context.Background())

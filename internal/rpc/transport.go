@@ -21,6 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/crowd"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
 // transport accepts Go connections, tells gRPC and lean frames apart by their first
@@ -34,6 +35,7 @@ type transport struct {
 	grpc remote.ServerTransHandler
 	// admin is where administration is; empty: here.
 	admin string
+	relay OpenRelay
 	// frames is nil if nothing is served on lean frames.
 	frames *frames.Service
 	// booted is closed when the accept loop has begun.
@@ -161,17 +163,9 @@ func (t *transport) serve(c *guestConn) {
 	// A timer and not a deadline, as Kitex's handler sets deadlines of its own.
 	slow := time.AfterFunc(t.handshakeTimeout, func() { c.Close() })
 	defer slow.Stop()
-	head := make([]byte, 8)
-	if _, err := io.ReadFull(c, head); err != nil {
+	head, relayed, ok := t.readPreface(c)
+	if !ok {
 		return
-	}
-	if string(head) == whereIsAdmin {
-		if !tellAdmin(c, t.admin) {
-			return
-		}
-		if _, err := io.ReadFull(c, head); err != nil {
-			return
-		}
 	}
 	caller := certs.Caller(c)
 	if caller.Node != "" {
@@ -180,6 +174,13 @@ func (t *transport) serve(c *guestConn) {
 		return
 	}
 	ctx := access.With(c.life, caller)
+	if relayed {
+		ctx = context.WithValue(ctx, relayedKey{}, true)
+	}
+	if string(head) == relay.Preface && t.relay != nil {
+		t.serveRelay(c, caller, slow, activate)
+		return
+	}
 	if string(head) == frames.Preface && t.frames != nil {
 		t.serveFrames(ctx, c, slow, activate)
 		return
@@ -188,6 +189,23 @@ func (t *transport) serve(c *guestConn) {
 		c.speaksHTTP2()
 		t.serveGRPC(withCalls(ctx, c.guest), &prefixedConn{Conn: c, head: head}, slow, activate)
 	}
+}
+
+// readPreface returns the first bytes of the protocol, after what may precede them.
+func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
+	head = make([]byte, 8)
+	read := func() bool {
+		_, err := io.ReadFull(c, head)
+		return err == nil
+	}
+	ok = read()
+	if ok && string(head) == relay.ClientMark {
+		relayed, ok = true, read()
+	}
+	if ok && string(head) == whereIsAdmin {
+		ok = tellAdmin(c, t.admin) && read()
+	}
+	return head, relayed, ok
 }
 
 func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer, activate func()) {

@@ -3,6 +3,7 @@
 package tcp
 
 import (
+	"context"
 	"net"
 	"syscall"
 	"time"
@@ -19,12 +20,21 @@ const (
 // Dial connects to addr. Keepalive probes cover an idle connection; on Linux, TCP_USER_TIMEOUT
 // covers one with unacknowledged data.
 func Dial(network, addr string, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{
-		Timeout:         timeout,
+	d := dialer()
+	d.Timeout = timeout
+	return d.Dial(network, addr)
+}
+
+// DialContext is Dial until ctx ends.
+func DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	return dialer().DialContext(ctx, network, addr)
+}
+
+func dialer() *net.Dialer {
+	return &net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: probeAfter, Interval: probeInterval, Count: probes},
 		Control: func(_, _ string, c syscall.RawConn) error {
 			return c.Control(func(fd uintptr) { setUserTimeout(fd, deadAfter) })
 		},
 	}
-	return d.Dial(network, addr)
 }

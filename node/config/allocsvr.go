@@ -58,7 +58,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	for _, e := range c.endpoints() {
 		e.declare(fs)
 	}
-	fs.StringVar(&c.adminOnRPC, "admin-on-rpc", "auto", "serve admin RPCs on the client port too: true, false, or auto (if the node listens on loopback only)")
+	fs.StringVar(&c.adminOnRPC, "admin-on-rpc", "auto", "serve admin RPCs on the client port too: true, false, or auto (if the node listens on loopback only; otherwise only relayed, for users who have logged in)")
 	fs.Lookup("admin-on-rpc").NoOptDefVal = "true"
 	fs.StringVar(&c.RedisPassword, "redis-password", "", "password that Redis clients must give; empty for none")
 	Secret(fs, "redis-password")

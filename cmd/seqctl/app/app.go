@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/term"
@@ -40,12 +41,15 @@ type App struct {
 	TimeoutGiven bool
 	// Servers is --server, split; not empty once a command runs.
 	Servers []string
+	// Relay is --relay.
+	Relay      string
+	relayNoted *sync.Once
 }
 
 func New(stdout, stderr io.Writer) *App {
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
 	return &App{
-		Out: output{w: stdout}, Err: stderr,
+		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once),
 		Colours: isTerminal(stdout) && !plain,
 		bars:    isTerminal(stderr) && !plain,
 	}
@@ -108,7 +112,7 @@ func (a *App) Check() error {
 	if len(a.Servers) == 0 {
 		return cli.Usagef("--server is empty: want HOST:PORT[,HOST:PORT…]")
 	}
-	return nil
+	return a.setUpRelay()
 }
 
 func (a *App) JSON() bool { return a.Format == "json" }

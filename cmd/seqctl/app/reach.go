@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
@@ -121,7 +122,10 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts := []client.Option{client.WithBudget(a.Timeout), client.WithToken(a.Token)}
+	opts := []client.Option{
+		client.WithBudget(a.Timeout), client.WithToken(a.Token),
+		client.WithRelay(client.RelayMode(a.Dialer.Relay.Mode)), client.WithLogger(slog.New(relayNotes{slog.DiscardHandler, a})),
+	}
 	if a.Dialer.TLS != nil {
 		opts = append(opts, client.WithTLS(a.Dialer.TLS))
 	}

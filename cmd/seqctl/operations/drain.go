@@ -29,7 +29,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
 			d := &drain{App: a, node: args[0]}
-			err := a.Admin(c.Context(), app.AdminCall{
+			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
 				Lasts: true, Repeatable: true, Heard: func() time.Time { return d.heardAt },
 				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
 			}, d.follow)
@@ -128,7 +128,11 @@ func UndrainCommand(a *app.App) *cobra.Command {
   seqctl undrain a1 --output json`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
-			if _, err := app.Ask(c.Context(), a, app.AdminCall{Repeatable: true}, (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: args[0]}); err != nil {
+			undrain := func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
+				rep, err := conn.Undrain(ctx, &seqpb.DrainRequest{Node: args[0]})
+				return rep.GetRefusal(), err
+			}
+			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: true}, undrain); err != nil {
 				return err
 			}
 			if !a.AsJSON(answers.Undrained{Node: args[0]}) {

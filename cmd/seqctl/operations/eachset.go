@@ -4,12 +4,15 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // AllSets are the cluster's Sets, or the only one that is wanted. Each must have a leader,
@@ -43,9 +46,42 @@ func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error
 // AtSet makes a call at the leader of a Set. While there is none it is made again, but not
 // one that may have been carried out.
 func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
-	var addrs []string
+	return a.At(ctx, ctx, storeAddrs(s), app.AdminCall{See: "seqctl status"}, do)
+}
+
+// atSetOf makes a call about an AllocSvr. If the server's Set rejects it and the node
+// belongs to another Set, the call goes to that one.
+func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
+	rejected := false
+	err := a.Admin(parent, how, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		r, err := do(ctx, c)
+		rejected = r.GetCode() == seqpb.RefusalCode_REFUSAL_INVALID && strings.HasPrefix(r.GetMessage(), "there is no allocsvr")
+		return r, err
+	})
+	if !rejected {
+		return err
+	}
+	st, statusErr := askStatus(parent, a)
+	if statusErr != nil || len(st.Sets) == 1 {
+		return err
+	}
+	ctx := parent
+	if a.TimeoutGiven || !how.Lasts {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(parent, a.Timeout)
+		defer cancel()
+	}
+	for i := range st.Sets {
+		if s := &st.Sets[i]; slices.ContainsFunc(s.Allocs, func(n answers.Alloc) bool { return n.ID == node }) {
+			return a.At(parent, ctx, storeAddrs(s), how, do)
+		}
+	}
+	return err
+}
+
+func storeAddrs(s *answers.Set) (addrs []string) {
 	for i := range s.Stores {
 		addrs = append(addrs, s.Stores[i].Addr)
 	}
-	return a.At(ctx, ctx, addrs, app.AdminCall{See: "seqctl status"}, do)
+	return addrs
 }

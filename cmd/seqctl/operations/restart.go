@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,7 @@ func RestartCommand(a *app.App) *cobra.Command {
 No key moves, no number is lost and no SDK call fails; callers wait for 200 to 300 ms.
 The new binary is checked first. If it would not start, the old one keeps running.
 If it cannot read the arena, the node is drained before the restart.
+A node of seqsvr run refuses: restart its service instead, which also skips no numbers.
 
 For a rolling upgrade, restart one node at a time, some seconds apart: each restart
 costs callers about half a second of throughput.`,
@@ -36,7 +38,7 @@ costs callers about half a second of throughput.`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
 			node := args[0]
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node})
+			rep, err := restart(c.Context(), a, node)
 			if err != nil {
 				return err
 			}
@@ -49,4 +51,14 @@ costs callers about half a second of throughput.`,
 			return nil
 		},
 	}
+}
+
+// restart asks the leader of the node's own Set.
+func restart(ctx context.Context, a *app.App, node string) (rep *seqpb.RestartReply, err error) {
+	how := app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}
+	err = atSetOf(ctx, a, node, how, func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+		rep, err = c.Restart(ctx, &seqpb.RestartRequest{Node: node})
+		return rep.GetRefusal(), err
+	})
+	return rep, err
 }

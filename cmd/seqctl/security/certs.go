@@ -36,7 +36,12 @@ func (f *certsFlags) valid() time.Duration { return time.Duration(f.days) * 24 *
 
 func CertsCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
-		Use:   "certs",
+		Use: "certs",
+		// These commands connect to nothing, and may be about to create the files in SEQ_CA and SEQ_CERT.
+		PersistentPreRunE: func(*cobra.Command, []string) error {
+			a.TLS = cli.TLS{}
+			return a.Check()
+		},
 		Short: "Create TLS certificates for nodes and users",
 		Long: `Create TLS certificates for nodes and users.
 

@@ -4,6 +4,7 @@ package redisport
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -67,7 +68,8 @@ func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Tab
 func ask(ctx context.Context, a *app.App, addr string) (rediskey.Databases, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
-	c := redis.NewClient(&redis.Options{Addr: addr, Password: a.Token, TLSConfig: a.Dialer.TLS, Protocol: 2, ContextTimeoutEnabled: true})
+	dial := func(context.Context, string, string) (net.Conn, error) { return a.DialNode(addr) }
+	c := redis.NewClient(&redis.Options{Addr: addr, Password: a.Token, Dialer: dial, Protocol: 2, ContextTimeoutEnabled: true})
 	defer c.Close()
 	settings, err := c.ConfigGet(ctx, rediskey.ConfigName).Result()
 	if err != nil {

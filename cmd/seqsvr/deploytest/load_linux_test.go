@@ -1,0 +1,89 @@
+package deploytest_test
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+const keyCount = 30
+
+// uid spreads the test keys over the sections.
+func uid(i int) uint64 { return 1000 + uint64(i)*100_003 }
+
+func (s *shell) dial(servers string, opts ...client.Option) (c *client.Client) {
+	s.await("a connection to "+servers, func() bool {
+		c, _ = client.Dial(s.Context(), strings.Split(servers, ","), append(opts, client.WithBudget(patience/2))...)
+		return c != nil
+	})
+	s.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// awaitOwners waits until the test keys are spread over n nodes.
+func (s *shell) awaitOwners(c *client.Client, n int) {
+	s.Helper()
+	s.await("keys on every node", func() bool {
+		owners := map[string]bool{}
+		for i := range keyCount {
+			if r, _ := c.Route(s.Context(), client.UID(uid(i))); r.Owner != "" {
+				owners[r.Owner] = true
+			}
+		}
+		return len(owners) == n
+	})
+}
+
+// load has one caller per key. Numbers must always increase and, unless lossy, be consecutive.
+type load struct {
+	s      *shell
+	lossy  atomic.Bool
+	served [keyCount]atomic.Int64
+	stop   func()
+}
+
+func (s *shell) startLoad(c *client.Client) *load {
+	ctx, cancel := context.WithCancel(s.Context())
+	var callers sync.WaitGroup
+	l := &load{s: s, stop: func() { cancel(); callers.Wait() }}
+	s.Cleanup(l.stop)
+	for i := range keyCount {
+		callers.Go(func() {
+			for last := int64(0); notify.Pause(ctx, 20*time.Millisecond); {
+				r, err := c.Alloc(s.Context(), client.UID(uid(i)))
+				switch {
+				case err != nil:
+					if !l.lossy.Load() && ctx.Err() == nil {
+						s.Errorf("key %d: %v", uid(i), err)
+					}
+					continue
+				case r.First <= last, last != 0 && r.First != last+1 && !l.lossy.Load():
+					s.Errorf("key %d: got %d after %d", uid(i), r.First, last)
+				}
+				last = r.First
+				l.served[i].Add(1)
+			}
+		})
+	}
+	l.awaitAll()
+	return l
+}
+
+// awaitAll waits until every key has answered a call that began after now.
+func (l *load) awaitAll() time.Duration {
+	l.s.Helper()
+	began := time.Now()
+	var before [keyCount]int64
+	for i := range before {
+		before[i] = l.served[i].Load()
+	}
+	for i := range before {
+		l.s.await("every key to be served", func() bool { return l.served[i].Load() > before[i]+1 })
+	}
+	return time.Since(began).Round(10 * time.Millisecond)
+}

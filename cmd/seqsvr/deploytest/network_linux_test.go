@@ -1,0 +1,106 @@
+package deploytest_test
+
+import (
+	"crypto/tls"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+// network is a private 10.0.0.0/24. Each machine is a network namespace with its own
+// /var/lib and /dev/shm. The test itself is at 10.0.0.100.
+type network struct {
+	*shell
+	nodes []*process
+}
+
+// isolated runs the test again in new namespaces, where it calls body. They end with it.
+func isolated(t *testing.T, body func(*network)) {
+	testenv.Long(t)
+	s := newShell(t)
+	if os.Getenv(binVariable) != "" {
+		s.run("mount -t tmpfs none /run; ip link set lo up; ip link add lan type bridge; ip addr add 10.0.0.100/24 dev lan; ip link set lan up")
+		n := &network{shell: s}
+		for i := 1; i <= 4; i++ {
+			s.run(fmt.Sprintf(`h=10.0.0.%d; ip netns add $h; mkdir -p $h/lib $h/shm
+				ip link add to-$h type veth peer name eth0 netns $h; ip link set to-$h master lan up
+				ip -n $h addr add $h/24 dev eth0; ip -n $h link set eth0 up; ip -n $h link set lo up`, i))
+		}
+		body(n)
+		return
+	}
+	unshare := []string{"--net", "--mount", "--pid", "--kill-child", "--mount-proc"}
+	if out, err := s.try("unshare " + strings.Join(unshare, " ") + " ip link add lan type bridge"); err != nil {
+		t.Skipf("needs root, unshare and ip: %s", out)
+	}
+	cmd := exec.CommandContext(t.Context(), "unshare", append(unshare, os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")...)
+	cmd.Env = append(os.Environ(), binVariable+"="+bin)
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	s.must(err)
+}
+
+// on wraps a command line so that it runs on a machine.
+func on(host, line string) string {
+	return fmt.Sprintf("ip netns exec %[1]s sh -ec 'mount --bind %[1]s/lib /var/lib; mount --bind %[1]s/shm /dev/shm; exec %[2]s'", host, line)
+}
+
+// blocks returns the code blocks under a heading of the deployment page.
+func (n *network) blocks(heading string) (blocks []string) {
+	page, err := os.ReadFile("../../../docs/operate/deployment.md")
+	n.must(err)
+	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, m := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, m[1])
+	}
+	if blocks == nil {
+		n.Fatalf("no commands under %q", heading)
+	}
+	return blocks
+}
+
+// follow runs blocks of commands. A line that ends in "# on HOST" starts a server there.
+func (n *network) follow(blocks []string) (out string) {
+	servers := regexp.MustCompile(`(?m)^(.*?) +# on (\S+)$`)
+	for _, block := range blocks {
+		out = n.run(servers.ReplaceAllString(block, ""))
+		for _, m := range servers.FindAllStringSubmatch(block, -1) {
+			n.nodes = append(n.nodes, n.start(on(m[2], m[1])))
+		}
+		awaitReady(n.nodes...)
+	}
+	return out
+}
+
+const asAdmin = ". cluster/admin/env; "
+
+func (n *network) tls() *tls.Config {
+	roots, err := certs.Roots(filepath.Join(n.dir, "cluster/admin/ca.crt"))
+	n.must(err)
+	return &tls.Config{RootCAs: roots}
+}
+
+func (n *network) dialAsApp(servers string, opts ...client.Option) *client.Client {
+	return n.dial(servers, append(opts, client.WithTLS(n.tls()), client.WithToken(n.read("app.token")))...)
+}
+
+// lose cuts a machine off and erases its memory. It returns a function that brings it back.
+func (n *network) lose(i int) (restore func()) {
+	host := fmt.Sprint("10.0.0.", i+1)
+	n.run("ip link set to-" + host + " down")
+	n.nodes[i].kill()
+	n.run("rm " + host + "/shm/*")
+	return func() {
+		n.run("ip link set to-" + host + " up")
+		awaitReady(n.nodes[i].start())
+	}
+}

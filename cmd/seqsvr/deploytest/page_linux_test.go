@@ -1,0 +1,57 @@
+package deploytest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const allNodes = "10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100"
+
+func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
+	isolated(t, func(n *network) {
+		status := n.follow(n.blocks("Bootstrap a cluster"))
+		if strings.Count(status, "follower") != 2 || strings.Count(status, ":7100") != 3 {
+			t.Fatalf("not three nodes:\n%s", status)
+		}
+		n.fails("seqctl --server 10.0.0.1:7100 --timeout 1s alloc 1", "TLS")
+		n.fails("seqctl --server 10.0.0.1:7100 --ca cluster/admin/ca.crt alloc 1", "needs a login")
+		n.fails(asAdmin+"seqctl restart n2", "restart that process instead")
+		n.run(on("10.0.0.2", "seqsvr health --config cluster/n2/seqsvr.yaml"), "ready")
+		n.eventually("seqctl verify 10.0.0.3/lib/seqsvr/backups/*.seqbackup")
+
+		c := n.dialAsApp(allNodes)
+		l := n.startLoad(c)
+		l.lossy.Store(true)
+		for i := range n.nodes {
+			n.eventually(asAdmin + "seqctl status; seqctl rebalance")
+			n.awaitOwners(c, 3)
+			role := strings.Fields(n.run(asAdmin + fmt.Sprintf("seqctl nodes | grep '^n%d .*store'", i+1)))[4]
+			restore := n.lose(i)
+			t.Logf("lost n%d (%s): all keys served again after %v", i+1, role, l.awaitAll())
+			restore()
+		}
+		l.awaitAll()
+	})
+}
+
+func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.follow(n.blocks("Start with one node"))
+		n.run(asAdmin + "seqctl user add app --role allocate > app.token")
+		c := n.dialAsApp("10.0.0.1:7100")
+		l := n.startLoad(c)
+		n.follow(n.blocks("Add nodes"))
+		n.awaitOwners(c, 3)
+
+		// The others carry on alone, and take the first node back without its disk.
+		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
+		stop(n.nodes[0])
+		l.awaitAll()
+		n.run("rm -r 10.0.0.1/lib/seqsvr")
+		awaitReady(n.nodes[0].start())
+		stop(n.nodes[1])
+		l.awaitAll()
+		n.run(asAdmin + "seqctl --timeout 30s alloc 7")
+	})
+}

@@ -1,0 +1,194 @@
+// Package deploytest_test runs the real binaries as an operator would.
+package deploytest_test
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// binVariable passes the binaries to a test that runs again in its own namespaces.
+const binVariable = "DEPLOYTEST_BIN"
+
+// patience only keeps a broken run from hanging.
+const patience = time.Minute
+
+var (
+	bin   = os.Getenv(binVariable)
+	build = sync.OnceValue(func() error {
+		if os.Getenv(binVariable) != "" {
+			return nil
+		}
+		return cluster.BuildPrograms(context.Background(), bin, "seqsvr", "seqctl", "storesvr", "allocsvr")
+	})
+)
+
+func TestMain(m *testing.M) {
+	if bin == "" {
+		var err error
+		if bin, err = os.MkdirTemp("", "deploytest"); err != nil {
+			panic(err)
+		}
+		defer func() { _ = os.RemoveAll(bin) }()
+	}
+	m.Run()
+}
+
+// shell runs command lines in a temporary directory.
+type shell struct {
+	*testing.T
+	dir string
+}
+
+func newShell(t *testing.T) *shell {
+	testenv.Slow(t)
+	t.Parallel()
+	s := &shell{t, t.TempDir()}
+	s.must(build())
+	return s
+}
+
+func (s *shell) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *shell) read(name string) string {
+	s.Helper()
+	b, err := os.ReadFile(filepath.Join(s.dir, name))
+	s.must(err)
+	return strings.TrimSpace(string(b))
+}
+
+func (s *shell) command(script string) *exec.Cmd {
+	cmd := exec.CommandContext(s.Context(), "sh", "-ec", script)
+	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
+	return cmd
+}
+
+func (s *shell) try(script string) (string, error) {
+	out, err := s.command(script).CombinedOutput()
+	return string(out), err
+}
+
+// run expects success, and each of want in the output.
+func (s *shell) run(script string, want ...string) string {
+	s.Helper()
+	out, err := s.try(script)
+	if err != nil {
+		s.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	for _, w := range want {
+		if !strings.Contains(out, w) {
+			s.Fatalf("%s: no %q in\n%s", script, w, out)
+		}
+	}
+	return out
+}
+
+func (s *shell) fails(script, want string) {
+	s.Helper()
+	if out, err := s.try(script); err == nil || !strings.Contains(out, want) {
+		s.Fatalf("%s: want a failure with %q, got %v\n%s", script, want, err, out)
+	}
+}
+
+func (s *shell) await(what string, done func() bool) {
+	s.Helper()
+	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// eventually repeats a script until it succeeds.
+func (s *shell) eventually(script string) {
+	s.Helper()
+	s.await(script, func() bool {
+		_, err := s.try(script)
+		if err != nil {
+			time.Sleep(200 * time.Millisecond)
+		}
+		return err == nil
+	})
+}
+
+type logBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (l *logBuffer) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.Write(b)
+}
+
+func (l *logBuffer) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.b.String()
+}
+
+// process is a server that can be started again.
+type process struct {
+	s        *shell
+	line     string
+	cmd      *exec.Cmd
+	out, log *logBuffer
+}
+
+func (s *shell) start(line string) *process {
+	p := &process{s: s, line: line, log: &logBuffer{}}
+	s.Cleanup(func() {
+		if p.kill(); s.Failed() {
+			log := p.log.String()
+			s.Logf("%s:\n%s", p.line, log[max(0, len(log)-4000):])
+		}
+	})
+	return p.start()
+}
+
+func (p *process) start() *process {
+	p.cmd, p.out = p.s.command("exec "+p.line), &logBuffer{}
+	p.cmd.Stdout, p.cmd.Stderr = p.out, p.log
+	p.s.must(p.cmd.Start())
+	return p
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill()
+	_ = p.cmd.Wait()
+}
+
+func awaitReady(all ...*process) {
+	for _, p := range all {
+		p.s.Helper()
+		p.s.await(p.line, func() bool { return strings.HasPrefix(p.out.String(), "ready ") })
+	}
+}
+
+// stop sends SIGTERM to all at once, and expects exit status 0.
+func stop(all ...*process) {
+	for _, p := range all {
+		p.s.must(p.cmd.Process.Signal(syscall.SIGTERM))
+	}
+	for _, p := range all {
+		if err := p.cmd.Wait(); err != nil {
+			p.s.Fatalf("%s: %v", p.line, err)
+		}
+	}
+}

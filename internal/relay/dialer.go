@@ -1,0 +1,230 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/tcp"
+)
+
+// Mode says when a Dialer uses tunnels.
+type Mode int
+
+// The modes.
+const (
+	Auto Mode = iota
+	Never
+	Always
+)
+
+const (
+	// headStart is how long a direct connection is tried alone. A firewall may drop it silently.
+	headStart = 100 * time.Millisecond
+	// probeTimeout limits the question whether the cluster is on this machine.
+	probeTimeout = time.Second
+)
+
+// Dialer connects to advertised addresses, directly if it can. A nil Dialer always does.
+type Dialer struct {
+	Mode Mode
+	// Servers are the addresses that the user gave.
+	Servers []string
+	// Secure adds TLS to a connection or closes it; nil for no TLS.
+	Secure func(c net.Conn, addr string) (net.Conn, error)
+	// Token returns the login; nil for none.
+	Token func() string
+	// OnFirstUse is called for the first tunnel in mode Auto.
+	OnFirstUse func(addr, via string)
+
+	firstUse sync.Once
+	// reached has the addresses that answered directly. If one fails later, its node is down.
+	reached sync.Map
+	// next indexes the server to try first.
+	next atomic.Uint32
+
+	probeMu         sync.Mutex
+	probed, proxied bool
+}
+
+// Dial connects to addr. A tunnel has the type *Conn.
+func (d *Dialer) Dial(addr string, timeout time.Duration) (net.Conn, error) {
+	if d == nil {
+		return tcp.Dial("tcp", addr, timeout)
+	}
+	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnelViaAny(ctx, addr) })
+}
+
+// DialAdmin connects to addr, which server has named as its admin port.
+func (d *Dialer) DialAdmin(server, addr string, timeout time.Duration) (net.Conn, error) {
+	if d == nil {
+		return tcp.Dial("tcp", addr, timeout)
+	}
+	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnel(ctx, server, AdminPort) })
+}
+
+type openTunnel func(context.Context) (*Conn, error)
+
+func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c net.Conn, err error) {
+	if _, reached := d.reached.Load(addr); reached || d.Mode == Never || slices.Contains(d.Servers, addr) {
+		return tcp.Dial("tcp", addr, timeout)
+	}
+	// On this side of a port mapping, a node's loopback address may lead to another cluster.
+	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if tunnelFirst {
+		c, err = open(ctx)
+	} else {
+		c, err = race(ctx, addr, open)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if tunnel, ok := c.(*Conn); !ok {
+		d.reached.Store(addr, true)
+	} else if d.Mode == Auto && d.OnFirstUse != nil {
+		d.firstUse.Do(func() { d.OnFirstUse(addr, tunnel.Via) })
+	}
+	return c, nil
+}
+
+// race returns a direct connection, unless a tunnel is ready first.
+func race(parent context.Context, addr string, open openTunnel) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(parent)
+	defer cancel()
+	var direct net.Conn
+	var directErr error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if direct, directErr = tcp.DialContext(ctx, "tcp", addr); directErr == nil {
+			cancel()
+		}
+	}()
+	select {
+	case <-done:
+		if directErr == nil {
+			return direct, nil
+		}
+	case <-time.After(headStart):
+	}
+	tunnel, err := open(ctx)
+	if err == nil {
+		cancel()
+	}
+	<-done
+	if err == nil && errors.Is(directErr, syscall.ECONNREFUSED) {
+		// The node may have started between the two attempts.
+		direct, directErr = tcp.Dial("tcp", addr, headStart)
+	}
+	switch {
+	case directErr == nil:
+		if err == nil {
+			tunnel.Close()
+		}
+		return direct, nil
+	case err == nil:
+		return tunnel, nil
+	}
+	return nil, fmt.Errorf("%w (%s)", directErr, err.Error())
+}
+
+// refusal is a node's answer that it does not open the tunnel.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func (d *Dialer) tunnelViaAny(ctx context.Context, target string) (c *Conn, err error) {
+	first := int(d.next.Load())
+	for i := range d.Servers {
+		at := (first + i) % len(d.Servers)
+		if c, err = d.tunnel(ctx, d.Servers[at], target); err == nil {
+			break
+		}
+		d.next.Store(uint32(at + 1))
+		if ctx.Err() != nil || errors.As(err, new(refusal)) {
+			break
+		}
+	}
+	return c, err
+}
+
+func (d *Dialer) tunnel(ctx context.Context, server, target string) (*Conn, error) {
+	q := Request{Target: target}
+	if d.Token != nil {
+		q.Token = d.Token()
+	}
+	c, _, err := d.ask(ctx, server, q)
+	if err != nil {
+		return nil, fmt.Errorf("relay through %s: %w", server, err)
+	}
+	return newConn(c, server), nil
+}
+
+func (d *Dialer) ask(ctx context.Context, server string, q Request) (c net.Conn, r reply, err error) {
+	raw, err := tcp.DialContext(ctx, "tcp", server)
+	if err != nil {
+		return nil, r, err
+	}
+	keep := context.AfterFunc(ctx, func() { raw.Close() })
+	if c = raw; d.Secure != nil {
+		c, err = d.Secure(raw, server)
+	}
+	if err == nil {
+		err = writeMessage(c, Preface, q)
+	}
+	if err == nil {
+		err = readMessage(c, &r)
+	}
+	switch {
+	case !keep():
+		err = ctx.Err()
+	case r.Error != "":
+		err = refusal(r.Error)
+	case err == nil:
+		return c, r, nil
+	}
+	raw.Close()
+	return nil, r, err
+}
+
+// behindProxy reports whether the servers are reached through a proxy, a port mapping or
+// from another machine. It is false if none says so, as with an older release.
+func (d *Dialer) behindProxy() bool {
+	d.probeMu.Lock()
+	defer d.probeMu.Unlock()
+	if d.probed {
+		return d.proxied
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	var answered sync.Once
+	for _, server := range d.Servers {
+		wg.Go(func() {
+			c, r, err := d.ask(ctx, server, Request{})
+			if err != nil {
+				return
+			}
+			defer c.Close()
+			local, remote := c.LocalAddr().(*net.TCPAddr), c.RemoteAddr().(*net.TCPAddr)
+			sameMachine := local.IP.IsLoopback() || local.IP.Equal(remote.IP)
+			answered.Do(func() { d.probed, d.proxied = true, !sameMachine || r.Client != local.String() })
+			cancel()
+		})
+	}
+	wg.Wait()
+	return d.proxied
+}
+
+func isLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}

@@ -1,0 +1,93 @@
+// Package relay tunnels a connection to one node through another, for clients that
+// reach the cluster only at a load balancer or a port mapping.
+//
+// The tunnel carries bytes, so routing, retries, TLS and logins work as on a direct
+// connection. The client sends Preface and a Request, and the node sends a reply. Then
+// the client's bytes pass unchanged, while the node's are split into chunks, between
+// which it can signal that it is alive or stopping.
+package relay
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+)
+
+const (
+	// Preface opens a relay connection on a client port.
+	Preface = "SEQRELAY"
+	// ClientMark precedes a relayed connection to an internal port without TLS, where
+	// nothing else tells a client from a node.
+	ClientMark = "SEQGUEST"
+	// AdminPort is the target that means the relaying node's own admin port.
+	AdminPort = "admin"
+)
+
+// A chunk starts with two bytes: its length, or one of the signals.
+const (
+	headerBytes    = 2
+	maxChunk       = 16 << 10
+	maxMessage     = 2 << 10
+	signalAlive    = 0
+	signalStopping = 0xffff
+)
+
+const (
+	aliveInterval = time.Second
+	// maxSilence detects a lost relay while a load balancer keeps the connection open.
+	maxSilence = 3 * aliveInterval
+	// drainTime lets the calls in flight finish when the relaying node stops.
+	drainTime = 500 * time.Millisecond
+)
+
+// Request asks for a tunnel. Without a Target, it only asks for the reply.
+type Request struct {
+	Target string `json:"target,omitempty"`
+	Token  string `json:"token,omitempty"`
+}
+
+type reply struct {
+	// Error says why there is no tunnel.
+	Error string `json:"error,omitempty"`
+	// Client is the client's address as the node sees it.
+	Client string `json:"client"`
+}
+
+func writeMessage(w io.Writer, prefix string, message any) error {
+	body, err := json.Marshal(message)
+	if err != nil {
+		return err
+	}
+	if len(body) > maxMessage {
+		return errTooLong(len(body))
+	}
+	_, err = w.Write(append(binary.BigEndian.AppendUint16([]byte(prefix), uint16(len(body))), body...))
+	return err
+}
+
+func readMessage(r io.Reader, message any) error {
+	n, err := readHeader(r)
+	if err != nil {
+		return err
+	}
+	if n > maxMessage {
+		return errTooLong(n)
+	}
+	body := make([]byte, n)
+	if _, err := io.ReadFull(r, body); err != nil {
+		return err
+	}
+	return json.Unmarshal(body, message)
+}
+
+func readHeader(r io.Reader) (int, error) {
+	var header [headerBytes]byte
+	_, err := io.ReadFull(r, header[:])
+	return int(binary.BigEndian.Uint16(header[:])), err
+}
+
+func errTooLong(n int) error {
+	return fmt.Errorf("a relay message of %d bytes exceeds the limit of %d", n, maxMessage)
+}

@@ -1,0 +1,30 @@
+package rpc
+
+import (
+	"net"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/relay"
+)
+
+// OpenRelay connects to the target of a relay request, or says why the caller may not.
+type OpenRelay func(access.Caller, relay.Request) (net.Conn, error)
+
+// relayedKey marks the context of a connection that began with relay.ClientMark.
+type relayedKey struct{}
+
+func (t *transport) serveRelay(c *guestConn, caller access.Caller, slow *time.Timer, activate func()) {
+	target := relay.Accept(c, func(q relay.Request) (net.Conn, error) { return t.relay(caller, q) })
+	if target == nil {
+		return
+	}
+	slow.Stop()
+	activate()
+	c.guest.Active()
+	c.watch = func([]byte) error {
+		c.guest.Active()
+		return nil
+	}
+	relay.Splice(c, target, t.stopped)
+}
