@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 const maxInitNodes = 9
@@ -127,10 +128,24 @@ func (p *initPlan) check() error {
 			return cli.Usagef("--hosts: %w", err)
 		}
 	}
+	return p.checkReachable()
+}
+
+// checkReachable refuses a mix of loopback and other hosts.
+func (p *initPlan) checkReachable() error {
+	byLoopback := map[bool]string{}
 	for _, text := range p.join {
-		if _, err := nodeaddr.Parse(text); err != nil {
+		addr, err := nodeaddr.Parse(text)
+		if err != nil {
 			return cli.Usagef("--join: %w", err)
 		}
+		byLoopback[config.Loopback(addr.Host)] = addr.Host
+	}
+	for _, n := range p.nodes {
+		byLoopback[config.Loopback(n.Addr.Host)] = n.Addr.Host
+	}
+	if len(byLoopback) > 1 {
+		return cli.Usagef("%s cannot reach a node at %s: use each machine's name or address", byLoopback[false], byLoopback[true])
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (c *Combined) Check(k *Keys) error {
 	if err := c.Locate(k); err != nil {
 		return err
 	}
-	if err := c.mirrorSharedKeys(k); err != nil {
+	if err := errors.Join(c.checkOwnPeer(k), c.checkExposure(k), c.mirrorSharedKeys(k)); err != nil {
 		return err
 	}
 	a, s := &c.Alloc, &c.Store

@@ -173,3 +173,26 @@ func parseCombinedPeer(text string) (Peer, error) {
 	name, addr, err := nodeaddr.ParseNamed(text)
 	return Peer{ID: name, RaftAddr: addr.Raft(), RPCAddr: addr.Store()}, err
 }
+
+func (c *Combined) checkOwnPeer(k *Keys) error {
+	own := c.Store.RaftAdvertise + "/" + c.Store.RPCAdvertise
+	for _, peer := range c.Store.Peers {
+		if listed, ok := strings.CutPrefix(peer, c.Alloc.Node+"="); ok && listed != own {
+			return k.Problem("peers", "it puts this node's Raft and store ports at %s, but advertise_host and listen put them at %s", listed, own)
+		}
+	}
+	return nil
+}
+
+func (c *Combined) checkExposure(k *Keys) error {
+	if s := &c.Alloc.Security; s.secure() || s.Insecure {
+		return nil
+	}
+	for _, l := range c.listeners() {
+		if host, _, err := address(*l.listen); err == nil && !Loopback(host) {
+			return k.Problem(l.flag, "%q is open to other machines without TLS: create a configuration with certificates "+
+				"using seqsvr init, or set insecure to give full access to any client that connects", *l.listen)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
+)
+
+// expect runs a command line and checks its exit status and output.
+func expect(t *testing.T, code int, line string, want ...string) {
+	t.Helper()
+	var out bytes.Buffer
+	root := rootCommand()
+	root.SetOut(&out)
+	root.SetErr(&out)
+	if got := cli.Run(t.Context(), root, strings.Fields(line), &out); got != code {
+		t.Errorf("%s: exit status %d, want %d:\n%s", line, got, code, &out)
+	}
+	for _, w := range want {
+		if strings.Count(out.String(), w) != 1 {
+			t.Errorf("%s: want %q once in:\n%s", line, w, &out)
+		}
+	}
+}
+
+func TestInitFoldersCanBeMovedAndShared(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const initLine = "init --nodes null=seq-0.invalid,n2=seq-1.invalid,n3=[2001:db8::3]:8100 --out c --data a#b:'c"
+	expect(t, 0, initLine, "seqsvr run --config c/n2/seqsvr.yaml")
+	expect(t, 1, initLine, "already exists")
+	if info, err := os.Stat("c/n2/n2.key"); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("key file: %v, %v", info, err)
+	}
+	noError(t, os.Rename("c/null", "moved"))
+	expect(t, 0, "run --check-config --config moved/seqsvr.yaml", "/moved/a#b:'c/null", "/moved/null.key", "raft_listen: :7120")
+	expect(t, 0, "run --check-config --config c/n3/seqsvr.yaml", "raft_listen: :8120", "redis: :8379")
+	expect(t, 0, "init --nodes n4=seq-3.invalid --join seq-0.invalid --out c")
+	expect(t, 0, "run --check-config --config c/n4/seqsvr.yaml --tls-ca moved/ca.crt --data d --backup-dir b", "join: [seq-0.invalid]")
+
+	t.Setenv("SEQ_CONFIG", "moved/seqsvr.yaml")
+	t.Setenv("SEQ_NODE", "n2")
+	t.Setenv("SEQ_ADVERTISE_HOST", "")
+	t.Setenv("SEQ_LEASE_TLL", "5s")
+	t.Setenv("SEQ_PORT", "tcp://10.0.0.1:7100")
+	expect(t, 0, "run --check-config --tls-dir c/n2", "advertise_host: seq-1.invalid", "is not a setting", "did you mean SEQ_LEASE_TTL?")
+}
+
+func TestInitRefusesBadInput(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]string{
+		"":                             "want 1 to 9 nodes",
+		"--nodes h":                    "want NAME=HOST",
+		"--nodes ../x=h":               "want a name",
+		"--nodes admin=h":              "reserved",
+		"--nodes a=h,A=i":              "listed twice",
+		"--nodes a=h,b=h:7110":         "would both listen on h:7110",
+		"--nodes a=0.0.0.0":            "wildcard",
+		"--nodes a=10.0.0.256":         "not a host name",
+		"--nodes a=http://h":           "want HOST or HOST:PORT",
+		"--nodes a=h --hosts lb:80":    "not a host name",
+		"--nodes a=h --days 0":         "want 1 to",
+		"--nodes a=localhost,b=h":      "cannot reach",
+		"--nodes a=localhost --join h": "cannot reach",
+	} {
+		expect(t, 2, "init --out c "+args, want)
+	}
+	expect(t, 1, "init --out c --nodes a=h --join i", "no certificate authority")
+	if left, _ := os.ReadDir("c"); len(left) > 0 {
+		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --nodes n1=localhost,n2=localhost:8100 --out c")
+	noError(t, disk.Identity{Format: disk.FormatVersion, Cluster: "seqsvr", Set: "s1", Node: "other"}.Save("c"))
+	for args, want := range map[string]string{
+		"--data=":                       "data: must be given",
+		"--data c":                      `"other"`,
+		"--backup-dir c/admin/env/x":    "not a directory",
+		"--arena-dir c/admin/env":       "arena_dir: cannot write",
+		"--tls-dir c/n2":                "n1.crt: no such file",
+		"--tls-dir c/n1 --cluster x":    "it was issued to",
+		"--redis 7110":                  "port 7110 is also used by redis",
+		"--listen x":                    "want PORT or HOST:PORT",
+		"--listen 0.0.0.0:7100":         "without TLS",
+		"--advertise-host h":            "without TLS",
+		"--advertise-host h:7100":       "not a host name",
+		"--http 192.0.2.1:1 --insecure": "assign requested address",
+		"--log-level loud":              "want debug",
+		"--space-settings uid":          "space_settings:",
+		"--initial-admin ops":           "requires TLS",
+		"--peers n1=h":                  "node: must be given",
+		"--node n2 --peers n1=h":        "is not among",
+		"--node n2 --join h":            "cannot reach this node",
+		"--node n --peers n=h --join i": "cannot be combined",
+		"--node n --peers n=h --advertise-host i --insecure": "advertise_host and listen",
+	} {
+		expect(t, 2, "run --check-config --data d "+args, want)
+	}
+	expect(t, 0, "run --check-config --data d")
+	if _, err := os.Stat("d"); err == nil {
+		t.Error("the check created the data directory")
+	}
+}

@@ -1,0 +1,89 @@
+package relay
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTunnelIdlesAndDrains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, in := net.Pipe()
+		out, far := net.Pipe()
+		stopping := make(chan struct{})
+		go Splice(in, out, stopping)
+		want := bytes.Repeat([]byte("0123456789"), maxChunk)
+		c := newConn(near, "")
+		warned := make(chan struct{})
+		c.OnStopping(func() { close(warned) })
+		go func() {
+			time.Sleep(10 * maxSilence)
+			close(stopping)
+			<-warned
+			_, _ = far.Write(want)
+		}()
+		if got, err := io.ReadAll(c); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("read %d of %d bytes: %v", len(got), len(want), err)
+		}
+	})
+}
+
+func TestSilentRelayIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, _ := net.Pipe()
+		if _, err := newConn(near, "").Read(make([]byte, 1)); err == nil {
+			t.Error("read from a silent relay")
+		}
+	})
+}
+
+func TestMalformedRequestsAreRefused(t *testing.T) {
+	for request, want := range map[string]string{"\xff\xf0": "exceeds the limit", "\x00\x01x": "invalid character"} {
+		near, in := net.Pipe()
+		go Accept(in, nil)
+		_, _ = io.WriteString(near, request)
+		var r reply
+		if err := readMessage(near, &r); err != nil || !strings.Contains(r.Error, want) {
+			t.Errorf("%q: %+v, %v", request, r, err)
+		}
+	}
+}
+
+func TestDialPrefersDirectConnections(t *testing.T) {
+	listen := func() net.Listener {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { ln.Close() })
+		return ln
+	}
+	server, reachable := listen(), listen()
+	go func() {
+		for c, err := server.Accept(); err == nil; c, err = server.Accept() {
+			_, _ = io.CopyN(io.Discard, c, int64(len(Preface)))
+			Accept(c, func(Request) (net.Conn, error) { return c, nil })
+			c.Close()
+		}
+	}()
+	const unreachable = "127.0.0.1:0"
+	notes := 0
+	d := &Dialer{Servers: []string{unreachable + "0", server.Addr().String()}, OnFirstUse: func(_, _ string) { notes++ }}
+	for _, addr := range []string{unreachable, reachable.Addr().String(), unreachable} {
+		c, err := d.Dial(addr, time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Close()
+		if _, relayed := c.(*Conn); relayed != (addr == unreachable) {
+			t.Errorf("%s: relayed is %v", addr, relayed)
+		}
+	}
+	if notes != 1 {
+		t.Errorf("%d notes", notes)
+	}
+}
