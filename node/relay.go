@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,7 +12,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
 
@@ -23,6 +27,7 @@ type relayGate struct {
 	cfg    *AllocConfig
 	guard  *access.Guard
 	routes *router.Hub
+	dialer rpc.Dialer
 }
 
 type portKind int
@@ -72,14 +77,60 @@ func (g relayGate) resolve(target string) (addr string, kind portKind) {
 		if slices.Contains(set.Stores, target) {
 			return target, internalPort
 		}
-		for _, n := range set.Nodes {
-			switch target {
-			case n.Addr:
-				return target, clientPort
-			case n.RedisAddr:
-				return target, redisPort
-			}
+		if kind := allocPort(set.Nodes, target); kind != unknownPort {
+			return target, kind
 		}
 	}
-	return "", unknownPort
+	return target, g.askStores(target)
+}
+
+func allocPort(nodes []router.Node, target string) portKind {
+	for _, n := range nodes {
+		switch target {
+		case n.Addr:
+			return clientPort
+		case n.RedisAddr:
+			return redisPort
+		}
+	}
+	return unknownPort
+}
+
+// askStores looks for the target among the AllocSvrs of other Sets, which only their stores know.
+func (g relayGate) askStores(target string) (kind portKind) {
+	ctx, cancel := context.WithTimeout(context.Background(), relayDialTimeout)
+	defer cancel()
+	var stores []string
+	for _, set := range g.routes.Load().Sets {
+		if len(set.Nodes) == 0 {
+			stores = append(stores, set.Stores...)
+		}
+	}
+	answers := make(chan portKind, len(stores))
+	for _, store := range stores {
+		go func() { answers <- g.askStore(ctx, store, target) }()
+	}
+	for range stores {
+		if kind = <-answers; kind != unknownPort {
+			break
+		}
+	}
+	return kind
+}
+
+func (g relayGate) askStore(ctx context.Context, store, target string) (kind portKind) {
+	conn, err := g.dialer.Seq(store)
+	if err != nil {
+		return unknownPort
+	}
+	defer conn.Close()
+	reply, err := conn.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: g.cfg.Cluster})
+	if err != nil {
+		return unknownPort
+	}
+	routes, _ := router.ParseDelta(reply)
+	for i := range routes.Sets {
+		kind = cmp.Or(kind, allocPort(routes.Sets[i].Nodes, target))
+	}
+	return kind
 }
