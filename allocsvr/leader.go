@@ -214,7 +214,7 @@ func (l *leader) Renewed() { l.changed() }
 // Load implements storelink.Handler.
 func (l *leader) Load(hb *seqpb.Heartbeat) {
 	t := l.hub.Load()
-	hb.MapVersion, hb.Report = t.Map.Version, l.report.Load()
+	hb.MapVersion, hb.Report = t.Map.Version, l.currentReport()
 	sv := l.serving.Load()
 	if sv == nil || sv.Lost() {
 		return

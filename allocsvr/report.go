@@ -46,3 +46,13 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		}
 	}
 }
+
+// currentReport adds the growth to the periodic report, because a reopen needs its latest value.
+func (s *Server) currentReport() *seqpb.NodeReport {
+	var r seqpb.NodeReport
+	if periodic := s.report.Load(); periodic != nil {
+		r = *periodic
+	}
+	r.Growth = s.session.Growth()
+	return &r
+}

@@ -116,6 +116,21 @@ type Difference struct {
 	Ahead int64
 	// Err is why the key could not be read.
 	Err error
+
+	unused bool
+}
+
+// Unused reports that the cluster knows of no use of the key, although a restore has put
+// Current above 0. Missing still counts that gap: the key may have been used after the backup.
+func (d Difference) Unused() bool { return d.unused }
+
+// Unread is how many of the missing numbers are known to have been issued: those outside
+// gaps. ok is false if the key or its gaps could not be read.
+func (d Difference) Unread() (n int64, ok bool) {
+	if d.Err != nil || d.InHoles < 0 {
+		return 0, false
+	}
+	return d.Missing - d.InHoles, true
 }
 
 // Diff tells for each mark how much its reader has missed; see CurrentMany, also for errors.
@@ -137,6 +152,7 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 		d.Mark, d.Current, d.Err = marks[i], r.Current, r.Err
 		if r.Err == nil {
 			d.Missing, d.Ahead = max(0, d.Current-d.Last), max(0, d.Last-d.Current)
+			d.unused = d.Current > 0 && !r.Exists()
 		}
 	}
 	c.countHoles(ctx, out)
@@ -149,7 +165,9 @@ func (c *Client) countHoles(ctx context.Context, ds []Difference) {
 	var keys []Key
 	var behind []*Difference
 	for i := range ds {
-		if d := &ds[i]; d.Missing > 0 {
+		if d := &ds[i]; d.unused {
+			d.InHoles = d.Missing
+		} else if d.Missing > 0 {
 			d.InHoles = -1
 			keys, behind = append(keys, d.Key), append(behind, d)
 		}

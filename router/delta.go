@@ -30,9 +30,10 @@ type SetDelta struct {
 	// SectionCount is that of the Set, whatever Changes has.
 	SectionCount uint32
 	Changes      []Change
-	// Nodes and Stores are always whole.
-	Nodes  []Node
-	Stores []string
+	// Nodes, Stores and Restores are always whole.
+	Nodes    []Node
+	Stores   []string
+	Restores Restores
 }
 
 // Change is the present owner and epoch of a section.
@@ -103,7 +104,7 @@ func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64,
 func (r *SetRoutes) since(version uint64) SetDelta {
 	d := SetDelta{
 		Name: r.Name, Version: r.Version, SectionCount: uint32(len(r.Sections)),
-		Since: version, Nodes: r.Nodes, Stores: r.Stores,
+		Since: version, Nodes: r.Nodes, Stores: r.Stores, Restores: r.Restores,
 	}
 	for i, s := range r.Sections {
 		if version == 0 || s.Changed > version {

@@ -101,7 +101,7 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	if r.Version > 0 && int(d.SectionCount) != len(r.Sections) {
 		return nil, &ConflictError{Reason: fmt.Sprintf("set %q with %d sections, which had %d", r.Name, d.SectionCount, len(r.Sections))}
 	}
-	next := &SetRoutes{Name: r.Name, Version: d.Version, Nodes: d.Nodes, Stores: d.Stores}
+	next := &SetRoutes{Name: r.Name, Version: d.Version, Nodes: d.Nodes, Stores: d.Stores, Restores: d.Restores}
 	if r.Version == 0 {
 		next.Sections = make([]Section, d.SectionCount)
 	} else {

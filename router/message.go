@@ -41,6 +41,7 @@ func (t *Table) Behind(set string, mapVersion, setVersion uint64) *seqpb.RouteTa
 
 func (s *SetDelta) message() *seqpb.SetRoutes {
 	pb := &seqpb.SetRoutes{Name: s.Name, Version: s.Version, Since: s.Since, Sections: s.SectionCount, Stores: s.Stores}
+	pb.RestoresMs, pb.RestoreFloor = s.Restores.TimesMS, s.Restores.Floor
 	for _, r := range s.Ranges {
 		pb.Ranges = append(pb.Ranges, r.Message())
 	}
@@ -127,6 +128,7 @@ func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 		s.Stores, err = parseStores(pb)
 		return s, err
 	}
+	s.Restores = Restores{TimesMS: pb.RestoresMs, Floor: pb.RestoreFloor}
 	if s.Changes, err = parseChanges(pb); err != nil {
 		return none, err
 	}

@@ -48,6 +48,16 @@ type SetRoutes struct {
 	// Stores are the client addresses of the Set's StoreSvrs. Those of a Set with
 	// unknown owners come with the Set map: they know the owners.
 	Stores []string
+	// Restores is zero if the Set was never restored.
+	Restores Restores
+}
+
+// Restores describes a Set's recent restores.
+type Restores struct {
+	// TimesMS is in Unix ms, ascending.
+	TimesMS []int64
+	// Floor is the number above which unused keys have started since the last one.
+	Floor uint64
 }
 
 // Table is one version of the routes. It must not be changed once made.

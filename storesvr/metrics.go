@@ -54,6 +54,8 @@ var (
 	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
 	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
 	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed.")
+	descBackupOutdated = storeDesc("backup_outdated", "1 if the newest backup that this store knows no longer covers the Set. Absent before the first backup or restore.")
+	descPeakRate       = storeDesc("key_peak_rate", "Highest recent allocation rate of one key, in numbers per second. Default restore margins derive from it.")
 )
 
 type collector struct{ n *Node }
@@ -91,6 +93,12 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
 	n.collectState(gauge)
 	expiry.Collect(n.cfg.Certs, ch)
+	gauge(descPeakRate, float64(n.group.Growth().PeakAt(time.Now())))
+	if covers, outdated := n.admin.BackupCoverage(); covers {
+		gauge(descBackupOutdated, 0)
+	} else if outdated != "" {
+		gauge(descBackupOutdated, 1)
+	}
 	if every := n.backups.Every(); every > 0 {
 		gauge(descBackupInterval, every.Seconds())
 		counter(descBackupFailures, n.backups.Failures())

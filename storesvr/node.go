@@ -97,7 +97,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	})
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
-	n.wg.Go(func() { n.leader.Run(n.founding, append(n.moves.Duties(), n.raiseVersion, n.updateRaftAddress)...) })
+	n.wg.Go(func() {
+		n.leader.Run(n.founding, append(n.moves.Duties(), n.raiseVersion, n.recordGrowth, n.updateRaftAddress)...)
+	})
 	n.wg.Go(n.tellFailure)
 	if cfg.Guard != nil {
 		n.learnUsers()
@@ -177,6 +179,7 @@ func (n *Node) Kill() {
 // which may take longer than a lease.
 func (n *Node) stop(ctx context.Context, orderly bool) error {
 	if orderly {
+		n.flushGrowth(ctx)
 		n.handOn(ctx)
 	}
 	n.cancel()

@@ -110,6 +110,7 @@ type Session struct {
 	heartbeat atomic.Int64
 	// clusterVersion is the Set's, as the leader reported it; 0 means 1.
 	clusterVersion atomic.Uint32
+	growth         atomic.Uint64
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
@@ -303,6 +304,9 @@ func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult
 	if err := s.checkRefusal(l, rep.Refusal); err != nil {
 		return nil, err
 	}
+	if rep.Growth != 0 {
+		s.growth.Store(rep.Growth)
+	}
 	out, err := codec.DecodeReply(rep.Outcome)
 	if err != nil {
 		return nil, fmt.Errorf("store %s: outcome: %w", l.addr, err)
@@ -414,3 +418,6 @@ func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {
 func (s *Session) giveUp(l *link, err error) {
 	s.post(l.ctx, event{gen: l.gen, broken: err})
 }
+
+// Growth is the Set's total counter growth as of the last batch. It outlives the session.
+func (s *Session) Growth() uint64 { return s.growth.Load() }

@@ -69,16 +69,6 @@ func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "b")
 		const snowflake = "7159999999999999999"
 		expectRun(t, server, "", "space add member:uid:18446744073709551615", 0)
-		// A new space reaches the AllocSvrs asynchronously.
-		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-			code, _, errs := ctl(server, "--space", "member", "current", snowflake)
-			if code == 0 {
-				break
-			}
-			if t.Log(errs); time.Now().After(deadline) {
-				t.FailNow()
-			}
-		}
 		expectRun(t, server, "", "--space member alloc -n 70 "+snowflake, 0)
 		if code, _, errs := ctl(server, "backup", file); code != 0 {
 			t.Fatal(errs)

@@ -75,6 +75,14 @@ groups:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 14 days"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrcertificateexpiring
 
+      - alert: SeqsvrBackupOutdated
+        expr: max by (job, set) (seqsvr_health_problem{kind="backup_outdated"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No backup covers Set {{ $labels.set }}"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupoutdated
+
       - alert: SeqsvrBackupFailing
         expr: |
           increase(seqsvr_store_backup_failures_total[5m]) > 0
@@ -108,7 +116,7 @@ groups:
       - alert: SeqsvrProblem
         expr: |
           max by (job, set, kind, node_id, severity) (seqsvr_health_problem{
-            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue"
+            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue|backup_outdated"
           })
         for: 2m
         annotations:

@@ -226,3 +226,18 @@ tests:
             exp_annotations:
               summary: Set s1 reports set_closed
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrproblem
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="backup_outdated",severity="warning"}'
+        values: 1 1 stale _x7 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrBackupOutdated, eval_time: 9m, exp_alerts: []}
+      - {alertname: SeqsvrProblem, eval_time: 30m, exp_alerts: []}
+      - alertname: SeqsvrBackupOutdated
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, severity: warning}
+            exp_annotations:
+              summary: No backup covers Set s1
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupoutdated

@@ -61,6 +61,8 @@ type progress struct {
 	diverted bool
 	// cutover is the one that was running before the first item was admitted.
 	cutover *access.Cutover
+	// unknownSpace is the space that prepare did not find.
+	unknownSpace string
 
 	admitted, nonBlocking, hasSlot, recorded bool
 }
@@ -236,6 +238,7 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 		for _, s := range spaces {
 			known = append(known, s.Name)
 		}
+		r.unknownSpace = name
 		return nil, invalid("there is no space %.80q: the cluster has %s", name, strings.Join(known, ", "))
 	}
 	if n > largeKeys {

@@ -50,7 +50,7 @@ func (s *Seq) AllocInline(l *access.Login, q *seqpb.AllocRequest, rep *seqpb.All
 func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) error {
 	return s.p.Serve(Alloc, c, func(r *Request) (err error) {
 		if err := r.decodeAlloc(q); err != nil {
-			return err
+			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
 		}
 		if err := r.runBatch(); err != nil {
 			return err
@@ -91,7 +91,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
-			return err
+			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
 		}
 		if err := r.runBatch(); err != nil {
 			return err
@@ -115,7 +115,7 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 	rep := &seqpb.AdvanceReply{}
 	return reply(rep, s.p.Serve(Advance, CallerOf(ctx, s.protocol), func(r *Request) error {
 		if err := r.decodeAdvance(q); err != nil {
-			return err
+			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
 		}
 		if err := r.runBatch(); err != nil {
 			return err

@@ -1,8 +1,11 @@
 package dispatch
 
 import (
+	"context"
+	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -108,4 +111,16 @@ func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
 		r.Add(sp, sp.KeyOfHash([16]byte(h)), nil)
 	}
 	return nil
+}
+
+// retryIfSpaceIsNew makes a decoding error retryable if the caller heard of a new space before this node did.
+func (s *Seq) retryIfSpaceIsNew(r *Request, err error, callerMap uint64) error {
+	if r.unknownSpace == "" || callerMap == 0 {
+		return err
+	}
+	own, _ := s.p.cfg.Routes.GetRoutes(context.Background(), &seqpb.RoutesRequest{})
+	if own.GetMapVersion() < callerMap || slices.ContainsFunc(own.GetSpaces(), func(sp *seqpb.Space) bool { return sp.Name == r.unknownSpace }) {
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not heard of space %.80q yet", r.unknownSpace)
+	}
+	return err
 }

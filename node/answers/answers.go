@@ -60,11 +60,13 @@ type Difference struct {
 	InHoles int64 `json:"in_holes"`
 	// Ahead is by how much the reader claims numbers that were never issued.
 	Ahead int64 `json:"ahead,omitempty"`
+	// Unused: see client.Difference.
+	Unused bool `json:"unused,omitempty"`
 }
 
 // DifferenceOf is the answer for a difference without an error.
 func DifferenceOf(d *client.Difference) Difference {
-	return Difference{d.Key.Text(), d.Last, d.Current, d.Missing, d.InHoles, d.Ahead}
+	return Difference{d.Key.Text(), d.Last, d.Current, d.Missing, d.InHoles, d.Ahead, d.Unused()}
 }
 
 // Gaps are the declared holes of a key.

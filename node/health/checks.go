@@ -1,12 +1,14 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -25,6 +27,7 @@ const (
 	StoreLagging        Kind = "store_lagging"
 	BackupFailing       Kind = "backup_failing"
 	BackupOverdue       Kind = "backup_overdue"
+	BackupOutdated      Kind = "backup_outdated"
 	NoAllocs            Kind = "no_allocs"
 	SectionsUnowned     Kind = "sections_unowned"
 	AllocUnreachable    Kind = "alloc_unreachable"
@@ -72,6 +75,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	if s.Leader() != nil { // Only a leader has the facts for these.
 		in.checkReplication()
 		in.checkBackups()
+		in.checkBackupCoverage()
 		in.checkAllocs()
 		in.checkCutover()
 		in.checkArenas()
@@ -83,9 +87,13 @@ func (s *Set) problems(now time.Time) []Problem {
 
 func (s *inspection) checkData() {
 	if s.Closed != "" {
+		advice := "Restore it, or reopen it above every number that may have been issued."
+		if status.AwaitsRestore(s.Closed) {
+			advice = "Restore the newest backup, which also opens it."
+		}
 		s.add(Problem{
 			Kind: SetClosed, Bad: true, Command: "seqctl restore --help",
-			Why: "It issues no numbers, to prevent duplicates. Restore it, or reopen it above every number that may have been issued.",
+			Why: "It issues no numbers, to prevent duplicates. " + advice,
 		}, "Set %s is closed: %s", s.Name, s.Closed)
 	}
 	if s.Differ != "" {
@@ -154,6 +162,21 @@ func (s *inspection) checkBackups() {
 	case s.BackupMs > 0 && age > 2*every+time.Minute:
 		p.Kind = BackupOverdue
 		s.add(p, "Set %s: the newest backup is %v old, but the interval is %v", s.Name, age.Round(time.Second), every)
+	}
+}
+
+// checkBackupCoverage is satisfied by a backup on any store.
+func (s *inspection) checkBackupCoverage() {
+	reason := ""
+	for _, n := range s.Stores {
+		if n.Report.GetBackupCovers() && !s.IsSilent(n) && s.Lag(n) <= LagMax {
+			return
+		}
+		reason = cmp.Or(reason, n.Report.GetBackupOutdated())
+	}
+	if reason != "" {
+		s.add(Problem{Kind: BackupOutdated, Command: "seqctl backup FILE", Why: "A restore could repeat numbers or lose settings. Take a backup; stores with backup_dir do so automatically."},
+			"Set %s needs a new backup: %s", s.Name, reason)
 	}
 }
 

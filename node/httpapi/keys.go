@@ -185,7 +185,8 @@ func diff(x *exchange) (any, error) {
 	}
 	value, inGaps, err := x.Diff(terms.Seq(last))
 	now := int64(value)
-	return answers.Difference{Key: key, Last: last, Current: now, Missing: max(0, now-last), InHoles: inGaps, Ahead: max(0, last-now)}, err
+	unused := value > 0 && !x.Items[0].Presence.Exists(value)
+	return answers.Difference{Key: key, Last: last, Current: now, Missing: max(0, now-last), InHoles: inGaps, Ahead: max(0, last-now), Unused: unused}, err
 }
 
 func gaps(x *exchange) (any, error) {

@@ -2,9 +2,13 @@ package admin
 
 import (
 	"bufio"
+	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // backupChunk is how many bytes travel in one message.
@@ -12,20 +16,49 @@ const backupChunk = 256 << 10
 
 // Backup sends a backup of the Set, as a file has it; see package backup. The leader alone
 // answers: it has everything that was acknowledged.
-func (t thisSet) Backup(_ *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
+func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
 	ctx := s.Context()
 	defer func() { t.note(ctx, "backup", t.cfg.Set, "", nil, err) }()
 	if r := t.leader.Linearizable(ctx); r != nil {
 		return s.Send(&seqpb.BackupChunk{Refusal: r})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
-	if _, err := backup.Write(ctx, w, t.cfg.Set, t.group); err != nil {
+	h, err := backup.Write(ctx, w, t.cfg.Set, t.group)
+	if err != nil {
 		return err
 	}
 	if err := w.Flush(); err != nil {
 		return err
 	}
+	if !q.GetTransient() && t.group.ClusterVersion() >= state.RecoveryVersion {
+		note := state.NoteRecovery{Growth: t.group.Growth(), Backup: h.Covers, NowMS: time.Now().UnixMilli()}
+		if _, err := t.leader.Decree(ctx, note); err != nil {
+			t.log.Warn("the backup is complete but was not recorded, so status will not track it", zap.Error(err))
+		}
+	}
 	return s.Send(&seqpb.BackupChunk{Done: true})
+}
+
+// BackupCoverage reports whether this store knows a backup that covers the Set, or why the
+// newest does not. Both are zero for a Set that is closed, or was never backed up or restored.
+func (o overview) BackupCoverage() (covers bool, outdated string) {
+	now, open := o.group.Coverage(false)
+	var downloaded, scheduled state.Coverage
+	if !open || o.group.Read(func(st *state.State) { downloaded = st.Recovery.Backup }) != nil {
+		return false, ""
+	}
+	if o.cfg.Backups != nil {
+		scheduled = o.cfg.Backups.Covers()
+	}
+	newest := downloaded
+	if scheduled.MadeMS > downloaded.MadeMS {
+		newest = scheduled
+	}
+	if newest.MadeMS == 0 && (now.Floor == 0 || o.group.ClusterVersion() < state.RecoveryVersion) {
+		return false, ""
+	}
+	outdated = newest.Outdated(now)
+	return outdated == "", outdated
 }
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }

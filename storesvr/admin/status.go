@@ -61,6 +61,7 @@ func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
 	set := &seqpb.SetStatus{Name: o.cfg.Set, RouteVersion: m.RouteVersion, Sections: uint32(len(m.Sections))}
 	set.Closed, set.Differ = m.Closed, o.group.Differ()
 	set.ClusterVersion = m.ClusterVersion()
+	set.PeakRate, set.Directory = o.group.Growth().PeakAt(time.Now()), m.Directory != nil
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
 	set.Stores = o.storeStatuses(ctx, &m, applied)
@@ -112,6 +113,7 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 		if self {
 			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), &seqpb.NodeReport{}
 			s.Report.CertExpiryMs, s.Report.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
+			s.Report.BackupCovers, s.Report.BackupOutdated = o.BackupCoverage()
 		} else if leads {
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -50,6 +49,10 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if closed == "" {
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
 	}
+	// Before the wait, so that every node has them when the Set opens.
+	if rep.UsersRestored, err = t.restoreUsers(ctx, q); err != nil {
+		return rep, err
+	}
 	// While the Set is closed no lease is given, by this leader or any later one; whatever
 	// one from before may still hold has run out after a whole lease and its margin. That
 	// is counted from here, so that it does not matter when the Set was closed, or since
@@ -61,10 +64,14 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if leading.Err() != nil {
 		return rep, raftnode.ErrNotLeader
 	}
-	if _, err := t.leader.Decree(ctx, state.Reopen{Margin: terms.Seq(q.Margin)}); err != nil {
+	reopen, err := t.reopenCommand(q, rep)
+	if err != nil {
 		return rep, err
 	}
-	t.log.Warn("set reopened", zap.Uint64("margin", q.Margin), zap.String("closed_for", closed))
+	if _, err := t.leader.Decree(ctx, reopen); err != nil {
+		return rep, err
+	}
+	t.log.Warn("set reopened", zap.Uint64("margin", rep.Margin), zap.String("closed_for", closed))
 	return rep, t.group.Read(func(st *state.State) { rep.Raised = uint64(st.Meta.Raised) })
 }
 

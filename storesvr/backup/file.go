@@ -23,6 +23,8 @@ type Heading struct {
 	// Made: the backup has all that was issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
+	// Covers is zero in backups of a data directory, and in those of release d9bce59.
+	Covers state.Coverage `json:"covers,omitzero"`
 }
 
 const (
@@ -36,7 +38,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 var ErrNotOne = errors.New("not a whole backup")
 
 func (h Heading) line() []byte {
-	text, _ := json.Marshal(h) // of a time and a text: it cannot fail
+	text, _ := json.Marshal(h) // plain data: it cannot fail
 	return fmt.Appendf(nil, "%s%08x %s\n", headingMagic, crc32.Checksum(text, castagnoli), text)
 }
 
@@ -65,6 +67,13 @@ type Summary struct {
 	// Untouched is what a key that is not in the backup stands at.
 	Untouched terms.Seq
 	Checksum  string
+	// Meta has the spaces, users and cutover.
+	Meta *state.Meta
+}
+
+// PeakRate is the highest recent allocation rate of one key when the backup was made; 0 if unknown.
+func (s *Summary) PeakRate() uint64 {
+	return max(s.Covers.PeakRate, s.Meta.Recovery.Growth.PeakAt(s.Made))
 }
 
 // Counter is a key of a backup. Of a name there is only the hash.
@@ -78,11 +87,23 @@ type Counter struct {
 // Read verifies a whole backup and gives its keys to each, which may be nil. What each is
 // given counts only if Read succeeds.
 func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
+	if each == nil {
+		return ReadHistory(r, nil)
+	}
+	return ReadHistory(r, func(c Counter, _ terms.Seq, _ []state.Gap) error { return each(c) })
+}
+
+// ReadHistory is Read with each key's history: every number up to issued was issued or lies in gaps.
+func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
 	b := bufio.NewReaderSize(r, headingMax)
 	if s.Heading, err = readHeading(b); err != nil {
 		return s, err
 	}
-	sum, err := snapshots.Read(b, &reader{each: each})
+	sink := &reader{each: each}
+	sum, err := snapshots.Read(b, sink)
+	if sink.failed != nil {
+		return s, sink.failed
+	}
 	if err != nil {
 		var bad *files.SnapshotError
 		if errors.As(err, &bad) {
@@ -90,14 +111,16 @@ func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 		}
 		return s, err
 	}
-	s.Keys, s.Sets = sum.Records, sum.Meta.Published.Map.Sets
+	s.Meta, s.Keys, s.Sets = sum.Meta, sum.Records, sum.Meta.Published.Map.Sets
 	s.Untouched, s.Checksum = sum.Meta.Untouched, fmt.Sprintf("%08x", sum.Checksum)
 	return s, nil
 }
 
 // reader is the sink of a snapshot that is read for its counters.
 type reader struct {
-	each   func(Counter) error
+	each func(Counter, terms.Seq, []state.Gap) error
+	// failed is the error of each, which says nothing about the file.
+	failed error
 	meta   *state.Meta
 	spaces map[terms.SpaceID]terms.Space
 }
@@ -110,7 +133,7 @@ func (r *reader) Head(_ uint64, meta *state.Meta) error {
 	return nil
 }
 
-func (r *reader) Record(k terms.Key, rec state.Record, _ []state.Gap) error {
+func (r *reader) Record(k terms.Key, rec state.Record, gaps []state.Gap) error {
 	if r.each == nil {
 		return nil
 	}
@@ -118,7 +141,8 @@ func (r *reader) Record(k terms.Key, rec state.Record, _ []state.Gap) error {
 	if !ok {
 		return fmt.Errorf("key %v belongs to no space", k)
 	}
-	return r.each(Counter{Space: sp, Key: k, Most: r.meta.MostIssued(rec)})
+	r.failed = r.each(Counter{Space: sp, Key: k, Most: r.meta.MostIssued(rec)}, rec.Floor, gaps)
+	return r.failed
 }
 
 func (r *reader) Finish() error { return nil }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // KeeperConfig of a Keeper.
@@ -33,6 +35,7 @@ type Keeper struct {
 
 	mu       sync.Mutex
 	newest   time.Time
+	covers   state.Coverage
 	failure  string
 	failures uint64
 }
@@ -62,41 +65,82 @@ func (k *Keeper) Failures() uint64 {
 	return k.failures
 }
 
-// retryAfter is the pause after a backup that failed, at most.
-const retryAfter = time.Minute
+// Covers is what the newest backup covers; zero if there is none.
+func (k *Keeper) Covers() state.Coverage {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.covers
+}
 
-// Run makes a backup whenever the newest one in the directory is old enough.
+const (
+	// retryAfter is the pause after a backup that failed, at most.
+	retryAfter = time.Minute
+	// coveragePoll is how often the newest backup is compared with the Set. It also
+	// keeps file names, which count seconds, distinct.
+	coveragePoll = time.Second
+	// restFactor keeps unscheduled backups to about a tenth of the time during a long import or move.
+	restFactor = 10
+)
+
+// Run makes a backup whenever the newest one in the directory is old enough, or no longer covers the Set.
 func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
 	}
-	if files := k.files(); len(files) > 0 {
-		if st, err := os.Stat(files[len(files)-1]); err == nil {
-			k.note(st.ModTime(), nil)
-		}
-	}
-	for {
-		made, failure := k.Newest()
-		// A clock that was ahead has dated the newest into the future.
-		pause := min(time.Until(made.Add(k.cfg.Every)), k.cfg.Every)
-		if failure != "" {
-			pause = min(retryAfter, k.cfg.Every)
-		}
-		if !notify.Pause(ctx, max(pause, 0)) {
-			return
-		}
+	k.loadNewest()
+	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
+		began := time.Now()
 		h, err := k.write(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		k.note(h.Made, err)
-		if err != nil {
-			k.cfg.Logger.Error("no backup was made", zap.String("dir", k.cfg.Dir), zap.Error(err))
+		k.note(h, err)
+		if err == nil {
+			rest = restFactor * time.Since(began)
+			continue
 		}
+		rest = min(2*rest+coveragePoll, retryAfter)
+		k.cfg.Logger.Error("no backup was made", zap.String("dir", k.cfg.Dir), zap.Error(err))
 	}
 }
 
-func (k *Keeper) note(made time.Time, err error) {
+func (k *Keeper) loadNewest() {
+	files := k.files()
+	if len(files) == 0 {
+		return
+	}
+	f, err := os.Open(files[len(files)-1])
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	if st, err := f.Stat(); err == nil {
+		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged file covers nothing
+		h.Made = st.ModTime()
+		k.note(h, nil)
+	}
+}
+
+// awaitDue waits until a backup is due, and for at least rest unless it is a scheduled one.
+// A closed Set is never due: its empty or stale state would displace the backups that it needs.
+func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
+	made, failure := k.Newest()
+	// A clock that was ahead has dated the newest into the future.
+	scheduled := min(time.Until(made.Add(k.cfg.Every)), k.cfg.Every)
+	if failure != "" {
+		scheduled = min(retryAfter, k.cfg.Every)
+	}
+	began := time.Now()
+	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
+		now, open := coverageOf(k.from, false)
+		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && k.Covers().Outdated(now) != "") {
+			return true
+		}
+	}
+	return false
+}
+
+func (k *Keeper) note(h Heading, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.failure = ""; err != nil {
@@ -104,7 +148,7 @@ func (k *Keeper) note(made time.Time, err error) {
 		k.failures++
 		return
 	}
-	k.newest = made
+	k.newest, k.covers = h.Made, h.Covers
 }
 
 const (

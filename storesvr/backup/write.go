@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Source is a running store; a raftnode.Group is one.
@@ -19,10 +20,21 @@ type Source interface {
 	Backup(context.Context) (made time.Time, r io.ReadCloser, err error)
 }
 
+// coverageOf is raftnode.Group.Coverage, for a Source that has it.
+func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
+	if measured, ok := from.(interface {
+		Coverage(bool) (state.Coverage, bool)
+	}); ok {
+		return measured.Coverage(begin)
+	}
+	return c, true
+}
+
 // Write writes a backup of a running store.
 func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, error) {
+	covers, _ := coverageOf(from, true)
 	made, r, err := from.Backup(ctx)
-	h := Heading{Made: made.UTC(), Set: set}
+	h := Heading{Made: made.UTC(), Set: set, Covers: covers}
 	if err != nil {
 		return h, err
 	}

@@ -46,6 +46,13 @@ func Verify(dir string) (Report, error) {
 	return rep, err
 }
 
+// VerifyState is Verify for a directory's state file alone.
+func VerifyState(dir string) (rep Report, err error) {
+	path := filepath.Join(dir, files.StateFile)
+	err = readOnly(path, func(tx *files.Tx) error { return verifyState(path, tx, &rep) })
+	return rep, err
+}
+
 func verifyFiles(dir string, rep *Report) error {
 	statePath := filepath.Join(dir, files.StateFile)
 	raftPath := filepath.Join(dir, files.RaftFile)

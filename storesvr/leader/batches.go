@@ -54,7 +54,11 @@ func (l *Store) execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.Ex
 		return nil, err
 	}
 	l.counts.executed(&rep)
-	return &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}, nil
+	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}
+	if open := rep.Refusal == state.OK && rep.Detail == ""; open {
+		out.Growth = l.group.Growth().Total
+	}
+	return out, nil
 }
 
 func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal) {

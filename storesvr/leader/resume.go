@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -99,16 +100,13 @@ func (t *term) closed(reason string) error {
 }
 
 // AwaitsRestore is the stored reason of a Set bootstrapped with found_closed.
-const AwaitsRestore = "it was bootstrapped with found_closed and waits for a restore"
-
-// awaitsRestoreV1 is the same reason as stored by d9bce59.
-const awaitsRestoreV1 = "it was founded closed, for a backup to be restored"
+const AwaitsRestore = status.FoundClosed
 
 // closedText says why a Set is closed, and what to do.
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
-	if reason == AwaitsRestore || reason == awaitsRestoreV1 {
+	if status.AwaitsRestore(reason) {
 		// Reopening would start the Set without its counters.
 		advice = "load the newest backup with seqctl restore, which also opens the Set"
 	}

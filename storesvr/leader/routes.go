@@ -55,6 +55,7 @@ func setRoutes(m *state.Meta, known uint64) router.SetDelta {
 	set := router.SetDelta{
 		Name: m.Genesis.Set, Version: m.RouteVersion, Since: known, SectionCount: m.Genesis.Sections,
 		Nodes: routeNodes(m), Stores: m.StoreAddresses(),
+		Restores: router.Restores{TimesMS: m.Recovery.Restores, Floor: uint64(m.Recovery.Floor)},
 	}
 	for i := range m.Sections {
 		if s := &m.Sections[i]; known == 0 || s.Changed > known {

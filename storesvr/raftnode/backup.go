@@ -67,19 +67,47 @@ func (g *Group) touch(ctx context.Context) error {
 // stays as it is; scratch is an empty one, with room for a copy of the state.
 // made is when the last entry was written.
 func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
+	return withReplayed(dir, scratch, func(st *state.State, keys *disk.Store) error {
+		view, err := keys.Snapshot(st.Applied, &st.Meta)
+		if err != nil {
+			return err
+		}
+		defer view.Close()
+		_, err = snapshots.Write(w, view)
+		return err
+	})
+}
+
+// VerifyReplayed verifies the state that Salvage would write, in a temporary copy.
+func VerifyReplayed(dir string) (rep disk.Report, err error) {
+	scratch, err := os.MkdirTemp("", "seqsvr-verify-")
+	if err != nil {
+		return rep, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	if _, err := withReplayed(dir, scratch, func(st *state.State, keys *disk.Store) error {
+		return keys.Flush(context.Background(), st.Applied, &st.Meta)
+	}); err != nil {
+		return rep, err
+	}
+	return disk.VerifyState(scratch)
+}
+
+// withReplayed calls use with a copy in scratch of a stopped node's state, its whole log applied.
+func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {
 		return made, err
 	}
 	defer func() { err = errors.Join(err, lock.Release()) }()
 	err = disk.WithCurrentFormat(dir, scratch, func(dir string) (err error) {
-		made, err = salvage(dir, scratch, w)
+		made, err = salvage(dir, scratch, use)
 		return err
 	})
 	return made, err
 }
 
-func salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
+func salvage(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
 	if err := copyFile(filepath.Join(scratch, files.StateFile), filepath.Join(dir, files.StateFile)); err != nil {
 		return made, err
 	}
@@ -96,13 +124,7 @@ func salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	if err != nil {
 		return made, err
 	}
-	view, err := keys.Snapshot(st.Applied, &st.Meta)
-	if err != nil {
-		return made, err
-	}
-	defer view.Close()
-	_, err = snapshots.Write(w, view)
-	return made, err
+	return made, use(st, keys)
 }
 
 // loadNewest is the state, or the newest snapshot if the node died before it took that over.

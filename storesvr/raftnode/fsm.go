@@ -8,10 +8,12 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -42,6 +44,9 @@ type fsm struct {
 	leaving <-chan struct{}
 	// taken counts the snapshots of this node's own.
 	taken atomic.Uint64
+	// meter measures the counters. appendedAt is the time of the entry being applied.
+	meter      growth.Meter
+	appendedAt time.Time
 
 	mu sync.RWMutex
 	// st.Applied is of the last command in it: entries up to it are skipped in a replay.
@@ -68,6 +73,8 @@ func (f *fsm) load() error {
 		f.st.Meta = *meta
 	}
 	f.st.Applied = applied
+	f.st.OnGrowth = f.measure
+	f.meter.Merge(f.st.Recovery.Growth)
 	return nil
 }
 
@@ -150,6 +157,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 			return rep, false, f.failed(err)
 		}
 	}
+	f.appendedAt = l.AppendedAt
 	rep, done, err := f.change(l.Index, c)
 	if err != nil || done {
 		return rep, false, err
@@ -178,6 +186,7 @@ func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, done bool,
 		return rep, true, nil
 	}
 	rep = f.st.Apply(index, c)
+	f.followGrowth(c)
 	return rep, false, nil
 }
 
@@ -315,6 +324,7 @@ func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	}
 	f.st.Meta = *sum.Meta
 	f.st.Applied = sum.Applied
+	f.meter.Merge(f.st.Recovery.Growth)
 	f.restores++
 	return nil
 }

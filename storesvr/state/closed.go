@@ -56,10 +56,25 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 			s.Meta.Out[id] = o.thawed()
 		}
 	}
+	fence := s.CutoverFence()
+	keepFence := c.Restores != nil && fence != terms.Key{} && s.admitKey(fence) == OK
+	var turn Record
+	if keepFence {
+		turn = s.touch(fence)
+	}
 	s.Meta.Closed = ""
 	s.Meta.Raised += c.Margin
 	s.Meta.Untouched += c.Margin
 	s.Meta.RouteVersion = index
+	if keepFence {
+		s.put(fence, turn)
+	}
+	if c.Restores != nil {
+		s.addRestores(*c.Restores)
+	}
+	if s.OnGrowth != nil {
+		s.OnGrowth(terms.Key{}, uint64(c.Margin), true)
+	}
 	return OK
 }
 

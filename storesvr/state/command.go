@@ -125,7 +125,12 @@ type Close struct{ Reason string }
 // Reopen opens a closed Set and raises every counter by Margin, which must be more than
 // any key may have been issued that this state does not know. Whoever proposes it has
 // waited until no lease of before the Close can be left. Refused when the Set is open (RefusedOpen).
-type Reopen struct{ Margin terms.Seq }
+type Reopen struct {
+	Margin terms.Seq
+	// Restores are times to add to Meta.Recovery. If set, the cutover fence is not raised.
+	// The pointer keeps Reopen comparable.
+	Restores *[]int64 `since:"3"`
+}
 
 // SetLease changes how long leases are. SettleLease says that none of another length is
 // out any more; it is refused (RefusedLease) if TTL is not the present length.

@@ -27,6 +27,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	}
 	if rec != old {
 		s.put(op.Key, rec)
+		s.grew(op.Key, old.Bound, rec.Bound, false)
 	}
 	res := OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	if rec.HoleAtFloor {
@@ -150,6 +151,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 		declare(s.Keys, op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
 	}
 	s.put(op.Key, Record{Floor: op.To, Bound: op.To, HoleAtFloor: !op.Issued, Moved: rec.Moved || op.Issued})
+	s.grew(op.Key, now, op.To, true)
 	res := advanced(now, op.To)
 	res.Existed = op.Issued
 	return res

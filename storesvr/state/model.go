@@ -24,6 +24,8 @@ type State struct {
 	// Bugs switches mechanisms off, for fault-injection tests only. It is not
 	// part of the replicated state; the zero value is correct behaviour.
 	Bugs Bugs
+	// OnGrowth, if set, is called when a bound rises: by a jump, or else by a reservation.
+	OnGrowth func(k terms.Key, by uint64, jump bool)
 }
 
 // New makes a state machine that is not founded yet: everything but Genesis is refused.
@@ -74,6 +76,8 @@ type Meta struct {
 	Version uint32 `since:"2"`
 	// Lost lists lost AllocSvrs, oldest first. The slice is never changed in place.
 	Lost []LostNode `since:"2"`
+	// Recovery tracks growth, backups and restores.
+	Recovery Recovery `since:"3"`
 }
 
 // Spaces of the cluster: those of its founding, and what was added since.

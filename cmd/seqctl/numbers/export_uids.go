@@ -56,7 +56,7 @@ func (list *uidList) addSet(ctx context.Context, a *app.App, set *answers.Set, s
 	r, w := io.Pipe()
 	fetch.Go(func() {
 		fetchErr = operations.AtSet(ctx, a, set, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-			return backupstream.Fetch(ctx, conn, w)
+			return backupstream.Fetch(ctx, conn, &seqpb.BackupRequest{Transient: true}, w)
 		})
 		w.CloseWithError(fetchErr)
 	})

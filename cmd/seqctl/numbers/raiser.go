@@ -52,8 +52,10 @@ type Raiser struct {
 	Total uint64
 
 	batch []client.Target
-	slots chan struct{}
-	calls sync.WaitGroup
+	// earlier has rounds of advances that precede the batch.
+	earlier [][]client.Target
+	slots   chan struct{}
+	calls   sync.WaitGroup
 
 	mu sync.Mutex
 	ImportJSON
@@ -72,8 +74,21 @@ func (r *Raiser) Add(ctx context.Context, t client.Target) error {
 	return r.send(ctx)
 }
 
+// AddSteps is Add for several advances of one key, which are applied in order and count as one.
+func (r *Raiser) AddSteps(ctx context.Context, steps []client.Target) error {
+	last := len(steps) - 1
+	for round, step := range steps[:last] {
+		if round == len(r.earlier) {
+			r.earlier = append(r.earlier, nil)
+		}
+		r.earlier[round] = append(r.earlier[round], step)
+	}
+	return r.Add(ctx, steps[last])
+}
+
 func (r *Raiser) send(ctx context.Context) error {
-	batch := r.batch
+	batch, earlier := r.batch, r.earlier
+	r.earlier = nil
 	r.batch = make([]client.Target, 0, raiserBatch)
 	if len(batch) == 0 {
 		return r.failure()
@@ -89,7 +104,7 @@ func (r *Raiser) send(ctx context.Context) error {
 	}
 	r.calls.Go(func() {
 		defer func() { <-r.slots }()
-		r.raise(ctx, batch)
+		r.raise(ctx, earlier, batch)
 	})
 	return nil
 }
@@ -100,7 +115,7 @@ func (r *Raiser) failure() error {
 	return r.err
 }
 
-func (r *Raiser) raise(ctx context.Context, batch []client.Target) {
+func (r *Raiser) raise(ctx context.Context, earlier [][]client.Target, batch []client.Target) {
 	ctx, cancel := context.WithTimeout(ctx, max(raiserPatience, r.Timeout))
 	defer cancel()
 	var results []client.Advanced
@@ -108,7 +123,7 @@ func (r *Raiser) raise(ctx context.Context, batch []client.Target) {
 	if r.dry {
 		results, err = r.look(ctx, batch)
 	} else {
-		results, err = r.Cl.AdvanceMany(ctx, batch)
+		results, err = r.advance(ctx, earlier, batch)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,6 +147,15 @@ func (r *Raiser) raise(ctx context.Context, batch []client.Target) {
 	default:
 	}
 	r.bar.Draw(r.Imported+r.Rejected, r.Total)
+}
+
+func (r *Raiser) advance(ctx context.Context, earlier [][]client.Target, batch []client.Target) ([]client.Advanced, error) {
+	for _, round := range earlier {
+		if _, err := r.Cl.AdvanceMany(ctx, round); err != nil {
+			return nil, err
+		}
+	}
+	return r.Cl.AdvanceMany(ctx, batch)
 }
 
 // look says what an advance would do.

@@ -46,6 +46,8 @@ func missingNote(d *answers.Difference) string {
 	switch {
 	case d.Ahead != 0:
 		return fmt.Sprintf("ahead by %d: such numbers were never issued", d.Ahead)
+	case d.Unused:
+		return "no known use: the key starts above the gap of a restore"
 	case d.InHoles > 0:
 		return fmt.Sprintf("%d of them in gaps: most were never issued", d.InHoles)
 	case d.InHoles < 0:

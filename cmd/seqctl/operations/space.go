@@ -3,12 +3,15 @@ package operations
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -91,12 +94,7 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
-			how := app.AdminCall{Repeatable: true, Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
-			q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID}}
-			if _, err := app.Ask(c.Context(), a, how, (*rpc.AdminConn).SpaceAdd, q); err != nil {
-				return err
-			}
-			if err := awaitSpace(c.Context(), a, s.Name); err != nil {
+			if err := AddSpace(c.Context(), a, s); err != nil {
 				return err
 			}
 			if !a.AsJSON(spaceOf(s)) {
@@ -107,8 +105,17 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// awaitSpace ends when the server that was asked knows the space, so that the next
-// command can use it.
+// AddSpace adds a space and waits until it can be used.
+func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
+	how := app.AdminCall{Repeatable: true, Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
+	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID}}
+	if _, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SpaceAdd, q); err != nil {
+		return err
+	}
+	return awaitSpace(ctx, a, s.Name)
+}
+
+// awaitSpace ends when every reachable server knows the space, so that the next command can use it.
 func awaitSpace(ctx context.Context, a *app.App, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
@@ -117,15 +124,41 @@ func awaitSpace(ctx context.Context, a *app.App, name string) error {
 		return fmt.Errorf("space %s was added, but: %w", name, err)
 	}
 	defer cl.Close()
-	known, found := context.WithCancel(ctx)
-	defer found()
-	_ = cl.Watch(known, func(t *client.Table) {
-		if _, ok := t.Space(name); ok {
-			found()
+	addrs := slices.Clone(a.Servers)
+	for _, set := range cl.Routes().Sets {
+		for _, n := range set.Nodes {
+			addrs = append(addrs, n.Addr)
 		}
-	})
-	if ctx.Err() != nil {
-		return fmt.Errorf("space %s was added, but the server has not heard of it yet: wait, and see seqctl space list", name)
+	}
+	lagging := make([]bool, len(addrs))
+	var polls sync.WaitGroup
+	for i, addr := range addrs {
+		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, name) })
+	}
+	polls.Wait()
+	// Other nodes may be cut off from the directory; the SDK retries at them.
+	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
+		return fmt.Errorf("space %s was added, but %s has not heard of it yet: wait, and see seqctl space list", name, addrs[i])
 	}
 	return nil
+}
+
+// lacksSpace polls a node until it knows the space or fails to answer. It is true if ctx ends first.
+func lacksSpace(ctx context.Context, a *app.App, addr, name string) bool {
+	conn, err := a.Dialer.Seq(addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	for {
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(a.Timeout, 2*time.Second))
+		routes, err := conn.GetRoutes(call, &seqpb.RoutesRequest{})
+		cancel()
+		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool { return s.Name == name }) {
+			return false
+		}
+		if !notify.Pause(ctx, 10*time.Millisecond) {
+			return true
+		}
+	}
 }

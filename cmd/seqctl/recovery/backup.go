@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
 type backupJSON struct {
@@ -80,7 +81,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		}
 		err := backup.File(path, func(w io.Writer) error {
 			return operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-				return backupstream.Fetch(ctx, conn, w)
+				return backupstream.Fetch(ctx, conn, &seqpb.BackupRequest{}, w)
 			})
 		})
 		if err != nil {
@@ -137,9 +138,7 @@ func VerifyCommand(a *app.App) *cobra.Command {
 			var j backupJSON
 			var err error
 			if st, missing := os.Stat(args[0]); missing == nil && st.IsDir() {
-				var rep disk.Report
-				rep, err = disk.Verify(args[0])
-				j = backupJSON{File: args[0], Set: rep.Identity.Set, Keys: rep.Keys, Checksum: rep.Checksum}
+				j, err = verifyDir(args[0])
 			} else {
 				j, _, err = readBackup(args[0])
 			}
@@ -152,4 +151,18 @@ func VerifyCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
+}
+
+// verifyDir checks a store's files, then counts its keys with the rest of its log applied.
+func verifyDir(dir string) (backupJSON, error) {
+	rep, err := disk.Verify(dir)
+	j := backupJSON{File: dir, Set: rep.Identity.Set, Keys: rep.Keys, Checksum: rep.Checksum}
+	if err != nil || rep.LogLast <= rep.Applied {
+		return j, err
+	}
+	if rep, err = raftnode.VerifyReplayed(dir); err != nil {
+		return j, fmt.Errorf("replay the log of %s: %w", dir, err)
+	}
+	j.Keys, j.Checksum = rep.Keys, rep.Checksum
+	return j, nil
 }

@@ -2,11 +2,8 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,54 +15,12 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
-
-const (
-	// marginLeast is the least by which counters are raised beyond old data, and
-	// marginRate what a key may have issued in each second since.
-	marginLeast = 10_000
-	marginRate  = 1000
-)
-
-// clocksDiffer is by how much two clocks may, so that the least margin covers it.
-const clocksDiffer = marginLeast / marginRate * time.Second
-
-// marginFor is by how much counters go beyond data of that age.
-func marginFor(age time.Duration) int64 {
-	return marginLeast + marginRate*int64(max(age, 0)/time.Second)
-}
-
-// enough says what a margin that follows from the age rests on.
-var enough = fmt.Sprintf("; that is enough if no key has used more than %d numbers per second since; otherwise pass --margin N", marginRate)
-
-// ageOf is how old data is that was made then. Too much costs numbers and too little repeats
-// them, so it counts to the latest of the clocks. If all are behind nobody knows the age.
-func ageOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
-	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
-	if age < -clocksDiffer {
-		return 0, fmt.Errorf("the backup is dated %s, in the future for both this machine and the cluster: nothing was "+
-			"advanced: correct the clocks, or pass a restore margin (--margin N)", made.Format(time.RFC3339))
-	}
-	return max(age, 0), nil
-}
-
-// marginFlag is a margin that the operator may give; 0: none is given.
-type marginFlag int64
-
-func (m *marginFlag) String() string { return strconv.FormatInt(int64(*m), 10) }
-func (m *marginFlag) Type() string   { return "N" }
-func (m *marginFlag) Set(text string) error {
-	v, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || v < 1 || terms.Seq(v) > terms.MaxSeq/2 {
-		return errors.New("want a restore margin of at least 1")
-	}
-	*m = marginFlag(v)
-	return nil
-}
 
 // restoreJSON is what a restore did.
 type restoreJSON struct {
@@ -75,6 +30,10 @@ type restoreJSON struct {
 	Margin   int64  `json:"margin"`
 	// Reopened are the Sets that were closed and serve now.
 	Reopened []string `json:"reopened"`
+	// Spaces, Users and Cutover (the Redis address) are what was restored besides counters.
+	Spaces  []string `json:"spaces,omitempty"`
+	Users   int      `json:"users,omitempty"`
+	Cutover string   `json:"cutover,omitempty"`
 }
 
 type restoring struct {
@@ -87,6 +46,11 @@ type restoring struct {
 	// made is when the oldest of the files was; untouched is what a key stood at that no file has.
 	made      time.Time
 	untouched terms.Seq
+	assumed   assumption
+	// replacement: the directory Set was bootstrapped for this restore.
+	replacement bool
+	// sameCluster: the backup was taken from this cluster.
+	sameCluster bool
 	restoreJSON
 }
 
@@ -94,8 +58,8 @@ func RestoreCommand(a *app.App) *cobra.Command {
 	r := &restoring{App: a}
 	c := &cobra.Command{
 		Use:   "restore FILE… [--margin N] [--close]",
-		Short: "Advance all counters past a backup, so that no number is issued twice",
-		Long: `Advance all counters past a backup, so that no number is issued twice.
+		Short: "Restore a backup, advancing all counters past it by a margin",
+		Long: `Restore a backup, advancing all counters past it by a margin.
 
 Each key advances to its highest number in the backup plus the restore margin, which
 covers numbers issued since. Counters never decrease, so the command can be repeated.
@@ -105,7 +69,11 @@ A closed Set (found_closed) serves nothing until the restore opens it; keys miss
 the backup then also start above the margin. In an open Set only the keys in the backup
 are advanced; --close closes all Sets first.
 
-The default margin is 10,000 plus 1,000 for each second of the backup's age.`,
+Missing spaces are added. A cluster started with found_closed also gets the backup's
+users and its running cutover.
+
+The default margin is 2,000,000 plus, for each second of the backup's age, ten times the
+peak rate of the busiest key (at least 10,000). A key that grew by more repeats numbers.`,
 		Example: `  seqctl restore /backups/chat.seqbackup
   seqctl restore chat.seqbackup.s1 chat.seqbackup.s2 --margin 5000000 --yes`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -133,6 +101,15 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.setMargin(); err != nil {
 		return err
 	}
+	var spaces []terms.Space
+	if err := r.withClient(ctx, func(cl *client.Client) (err error) {
+		r.sameCluster = cl.Routes().ClusterID == r.settings().Genesis.ClusterID
+		spaces, err = r.missingSpaces(cl.Routes())
+		return err
+	}); err != nil {
+		return err
+	}
+	r.assumed.announce(r.App, "the backup of "+r.made.Format(time.RFC3339))
 	if err := r.Confirm(c, r.yes, r.says()); err != nil {
 		return err
 	}
@@ -141,20 +118,13 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 			return err
 		}
 	}
-	if err := r.raiseAll(ctx, paths); err != nil {
+	if err := r.load(ctx, spaces, paths); err != nil {
 		return fmt.Errorf("%w: nothing was lowered; run it again to continue", app.OneLine(err))
 	}
-	r.Reopened = []string{}
-	for i := range r.sets {
-		s := &r.sets[i]
-		if !r.closed[s.Name] {
-			continue
-		}
-		if _, err := reopenSet(ctx, r.App, s, r.Margin); err != nil {
-			return fmt.Errorf("all counters are advanced, but set %s was not opened: %w: run seqctl reopen --margin %d", s.Name, app.OneLine(err), r.Margin)
-		}
-		r.Reopened = append(r.Reopened, s.Name)
+	if err := r.openAll(ctx); err != nil {
+		return err
 	}
+	r.reportSettings()
 	if r.AsJSON(&r.restoreJSON) {
 		return nil
 	}
@@ -184,19 +154,41 @@ func (r *restoring) read(paths []string) error {
 	return nil
 }
 
+func (r *restoring) withClient(ctx context.Context, use func(*client.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	cl, err := r.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return use(cl)
+}
+
+// load restores everything but the users.
+func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []string) error {
+	if err := r.addSpaces(ctx, spaces); err != nil {
+		return err
+	}
+	if err := r.withClient(ctx, func(cl *client.Client) error { return r.raiseAll(ctx, cl, paths) }); err != nil {
+		return err
+	}
+	return r.resumeCutover(ctx)
+}
+
 func (r *restoring) setMargin() error {
-	if r.Margin = int64(r.margin); r.Margin == 0 {
-		clocks := []time.Time{time.Now()}
-		for i := range r.sets {
-			clocks = append(clocks, r.sets[i].Clock())
-		}
-		age, err := ageOf(r.made, clocks...)
+	if r.assumed.margin = int64(r.margin); r.margin == 0 {
+		age, err := ageOf(r.made, latestClock(r.sets))
 		if err != nil {
 			return err
 		}
-		r.Margin = marginFor(age)
+		peak := peakRate(r.sets)
+		for i := range r.files {
+			peak = max(peak, r.files[i].PeakRate())
+		}
+		r.assumed = estimate(peak, age)
 	}
-	r.Margin += int64(r.untouched)
+	r.Margin = r.assumed.margin + int64(r.untouched)
 	return nil
 }
 
@@ -207,6 +199,10 @@ func (r *restoring) look(ctx context.Context) (err error) {
 	}
 	if err := r.missing(); err != nil {
 		return err
+	}
+	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
+		r.replacement = status.AwaitsRestore(r.sets[i].Closed)
+		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // see openAll
 	}
 	r.closed = map[string]bool{}
 	for i := range r.sets {
@@ -233,9 +229,6 @@ func (r *restoring) missing() error {
 
 func (r *restoring) says() string {
 	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
-	if r.margin == 0 {
-		text += enough
-	}
 	if r.close {
 		text += "; all Sets stop serving until that is done"
 	}
@@ -257,131 +250,39 @@ func (r *restoring) closeAll(ctx context.Context) error {
 	return nil
 }
 
-func (r *restoring) raiseAll(ctx context.Context, paths []string) error {
-	dctx, cancel := context.WithTimeout(ctx, r.Timeout)
-	defer cancel()
-	cl, err := r.Dial(dctx)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-	to := numbers.NewRaiser(r.App, cl, "restore", false)
-	to.Total = r.Keys
-	for _, path := range paths {
-		if err = r.raiseFile(ctx, to, path); err != nil {
-			break
+// openAll opens the closed Sets. The directory Set is last, because its users turn authentication on.
+func (r *restoring) openAll(ctx context.Context) error {
+	restores := []int64{latestClock(r.sets).UnixMilli()}
+	for i := range r.files {
+		f := &r.files[i]
+		restores = append(restores, f.Meta.Recovery.Restores...)
+		if f.Untouched > f.Meta.Recovery.Floor { // restored at an unknown time before the backup
+			restores = append(restores, f.Made.UnixMilli())
 		}
 	}
-	var endErr error
-	r.ImportJSON, endErr = to.End(ctx)
-	if err = errors.Join(err, endErr); err == nil && r.Rejected > 0 {
-		err = fmt.Errorf("%d counters were rejected", r.Rejected)
-	}
-	return err
-}
-
-func (r *restoring) raiseFile(ctx context.Context, to *numbers.Raiser, path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	_, err = backup.Read(f, func(c backup.Counter) error {
-		table := to.Cl.Routes()
-		route, err := table.Lookup(c.Key)
+	saved := r.settings()
+	r.Reopened = []string{}
+	for i := range r.sets {
+		s, q := &r.sets[i], r.assumed.request(restores...)
+		if !r.closed[s.Name] {
+			continue
+		}
+		if q.Margin += uint64(r.untouched); s.Said.Directory {
+			q.Users, q.UsersClusterId = saved.EncodedUsers(), saved.Genesis.ClusterID
+		}
+		rep, err := reopenSet(ctx, r.App, s, q)
 		if err != nil {
-			return fmt.Errorf("key %v: %w", c.Key, err)
+			return fmt.Errorf("all counters are advanced, but set %s was not opened: %w: run the restore again, "+
+				"with an administrator's token if the backup has users", s.Name, app.OneLine(err))
 		}
-		t := client.Target{To: int64(c.Most)}
-		if !r.closed[route.Set] {
-			t.To = int64(min(c.Most+terms.Seq(r.Margin), terms.MaxSeq))
+		if rep.UsersRestored {
+			r.Users = len(saved.Users.List)
 		}
-		if c.Space.Kind == terms.KindName {
-			t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()
-		} else {
-			t.Key = client.In(c.Space.Name, strconv.FormatUint(c.Key.UID(), 10))
+		if c := saved.Users.Cutover; c != nil && rep.UsersRestored && r.sameCluster {
+			r.Cutover = c.Addr
 		}
-		return to.Add(ctx, t)
-	})
-	return err
-}
-
-type reopenJSON struct {
-	Set    string `json:"set"`
-	Margin int64  `json:"margin"`
-	// Raised is by how much counters were raised in all.
-	Raised uint64 `json:"raised"`
-}
-
-func ReopenCommand(a *app.App) *cobra.Command {
-	var margin marginFlag
-	var age time.Duration
-	var yes bool
-	c := &cobra.Command{
-		Use:   "reopen (--age DURATION | --margin N)",
-		Short: "Open closed Sets, advancing every counter past what may have been issued",
-		Long: `Open closed Sets, advancing every counter past what may have been issued.
-
-A Set closes itself when it detects that its stores run on stale data. With --age, every
-counter advances by 10,000 plus 1,000 for each second of the data's age; --margin sets
-the amount directly. Use seqctl restore instead if there is a newer backup, or if the Set
-was started with found_closed: reopening such a Set opens it without its counters.`,
-		Example: `  seqctl reopen --age 26h
-  seqctl reopen --margin 1000000 --yes`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if (margin == 0) == (age <= 0) {
-				return cli.Usagef("pass the age of the stores' data (--age 26h), or the amount to add to every counter (--margin N)")
-			}
-			assumes := ""
-			if margin == 0 {
-				margin, assumes = marginFlag(marginFor(age)), enough
-			}
-			return reopenAll(a, c, int64(margin), assumes, yes)
-		},
+		r.Margin, r.Reopened = max(r.Margin, int64(rep.Margin)), append(r.Reopened, s.Name)
 	}
-	c.Flags().Var(&margin, "margin", "amount to add to every counter")
-	c.Flags().DurationVar(&age, "age", 0, "age of the stores' data")
-	app.YesFlag(c, &yes)
-	return c
-}
-
-func reopenAll(a *app.App, c *cobra.Command, margin int64, assumes string, yes bool) error {
-	ctx := c.Context()
-	list, err := operations.AllSets(ctx, a, "")
-	if err != nil {
-		return err
-	}
-	list = slices.DeleteFunc(list, func(s answers.Set) bool { return s.Closed == "" })
-	if len(list) == 0 {
-		return errors.New("no set is closed: there is nothing to reopen")
-	}
-	var names []string
-	for i := range list {
-		names = append(names, list[i].Name)
-	}
-	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap%s", strings.Join(names, ", "), margin, assumes)); err != nil {
-		return err
-	}
-	for i := range list {
-		s := &list[i]
-		raised, err := reopenSet(ctx, a, s, margin)
-		if err != nil {
-			return fmt.Errorf("set %s was not opened: %w", s.Name, app.OneLine(err))
-		}
-		if !a.AsJSON(reopenJSON{Set: s.Name, Margin: margin, Raised: raised}) {
-			fmt.Fprintf(&a.Out, "%s is open, every counter %d higher\n", s.Name, margin)
-		}
-	}
+	slices.Sort(r.Reopened)
 	return nil
-}
-
-// reopenSet opens one Set. The leader waits for a whole lease before.
-func reopenSet(ctx context.Context, a *app.App, s *answers.Set, margin int64) (raised uint64, err error) {
-	err = operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-		rep, err := conn.ReopenSet(ctx, &seqpb.ReopenSetRequest{Margin: uint64(margin)})
-		raised = rep.GetRaised()
-		return rep.GetRefusal(), err
-	})
-	return raised, err
 }

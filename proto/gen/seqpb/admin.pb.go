@@ -169,6 +169,12 @@ type SetStatus struct {
 
 	// AllocSvrs whose lease expired and that have neither returned nor been removed.
 	Lost []*AllocStatus `protobuf:"bytes,16,rep,name=lost" json:"lost,omitempty"`
+
+	// The highest recent allocation rate of one key, in numbers per second.
+	PeakRate uint64 `protobuf:"varint,20,opt,name=peak_rate" json:"peak_rate,omitempty"`
+
+	// The Set holds the cluster's directory.
+	Directory bool `protobuf:"varint,21,opt,name=directory" json:"directory,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -287,6 +293,20 @@ func (x *SetStatus) GetLost() []*AllocStatus {
 		return x.Lost
 	}
 	return nil
+}
+
+func (x *SetStatus) GetPeakRate() uint64 {
+	if x != nil {
+		return x.PeakRate
+	}
+	return 0
+}
+
+func (x *SetStatus) GetDirectory() bool {
+	if x != nil {
+		return x.Directory
+	}
+	return false
 }
 
 type StoreStatus struct {
@@ -725,6 +745,8 @@ func (x *RemoveStoreRequest) GetId() string {
 }
 
 type BackupRequest struct {
+	// The caller does not keep the data, so it does not count as a backup of the Set.
+	Transient bool `protobuf:"varint,1,opt,name=transient" json:"transient,omitempty"`
 }
 
 func (x *BackupRequest) Reset() { *x = BackupRequest{} }
@@ -732,6 +754,13 @@ func (x *BackupRequest) Reset() { *x = BackupRequest{} }
 func (x *BackupRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
 
 func (x *BackupRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *BackupRequest) GetTransient() bool {
+	if x != nil {
+		return x.Transient
+	}
+	return false
+}
 
 type BackupChunk struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
@@ -805,6 +834,16 @@ func (x *CloseSetReply) GetRefusal() *Refusal {
 type ReopenSetRequest struct {
 	// By how much every counter is raised.
 	Margin uint64 `protobuf:"varint,1,opt,name=margin" json:"margin,omitempty"`
+
+	// The margin is a default, which the leader increases if surviving AllocSvrs saw more growth.
+	Estimated bool `protobuf:"varint,2,opt,name=estimated" json:"estimated,omitempty"`
+
+	// The times of this restore and of those in the backup (Unix ms); empty means now.
+	RestoresMs []int64 `protobuf:"varint,3,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
+
+	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
+	Users          []byte `protobuf:"bytes,4,opt,name=users" json:"users,omitempty"`
+	UsersClusterId string `protobuf:"bytes,5,opt,name=users_cluster_id" json:"users_cluster_id,omitempty"`
 }
 
 func (x *ReopenSetRequest) Reset() { *x = ReopenSetRequest{} }
@@ -820,11 +859,46 @@ func (x *ReopenSetRequest) GetMargin() uint64 {
 	return 0
 }
 
+func (x *ReopenSetRequest) GetEstimated() bool {
+	if x != nil {
+		return x.Estimated
+	}
+	return false
+}
+
+func (x *ReopenSetRequest) GetRestoresMs() []int64 {
+	if x != nil {
+		return x.RestoresMs
+	}
+	return nil
+}
+
+func (x *ReopenSetRequest) GetUsers() []byte {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *ReopenSetRequest) GetUsersClusterId() string {
+	if x != nil {
+		return x.UsersClusterId
+	}
+	return ""
+}
+
 type ReopenSetReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
 	// By how much counters have been raised in all.
 	Raised uint64 `protobuf:"varint,2,opt,name=raised" json:"raised,omitempty"`
+
+	// The margin that was applied.
+	Margin uint64 `protobuf:"varint,3,opt,name=margin" json:"margin,omitempty"`
+
+	// How far a counter may have been ahead of the stores, according to surviving AllocSvrs.
+	WitnessedGrowth uint64 `protobuf:"varint,4,opt,name=witnessed_growth" json:"witnessed_growth,omitempty"`
+	UsersRestored   bool   `protobuf:"varint,5,opt,name=users_restored" json:"users_restored,omitempty"`
 }
 
 func (x *ReopenSetReply) Reset() { *x = ReopenSetReply{} }
@@ -845,6 +919,27 @@ func (x *ReopenSetReply) GetRaised() uint64 {
 		return x.Raised
 	}
 	return 0
+}
+
+func (x *ReopenSetReply) GetMargin() uint64 {
+	if x != nil {
+		return x.Margin
+	}
+	return 0
+}
+
+func (x *ReopenSetReply) GetWitnessedGrowth() uint64 {
+	if x != nil {
+		return x.WitnessedGrowth
+	}
+	return 0
+}
+
+func (x *ReopenSetReply) GetUsersRestored() bool {
+	if x != nil {
+		return x.UsersRestored
+	}
+	return false
 }
 
 type SetLeaseRequest struct {

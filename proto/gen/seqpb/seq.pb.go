@@ -930,6 +930,10 @@ type SetRoutes struct {
 	// than that must ask for the whole. 0: not a delta. A Set with version 0 is
 	// only named with its ranges: the sender does not know its owners.
 	Since uint64 `protobuf:"varint,10,opt,name=since" json:"since,omitempty"`
+
+	// The times of recent restores (Unix ms), and the floor that they gave unused keys.
+	RestoresMs   []int64 `protobuf:"varint,11,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
+	RestoreFloor uint64  `protobuf:"varint,12,opt,name=restore_floor" json:"restore_floor,omitempty"`
 }
 
 func (x *SetRoutes) Reset() { *x = SetRoutes{} }
@@ -1004,6 +1008,20 @@ func (x *SetRoutes) GetStores() []string {
 func (x *SetRoutes) GetSince() uint64 {
 	if x != nil {
 		return x.Since
+	}
+	return 0
+}
+
+func (x *SetRoutes) GetRestoresMs() []int64 {
+	if x != nil {
+		return x.RestoresMs
+	}
+	return nil
+}
+
+func (x *SetRoutes) GetRestoreFloor() uint64 {
+	if x != nil {
+		return x.RestoreFloor
 	}
 	return 0
 }

@@ -399,6 +399,13 @@ type NodeReport struct {
 
 	// Why the node refuses the keys of a running cutover; empty if it serves them.
 	CutoverFailure string `protobuf:"bytes,10,opt,name=cutover_failure" json:"cutover_failure,omitempty"`
+
+	// AllocSvr: the last ExecuteReply.growth, which tells stale stores how far behind they are.
+	Growth uint64 `protobuf:"varint,20,opt,name=growth" json:"growth,omitempty"`
+
+	// Store: it knows a backup that covers the Set, or why the newest one does not.
+	BackupCovers   bool   `protobuf:"varint,21,opt,name=backup_covers" json:"backup_covers,omitempty"`
+	BackupOutdated string `protobuf:"bytes,22,opt,name=backup_outdated" json:"backup_outdated,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -459,6 +466,27 @@ func (x *NodeReport) GetRequestWindowEffectiveMs() int64 {
 func (x *NodeReport) GetCutoverFailure() string {
 	if x != nil {
 		return x.CutoverFailure
+	}
+	return ""
+}
+
+func (x *NodeReport) GetGrowth() uint64 {
+	if x != nil {
+		return x.Growth
+	}
+	return 0
+}
+
+func (x *NodeReport) GetBackupCovers() bool {
+	if x != nil {
+		return x.BackupCovers
+	}
+	return false
+}
+
+func (x *NodeReport) GetBackupOutdated() string {
+	if x != nil {
+		return x.BackupOutdated
 	}
 	return ""
 }
@@ -1063,6 +1091,9 @@ func (x *ExecuteRequest) GetFounding() string {
 type ExecuteReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome" json:"outcome,omitempty"`
+
+	// The Set's total counter growth after the batch; 0 while the Set is closed.
+	Growth uint64 `protobuf:"varint,3,opt,name=growth" json:"growth,omitempty"`
 }
 
 func (x *ExecuteReply) Reset() { *x = ExecuteReply{} }
@@ -1083,6 +1114,13 @@ func (x *ExecuteReply) GetOutcome() []byte {
 		return x.Outcome
 	}
 	return nil
+}
+
+func (x *ExecuteReply) GetGrowth() uint64 {
+	if x != nil {
+		return x.Growth
+	}
+	return 0
 }
 
 type KeyRef struct {

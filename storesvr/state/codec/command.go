@@ -23,6 +23,7 @@ var commands = [...]state.Command{
 	31: state.StartMove{}, 32: state.OpenPart{}, 33: state.CommitPart{}, 34: state.AbortPart{}, 35: state.EndPart{}, 36: state.AbortMove{},
 	37: state.PutUser{}, 38: state.DropUser{}, 39: state.PutUsers{}, 40: state.BeginCutover{}, 41: state.EndCutover{}, 42: state.Note{},
 	43: state.SetVersion{}, 44: state.SetKey{}, 45: state.Preload{}, 46: state.RemoveLost{},
+	47: state.NoteRecovery{}, 48: state.RestoreUsers{},
 }
 
 var tags = func() map[reflect.Type]byte {

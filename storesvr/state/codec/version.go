@@ -21,6 +21,8 @@ func commandSince(c state.Command) byte {
 		return byte(max(2, c.Version))
 	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
+	case state.NoteRecovery, state.RestoreUsers:
+		return state.RecoveryVersion
 	}
 	return 1
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // Fetch writes what a leader sends. A refusal comes before anything else.
-func Fetch(ctx context.Context, conn *rpc.AdminConn, w io.Writer) (*seqpb.Refusal, error) {
-	s, err := conn.Backup(ctx, &seqpb.BackupRequest{})
+func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w io.Writer) (*seqpb.Refusal, error) {
+	s, err := conn.Backup(ctx, q)
 	if err != nil {
 		return nil, err
 	}

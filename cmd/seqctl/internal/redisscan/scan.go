@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/internal/access"
 )
 
 // scanCount is how many keys or fields Redis examines for one reply.
@@ -96,6 +97,7 @@ func (s *scanner) scan(ctx context.Context) error {
 // read pipelines single-key commands, because a cluster refuses MGET across slots.
 func (s *scanner) read(ctx context.Context, keys []string) error {
 	const longestValue = 40 // enough to tell that a cached document is no counter
+	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, access.CutoverKey("")) })
 	s.matched += len(keys)
 	pipe := s.client.Pipeline()
 	types := make([]*redis.StatusCmd, len(keys))
@@ -165,6 +167,10 @@ func (s *scanner) fields(ctx context.Context, key string, page *redis.ScanCmd) e
 
 func (s *scanner) counter(row counterfile.Row, value string) (err error) {
 	value = strings.TrimSpace(value)
+	// A cutover replaces a counter by a migration marker with its last number.
+	if marker, number, _ := strings.Cut(value, ":"); !row.IsField && (marker == "moved" || marker == "moving") {
+		value = number
+	}
 	if row.Number, err = strconv.ParseInt(value, 10, 64); err != nil || row.Number < 0 {
 		return s.skip(row, "value is not a non-negative integer")
 	}

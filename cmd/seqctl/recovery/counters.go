@@ -1,0 +1,93 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func (r *restoring) raiseAll(ctx context.Context, cl *client.Client, paths []string) (err error) {
+	to := numbers.NewRaiser(r.App, cl, "restore", false)
+	to.Total = r.Keys
+	for i, path := range paths {
+		if err = r.raiseFile(ctx, to, path, r.files[i].Meta.CutoverFence()); err != nil {
+			break
+		}
+	}
+	var endErr error
+	r.ImportJSON, endErr = to.End(ctx)
+	if err = errors.Join(err, endErr); err == nil && r.Rejected > 0 {
+		err = fmt.Errorf("%d counters were rejected", r.Rejected)
+	}
+	return err
+}
+
+func (r *restoring) raiseFile(ctx context.Context, to *numbers.Raiser, path string, fence terms.Key) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	_, err = backup.ReadHistory(f, func(c backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+		target, set, err := locate(to.Cl.Routes(), c)
+		if err != nil {
+			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
+		}
+		// A closed Set adds the margin when it opens.
+		if !r.closed[set] && c.Key != fence {
+			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
+		}
+		return to.AddSteps(ctx, replay(target, issued, c.Most, gaps))
+	})
+	return err
+}
+
+// locate finds a backup's key in this cluster, where its space may have another ID.
+func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
+	space, _ := table.Space(c.Space.Name)
+	key := space.KeyOfHash(c.Key.Hash())
+	if c.Space.Kind == terms.KindName {
+		t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()
+	} else {
+		t.Key = client.In(c.Space.Name, strconv.FormatUint(c.Key.UID(), 10))
+		if key, err = space.UID(c.Key.UID()); err != nil {
+			return t, "", err
+		}
+	}
+	route, err := table.Lookup(key)
+	return t, route.Set, err
+}
+
+// replay lists the advances that rebuild a key's history, so that issued numbers do not
+// become a gap and drop out of unread counts.
+func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
+	step := func(to terms.Seq, isIssued bool) {
+		if int64(to) <= t.To {
+			return
+		}
+		if len(steps) > 0 && t.Issued == isIssued {
+			steps = steps[:len(steps)-1]
+		}
+		t.To, t.Issued = int64(to), isIssued
+		steps = append(steps, t)
+	}
+	for _, g := range gaps {
+		step(g.From-1, true)
+		step(g.To, false)
+	}
+	step(issued, true)
+	step(most, false)
+	if len(steps) == 0 { // seeded with 0
+		t.Issued = true
+		steps = append(steps, t)
+	}
+	return steps
+}

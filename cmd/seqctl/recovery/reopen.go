@@ -1,0 +1,120 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+type reopenJSON struct {
+	Set    string `json:"set"`
+	Margin int64  `json:"margin"`
+	// Raised is by how much counters were raised in all.
+	Raised uint64 `json:"raised"`
+}
+
+func ReopenCommand(a *app.App) *cobra.Command {
+	var margin marginFlag
+	var age time.Duration
+	var yes bool
+	c := &cobra.Command{
+		Use:   "reopen (--age DURATION | --margin N)",
+		Short: "Open closed Sets, advancing every counter past what may have been issued",
+		Long: `Open closed Sets, advancing every counter past what may have been issued.
+
+A Set closes itself when it detects that its stores run on stale data. With --age, the
+margin is estimated as for seqctl restore, and increased if surviving AllocSvrs saw more
+growth; --margin sets it directly. Use seqctl restore instead if there is a newer backup.
+
+A Set started with found_closed has no data, so --age is refused. If no backup exists,
+import your counters and open it with --margin.`,
+		Example: `  seqctl reopen --age 26h
+  seqctl reopen --margin 1000000 --yes`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if (margin == 0) == (age <= 0) {
+				return cli.Usagef("pass the age of the stores' data (--age 26h), or the amount to add to every counter (--margin N)")
+			}
+			return reopenAll(a, c, int64(margin), age, yes)
+		},
+	}
+	c.Flags().Var(&margin, "margin", "amount to add to every counter")
+	c.Flags().DurationVar(&age, "age", 0, "age of the stores' data")
+	app.YesFlag(c, &yes)
+	return c
+}
+
+func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, yes bool) error {
+	ctx := c.Context()
+	list, err := operations.AllSets(ctx, a, "")
+	if err != nil {
+		return err
+	}
+	list = slices.DeleteFunc(list, func(s answers.Set) bool { return s.Closed == "" })
+	if len(list) == 0 {
+		return errors.New("no set is closed: there is nothing to reopen")
+	}
+	var names []string
+	for i := range list {
+		s := &list[i]
+		names = append(names, s.Name)
+		if !status.AwaitsRestore(s.Closed) {
+			continue
+		}
+		if margin == 0 {
+			return fmt.Errorf("set %s was bootstrapped with found_closed and has no data that --age could refer to: nothing was opened: "+
+				"run seqctl restore FILE or, without a backup, pass a --margin above every number ever issued", s.Name)
+		}
+		fmt.Fprintf(a.Err, "warning: set %s was bootstrapped empty: keys that were not restored or imported continue at %d\n", s.Name, margin+1)
+	}
+	assumed := assumption{margin: margin}
+	if margin == 0 {
+		assumed = estimate(peakRate(list), age)
+	}
+	assumed.announce(a, "the stores' data was current")
+	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap", strings.Join(names, ", "), assumed.margin)); err != nil {
+		return err
+	}
+	q := assumed.request(latestClock(list).UnixMilli())
+	for i := range list {
+		s := &list[i]
+		rep, err := reopenSet(ctx, a, s, q)
+		if err != nil {
+			return fmt.Errorf("set %s was not opened: %w", s.Name, app.OneLine(err))
+		}
+		if !a.AsJSON(reopenJSON{Set: s.Name, Margin: int64(rep.Margin), Raised: rep.Raised}) {
+			fmt.Fprintf(&a.Out, "%s is open, every counter %d higher\n", s.Name, rep.Margin)
+		}
+	}
+	return nil
+}
+
+// reopenSet opens one Set. The leader waits for a whole lease before.
+func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
+	err = operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+		rep, err = conn.ReopenSet(ctx, q)
+		return rep.GetRefusal(), err
+	})
+	if err != nil {
+		return nil, err
+	}
+	rep.Margin = cmp.Or(rep.Margin, q.Margin) // d9bce59 does not report it
+	if rep.WitnessedGrowth > 0 {
+		fmt.Fprintf(a.Err, "set %s: surviving AllocSvrs saw a counter grow by up to %d beyond the stores' data; the margin is %d\n", s.Name, rep.WitnessedGrowth, rep.Margin)
+	}
+	return rep, nil
+}

@@ -1,0 +1,97 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+var repeatable = app.AdminCall{Repeatable: true, Interrupted: "run the restore again", See: "seqctl status"}
+
+// missingSpaces lists the backups' spaces that the cluster lacks, in their original
+// order, which determines the Redis database numbers.
+func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
+	all := slices.Clone(table.Spaces)
+	for i := range r.files {
+		for _, saved := range r.files[i].Meta.Spaces() {
+			at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
+			if at < 0 {
+				all = append(all, saved)
+			} else if all[at].Kind != saved.Kind {
+				return nil, fmt.Errorf("the backup has space %s, but the cluster has %s: nothing was advanced: bootstrap the cluster without that space", saved, all[at])
+			}
+		}
+	}
+	return all[len(table.Spaces):], nil
+}
+
+func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
+	for _, space := range spaces {
+		if err := operations.AddSpace(ctx, r.App, space); err != nil {
+			return fmt.Errorf("add space %s: %w", space, err)
+		}
+		r.Spaces = append(r.Spaces, space.Name)
+	}
+	return nil
+}
+
+// settings is the metadata with the newest users and cutover among the backups.
+func (r *restoring) settings() *state.Meta {
+	newest := r.files[0].Meta
+	for i := range r.files {
+		if m := r.files[i].Meta; m.Users.Version > newest.Users.Version {
+			newest = m
+		}
+	}
+	return newest
+}
+
+// resumeCutover continues the backup's cutover in a new cluster, before any Set opens.
+func (r *restoring) resumeCutover(ctx context.Context) error {
+	c := r.settings().Users.Cutover
+	if c == nil || !r.replacement && (r.sameCluster || !r.close) {
+		return nil
+	}
+	running, err := app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
+	if err == nil && running.Cutover.GetId() != c.ID {
+		_, err = app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverBegin, &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
+			Id: c.ID, Addr: c.Addr, User: c.User, Password: c.Password, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names,
+		}})
+	}
+	if err != nil {
+		return fmt.Errorf("resume the cutover from %s: %w", c.Addr, err)
+	}
+	r.Cutover = c.Addr
+	return nil
+}
+
+// reportSettings tells what was restored besides counters, and what was not.
+func (r *restoring) reportSettings() {
+	saved := r.settings().Users
+	if len(saved.List) > 0 && r.Users == 0 {
+		fmt.Fprintln(r.Err, "note: the cluster keeps its own user list; the backup's is restored only into a closed cluster with an older one")
+	}
+	if saved.Cutover != nil && r.Cutover == "" {
+		fmt.Fprintf(r.Err, "note: the backup has a cutover from %s, but the cluster keeps its own cutover state: see seqctl cutover\n", saved.Cutover.Addr)
+	}
+	if r.JSON() {
+		return
+	}
+	for _, name := range r.Spaces {
+		fmt.Fprintf(&r.Out, "space %s restored\n", name)
+	}
+	if r.Users > 0 {
+		fmt.Fprintf(&r.Out, "%d users restored with their tokens\n", r.Users)
+	}
+	if r.Cutover != "" {
+		fmt.Fprintf(&r.Out, "cutover from %s resumed\n", r.Cutover)
+	}
+}

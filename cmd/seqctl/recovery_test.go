@@ -1,0 +1,113 @@
+package main
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestStatusAsksForABackupUntilOneCoversTheCounters(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Stores: 1})
+	server, file := c.Endpoints().RPC, filepath.Join(t.TempDir(), "b")
+	for _, step := range []struct {
+		command string
+		warns   bool
+	}{
+		{"advance 1 --to 9000000", false},
+		{"backup " + file, false},
+		{"alloc 2 -n 5000", false},
+		{"advance 2 --to 5000000", true},
+		{"export", true},
+		{"", true}, // restart the store
+		{"backup " + file, false},
+		{"space add inbox:name", true},
+		{"backup " + file, false},
+		{"restore --yes " + file, true},
+	} {
+		if step.command != "" {
+			expectRun(t, server, "", step.command, 0)
+		} else if err := errors.Join(c.RestartStores(t.Context(), "s1", func(string) error { return nil }), c.WaitReady(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		if out := expectRun(t, c.StoreAddrs()[0], "", "status", 0); strings.Contains(out, "needs a new backup") != step.warns {
+			t.Fatalf("after %q:\n%s", step.command, out)
+		}
+	}
+}
+
+func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir := t.TempDir()
+	start := func(closed bool) *cluster.Cluster {
+		c, err := cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.FoundClosed = dir, closed }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Kill)
+		return c
+	}
+	awaitBackup := func(phrase string) string {
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+			files, _ := filepath.Glob(filepath.Join(dir, "*.seqbackup"))
+			for _, file := range files {
+				if _, out, _ := ctl("127.0.0.1:1", "verify", file); strings.Contains(out, phrase) {
+					return file
+				}
+			}
+		}
+		t.Fatalf("no backup has %s", phrase)
+		return ""
+	}
+	lost := start(false)
+	awaitBackup(" 0 keys")
+	server := lost.Endpoints().RPC
+	expectRun(t, server, "1,10\n", "import -", 0)
+	expectRun(t, server, "", "advance 1 --to 100", 0)
+	expectRun(t, server, "1,107\n", "import -", 0)
+	expectRun(t, server, "", "alloc 2 -n 300000", 0)
+	expectRun(t, server, "", "advance 3 --to 500000000", 0)
+	file := awaitBackup(" 3 keys")
+	lost.Kill()
+
+	server = start(true).Endpoints().RPC
+	expectRun(t, server, "", "reopen --age 1h --yes", 1, "has no data")
+	expectRun(t, server, "", "restore --yes "+file, 0, "assuming that no counter grew", "measured peak: 3")
+	expectRun(t, server, "", "gaps 1 -o json", 0, `[{"from":11,"to":100,"cause":"advance"},{"from":108,`)
+	expectRun(t, server, "", "diff 4=0 -o json", 0, `"unused":true`)
+	if out := expectRun(t, server, "", "diff 3=500000000 -o json", 0); strings.Contains(out, "ahead") {
+		t.Errorf("the jump was lost: %s", out)
+	}
+}
+
+func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	c := cluster.StartFor(t, cluster.Options{Dir: dir, Stores: 1})
+	expectRun(t, c.Endpoints().RPC, "1,5\n2,5\n3,5\n", "import -", 0)
+	c.Kill()
+	expectRun(t, c.Endpoints().RPC, "", "verify "+filepath.Join(dir, "n1"), 0, " 3 keys")
+}
+
+func TestImportReadsMigrationMarkers(t *testing.T) {
+	t.Parallel()
+	old := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
+	defer old.Close()
+	if err := errors.Join(old.MSet(t.Context(), "1", "moved:57", "2", "moving:9").Err(), old.HSet(t.Context(), "seqsvr:cutover", "turn", 1).Err()); err != nil {
+		t.Fatal(err)
+	}
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "import --redis "+old.Options().Addr, 0)
+	expectRun(t, server, "", "current 1 2 -o json", 0, `"current":57`, `"current":9`)
+}

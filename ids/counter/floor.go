@@ -1,0 +1,37 @@
+package counter
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/ids"
+)
+
+var _ ids.RestorableCounter = counter{}
+
+// Floor reads the key's first gap, which is fixed by its first allocation and moves with it.
+func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
+	key := client.Name(c.space, name)
+	gaps, err := c.client.Gaps(ctx, key)
+	if err != nil || len(gaps) == 0 || gaps[0].From != 1 || gaps[0].Cause != "restore" {
+		return 0, nil, err
+	}
+	route, err := c.client.Route(ctx, key)
+	if err != nil {
+		return 0, nil, err
+	}
+	floor = uint64(gaps[0].To)
+	for _, set := range c.client.Routes().Sets {
+		for _, ms := range set.Restores.TimesMS {
+			restores = append(restores, time.UnixMilli(ms))
+		}
+		if set.Name == route.Set && set.Restores.Floor < floor {
+			// The routes do not date this floor yet, so the restore may have just happened.
+			restores = append(restores, time.Now())
+		}
+	}
+	slices.SortFunc(restores, time.Time.Compare)
+	return floor, slices.CompactFunc(restores, time.Time.Equal), nil
+}

@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// reopenCommand settles the margin, and fills in the reply.
+func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetReply) (c state.Reopen, err error) {
+	var m state.Meta
+	if err := t.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
+		return c, err
+	}
+	rep.Margin, rep.WitnessedGrowth = q.Margin, t.witnessedGrowth(&m)
+	if q.Estimated {
+		if rep.WitnessedGrowth >= growth.Unbounded/2 {
+			return c, status.Invalidf("surviving AllocSvrs saw a counter jump by %d or more: advance that key again, then pass --margin", rep.WitnessedGrowth)
+		}
+		rep.Margin = max(rep.Margin, 2*rep.WitnessedGrowth)
+	}
+	c.Margin = terms.Seq(rep.Margin)
+	if m.ClusterVersion() >= state.RecoveryVersion {
+		if c.Restores = &q.RestoresMs; len(q.RestoresMs) == 0 {
+			c.Restores = &[]int64{time.Now().UnixMilli()}
+		}
+	}
+	return c, nil
+}
+
+// witnessedGrowth is how far a counter may be ahead of stale stores, according to AllocSvrs that kept running.
+func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
+	own := t.group.Growth().Total
+	seen := own
+	for _, a := range t.leader.Allocs(m) {
+		seen = max(seen, a.Report.GetGrowth())
+	}
+	return seen - own
+}
+
+// restoreUsers installs a backup's users and cutover, unless the cluster's own are newer.
+func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.ReopenSetRequest) (restored bool, err error) {
+	if len(q.Users) == 0 {
+		return false, nil
+	}
+	saved, err := access.DecodeUsers(q.Users)
+	if err != nil {
+		return false, status.Invalidf("the backup's user list: %v", err)
+	}
+	var m state.Meta
+	if err := t.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
+		return false, err
+	}
+	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
+	switch {
+	case sameCluster && saved.Version > m.Users.Version:
+	case !sameCluster && (status.AwaitsRestore(m.Closed) || len(m.Users.List) == 0):
+		if saved, err = mergeUsers(m.Users, saved); err != nil {
+			return false, status.Invalidf("restore the users: %v", err)
+		}
+	default:
+		return false, nil
+	}
+	_, err = t.leader.Decree(ctx, state.RestoreUsers{Users: saved})
+	return err == nil, err
+}
+
+// mergeUsers adds the saved users to those of a new cluster, which win where the names are equal.
+func mergeUsers(own, saved access.Users) (_ access.Users, err error) {
+	own.Key = access.NewToken()
+	if len(own.List) == 0 {
+		own.List = saved.List
+	}
+	for _, user := range saved.List {
+		if !slices.ContainsFunc(own.List, func(u access.User) bool { return u.Name == user.Name }) {
+			if own, err = own.Add(user, ""); err != nil {
+				return own, err
+			}
+		}
+	}
+	return own, nil
+}

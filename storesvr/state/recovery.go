@@ -1,0 +1,143 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// RecoveryVersion is the cluster version that introduced Recovery.
+const RecoveryVersion = 3
+
+// restoresKept bounds Recovery.Restores.
+const restoresKept = 16
+
+// Recovery is what a Set records about its backups and restores.
+type Recovery struct {
+	Growth growth.Reading
+	// Backup is the newest one that an operator downloaded.
+	Backup Coverage
+	// Restores are the times (Unix ms, ascending) at which Meta.Untouched rose, up to the
+	// value Floor. ID generators need them. The slice is never changed in place.
+	Restores []int64
+	Floor    terms.Seq
+}
+
+// Coverage identifies the state that a backup holds. Backup headings store it as JSON.
+type Coverage struct {
+	MadeMS      int64  `json:"made_ms"`
+	BootstrapID string `json:"bootstrap_id"`
+	// Growth and PeakRate come from a growth.Reading.
+	Growth   uint64    `json:"growth"`
+	PeakRate uint64    `json:"peak_rate"`
+	Floor    terms.Seq `json:"floor"`
+	// Ranges is a checksum of the Set's ranges, and Users the version of the user list.
+	Ranges uint32 `json:"ranges"`
+	Users  uint64 `json:"users"`
+}
+
+// Coverage is what a backup taken now would cover.
+func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
+	var ranges []byte
+	for _, own := range m.Ranges {
+		ranges = fmt.Appendf(ranges, "%d:%d-%d,", own.Space, own.Lo, own.Last)
+	}
+	c := Coverage{
+		MadeMS: now.UnixMilli(), BootstrapID: m.Genesis.Founding, Growth: r.Total, PeakRate: r.PeakAt(now),
+		Floor: m.Untouched, Ranges: crc32.ChecksumIEEE(ranges),
+	}
+	if m.Directory != nil {
+		c.Users = m.Users.Version
+	}
+	return c
+}
+
+// Outdated says why a backup does not cover the present state; it is empty if it does.
+func (c Coverage) Outdated(now Coverage) string {
+	grown := now.Growth - min(now.Growth, c.Growth)
+	margin := growth.Margin(c.PeakRate, time.Duration(now.MadeMS-c.MadeMS)*time.Millisecond)
+	switch {
+	case now.Floor > c.Floor:
+		return "a restore has advanced the counters"
+	case c.BootstrapID != now.BootstrapID && now.Growth == 0:
+		// An empty Set must not hurry to supersede the backups of the one it replaced.
+		return ""
+	case c.BootstrapID != now.BootstrapID:
+		return "the newest one is from an earlier release or bootstrap"
+	case growth.Outgrown(grown, margin):
+		return fmt.Sprintf("a counter grew by up to %d, and the restore margin is %d", grown, margin)
+	case c.Ranges != now.Ranges:
+		return "a space was added or keys were moved"
+	case c.Users < now.Users:
+		return "the users or the cutover changed"
+	}
+	return ""
+}
+
+// NoteRecovery updates Meta.Recovery.
+type NoteRecovery struct {
+	Growth growth.Reading
+	// Backup is ignored if it is zero.
+	Backup Coverage
+	// NowMS dates a floor that has no time yet: one that came with a move, or from an earlier release.
+	NowMS int64
+}
+
+func (c NoteRecovery) apply(s *State, index uint64, _ *Reply) Refusal {
+	if c.Growth.Total >= s.Recovery.Growth.Total {
+		s.Recovery.Growth = c.Growth
+	}
+	if c.Backup != (Coverage{}) {
+		s.Recovery.Backup = c.Backup
+	}
+	if s.Untouched > s.Recovery.Floor {
+		s.addRestores([]int64{c.NowMS})
+		s.RouteVersion = index
+	}
+	return OK
+}
+
+func (m *Meta) addRestores(times []int64) {
+	all := slices.Concat(m.Recovery.Restores, times)
+	slices.Sort(all)
+	all = slices.Compact(all)
+	m.Recovery.Restores, m.Recovery.Floor = all[max(0, len(all)-restoresKept):], m.Untouched
+}
+
+// RestoreUsers replaces the directory's users and cutover in one step, because the first
+// user turns authentication on. The nodes keep their key if they have one.
+type RestoreUsers struct{ Users access.Users }
+
+func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
+	return changeUsers(s, rep, func(old access.Users) (access.Users, error) {
+		next := c.Users
+		next.Version, next.Key = max(old.Version, next.Version)+1, cmp.Or(old.Key, next.Key)
+		return next, next.Check()
+	})
+}
+
+// CutoverFence is the key in which a running cutover records its turn; zero without one.
+// It is not a sequence, so neither restore margins nor growth apply to it.
+func (m *Meta) CutoverFence() (key terms.Key) {
+	if c := m.Users.Cutover; c != nil {
+		for _, space := range m.Spaces() {
+			if space.Name == c.Names {
+				key, _ = space.NameKey(access.CutoverKey(":" + c.ID))
+			}
+		}
+	}
+	return key
+}
+
+// grew reports a key's new bound to OnGrowth. Loading a backup into a closed Set is not growth.
+func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
+	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {
+		s.OnGrowth(k, uint64(to-from), jump)
+	}
+}
