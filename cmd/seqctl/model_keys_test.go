@@ -1,0 +1,143 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/google/uuid"
+	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+type modelKey struct {
+	space, name string
+	// high is the highest number that was issued or seeded.
+	high int64
+	// seeded numbers must count as unread; saved is its value in the newest backup.
+	seeded, saved int64
+}
+
+func (k *modelKey) key() client.Key { return client.In(k.space, k.name) }
+
+type modelRequest struct {
+	key    *modelKey
+	id     uuid.UUID
+	sent   time.Time
+	result client.Result
+}
+
+func (m *model) drawKey() *modelKey { return m.keys[rapid.IntRange(0, len(m.keys)-1).Draw(m.t, "key")] }
+
+func (m *model) drawJump() int64 {
+	return rapid.SampledFrom([]int64{50_000_000, 500_000, 7}).Draw(m.t, "jump")
+}
+
+func (m *model) issued(k *modelKey, first, count int64) {
+	m.t.Helper()
+	if first <= k.high {
+		m.t.Fatalf("%v issued %d after %d", k.key(), first, k.high)
+	}
+	k.high = first + count - 1
+}
+
+func (m *model) allocate() {
+	m.allocateFrom(m.drawKey(), rapid.SampledFrom([]int64{1, 300_000, 100, 1_000_000}).Draw(m.t, "count"))
+}
+
+func (m *model) allocateFrom(k *modelKey, count int64) {
+	q := &modelRequest{key: k, id: uuid.NewSHA1(uuid.Nil, []byte(m.unique("request"))), sent: time.Now()}
+	var err error
+	q.result, err = m.sdk.AllocN(m.ctx, k.key(), count, client.WithRequestID(q.id))
+	m.must(err)
+	m.issued(k, q.result.First, count)
+	m.request = q
+}
+
+// retry must replay the last allocation, unless the reply admits a shorter window.
+func (m *model) retry() {
+	q := m.request
+	if q == nil {
+		m.t.Skip("nothing to retry")
+	}
+	again, err := m.sdk.AllocN(m.ctx, q.key.key(), q.result.Count, client.WithRequestID(q.id))
+	m.must(err)
+	switch {
+	case again.Replayed && again.First == q.result.First:
+	case !again.Replayed && !again.WindowSince.Before(q.sent.Truncate(time.Millisecond)):
+		m.issued(q.key, again.First, again.Count)
+		q.result = again
+	default:
+		m.t.Fatalf("the retry of %+v returned %+v", q.result, again)
+	}
+}
+
+func (m *model) seed() {
+	k := &modelKey{space: "conv", name: m.unique("seeded"), high: m.drawJump()}
+	m.eventually(func() error { return m.port.Exists(m.ctx, k.name).Err() })
+	if set, err := m.port.SetNX(m.ctx, k.name, k.high, 0).Result(); !set {
+		m.t.Fatalf("SETNX of an unused key had no effect: %v", err)
+	}
+	k.seeded, m.keys = k.high, append(m.keys, k)
+}
+
+func (m *model) advance() {
+	k := m.drawKey()
+	k.high += m.drawJump()
+	_, err := m.sdk.Advance(m.ctx, k.key(), k.high)
+	m.must(err)
+}
+
+func (m *model) importFile() {
+	k, file := m.drawKey(), m.path("import")
+	k.high += m.drawJump()
+	m.must(os.WriteFile(file, fmt.Appendf(nil, "%s,%d\n", k.name, k.high), 0o600))
+	m.seqctl("--space %s import %s --yes", k.space, file)
+}
+
+func (m *model) addSpace() {
+	k := &modelKey{space: m.unique("space"), name: "7159999999999999999"}
+	m.seqctl("space add %s:%s", k.space, rapid.SampledFrom([]string{"name", "uid:18446744073709551615"}).Draw(m.t, "kind"))
+	m.seqctl("--space %s alloc %s", k.space, k.name)
+	k.high, m.keys = 1, append(m.keys, k)
+	m.eventually(func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
+}
+
+func (m *model) diff(key client.Key) (d client.Difference, unread int64) {
+	m.eventually(func() error {
+		all, err := m.sdk.Diff(m.ctx, []client.Mark{{Key: key}})
+		if err != nil {
+			return err
+		}
+		var known bool
+		if unread, known = all[0].Unread(); !known {
+			return errors.New("the gaps are unknown")
+		}
+		d = all[0]
+		return nil
+	})
+	return d, unread
+}
+
+func (m *model) checkKeys() {
+	for _, k := range m.keys {
+		d, unread := m.diff(k.key())
+		if d.Current < k.high {
+			m.t.Fatalf("%v went back from %d to %d", k.key(), k.high, d.Current)
+		}
+		if unread < k.seeded || unread > k.high {
+			m.t.Fatalf("%v has %d unread, want %d to %d", k.key(), unread, k.seeded, k.high)
+		}
+	}
+}
+
+func (m *model) checkUnusedKey() {
+	name := m.unique("unused")
+	var exists int64
+	m.eventually(func() (err error) { exists, err = m.port.Exists(m.ctx, name).Result(); return err })
+	if d, unread := m.diff(client.Name("conv", name)); exists != 0 || unread != 0 || d.Unused() != (d.Current > 0) {
+		m.t.Fatalf("an unused key has EXISTS %d and %+v", exists, d)
+	}
+}

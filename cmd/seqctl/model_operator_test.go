@@ -1,0 +1,225 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/node/health"
+)
+
+func (m *model) setOf(k *modelKey) string {
+	var route client.Route
+	m.must(json.Unmarshal([]byte(m.seqctl("--space %s route %s --output json", k.space, k.name)), &route))
+	return route.Set
+}
+
+// move gives the uid space, or everything that a Set has, to the other Set.
+func (m *model) move() {
+	k := m.drawKey()
+	m.awaitOpen()
+	from, to := "s1", "s2"
+	if m.setOf(k) == to {
+		from, to = to, from
+	}
+	what := "--all"
+	if k.space == "uid" {
+		what = "--range 0-4294967296"
+	}
+	m.seqctl("set move --from %s --to %s %s --yes", from, to, what)
+	m.eventually(func() error {
+		if m.setOf(k) != to {
+			return errors.New("the routes do not show the move")
+		}
+		return nil
+	})
+}
+
+func (m *model) drain() {
+	node := rapid.IntRange(1, 4).Draw(m.t, "node")
+	m.awaitOpen()
+	m.seqctl("drain a%d --server %s", node, m.cluster.Addrs()[node-1])
+	m.seqctl("undrain a%d --server %s", node, m.cluster.Addrs()[node-1])
+}
+
+func (m *model) restart() {
+	if n := rapid.IntRange(0, 5).Draw(m.t, "node"); n < 4 {
+		m.must(m.cluster.RestartAlloc(n))
+	} else {
+		m.must(m.cluster.RestartStores(m.ctx, fmt.Sprint("s", n-3), func(string) error { return nil }))
+	}
+	m.awaitOpen()
+}
+
+func (m *model) addUser() {
+	token := strings.TrimSpace(m.seqctl("user add %s --role admin", m.unique("user")))
+	m.tokens = append(m.tokens, token)
+	m.must(os.WriteFile(filepath.Join(m.dir, "token"), []byte(m.token()), 0o600))
+	m.generatorToken.Store(new(m.token()))
+	m.checkUsers()
+	m.connect()
+}
+
+// checkUsers verifies that every node accepts each token, and nothing else.
+func (m *model) checkUsers() {
+	if len(m.tokens) == 0 {
+		return
+	}
+	for _, addr := range m.cluster.Addrs() {
+		for _, token := range append([]string{""}, m.tokens...) {
+			m.eventually(func() error {
+				sdk, err := client.Dial(m.ctx, []string{addr}, client.WithToken(token))
+				if err == nil {
+					_ = sdk.Close()
+				}
+				if (err == nil) != (token != "") {
+					return fmt.Errorf("login with token %q: error %v", token, err)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+// cutover takes the next step of a migration from Redis.
+func (m *model) cutover() {
+	switch {
+	case m.old == nil:
+		m.t.Skip("no Redis server")
+	case m.side == "":
+		m.migrating, m.side = &modelKey{space: "conv", name: m.unique("im:") + ":seq", high: m.drawJump()}, "redis"
+		m.must(m.old.Set(m.ctx, m.migrating.name, m.migrating.high, 0).Err())
+		m.seqctl("cutover start --redis %s --pattern %s", m.old.Options().Addr, m.migrating.name)
+	case m.side == "redis":
+		m.side = "here"
+		m.seqctl("cutover here --yes")
+	case rapid.Bool().Draw(m.t, "back"):
+		m.side = "redis"
+		m.seqctl("cutover back")
+	default:
+		m.side, m.keys = "", append(m.keys, m.migrating)
+		m.seqctl("cutover end --yes")
+	}
+}
+
+func (m *model) checkCutover() {
+	if m.side == "" {
+		return
+	}
+	var n int64
+	m.eventually(func() (err error) { n, err = m.port.Incr(m.ctx, m.migrating.name).Result(); return err })
+	m.issued(m.migrating, n, 1)
+	n, err := m.old.Incr(m.ctx, m.migrating.name).Result()
+	if (err == nil) != (m.side == "redis") {
+		m.t.Fatalf("the key counts on side %q, but a direct client of Redis got %d, %v", m.side, n, err)
+	}
+	if err == nil {
+		m.issued(m.migrating, n, 1)
+	}
+}
+
+func (m *model) backup() {
+	m.awaitOpen()
+	file := m.path("backup")
+	m.seqctl("backup %s", file)
+	m.backups = []string{file + ".s1", file + ".s2"}
+	for _, k := range m.keys {
+		k.saved = k.seeded
+	}
+}
+
+// beginDisaster bounds the disasters of a run, because each one halves the ID generators' pools for two minutes.
+func (m *model) beginDisaster() {
+	if m.disasters == 2 {
+		m.t.Skip("enough disasters")
+	}
+	m.disasters++
+}
+
+// heedStatus is an operator who takes a backup only when status asks for one.
+func (m *model) heedStatus() {
+	if m.backups == nil {
+		m.backup()
+		m.traffic()
+	}
+	if slices.ContainsFunc(m.awaitOpen().Advice, func(p health.Problem) bool { return p.Kind == health.BackupOutdated }) {
+		m.backup()
+	}
+}
+
+// traffic is what happens between a backup and a disaster.
+func (m *model) traffic() {
+	for range rapid.IntRange(1, 3).Draw(m.t, "calls") {
+		[]func(){m.allocate, m.advance, m.burstIDs}[rapid.IntRange(0, 2).Draw(m.t, "call")]()
+	}
+}
+
+func (m *model) runRestore(flags string) {
+	margin := rapid.SampledFrom([]string{"", "", "--margin 5000000000"}).Draw(m.t, "margin")
+	m.seqctl("restore %s --yes %s %s", strings.Join(m.backups, " "), flags, margin)
+}
+
+// restore loses every node and disk.
+func (m *model) restore() {
+	m.beginDisaster()
+	m.heedStatus()
+	m.kill()
+	tokens := m.tokens
+	m.tokens = nil
+	m.bootstrap(true)
+	m.awaitStatus(func(s *answers.Set) bool { return s.Closed != "" })
+	if _, err := m.try("reopen --age 1m --yes"); err == nil {
+		m.t.Fatal("reopen --age opened a cluster without data")
+	}
+	m.runRestore("")
+	m.tokens = tokens
+	m.eventually(func() error {
+		_, err := m.try("set create s2 --stores %s", m.secondStore)
+		return err
+	})
+	for _, k := range m.keys {
+		k.seeded = k.saved
+	}
+	m.awaitOpen()
+	m.connect()
+	m.replaceGenerators()
+}
+
+func (m *model) restoreInPlace() {
+	m.heedStatus()
+	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
+		m.runRestore("")
+		return
+	}
+	m.beginDisaster()
+	m.runRestore("--close")
+	m.awaitOpen()
+	m.replaceGenerators()
+}
+
+// reopen rolls one Set's store back to a disk image while its AllocSvrs keep running.
+func (m *model) reopen() {
+	m.beginDisaster()
+	k, image, taken := m.drawKey(), m.path("image"), time.Now()
+	set := m.setOf(k)
+	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
+	m.awaitOpen()
+	m.traffic()
+	m.allocateFrom(k, 100_000) // needs a reservation, by which the rollback is detected
+	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
+		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
+	}))
+	m.awaitStatus(func(s *answers.Set) bool { return (s.Closed != "") == (s.Name == set) })
+	m.seqctl("reopen --age %v --yes", time.Since(taken))
+	m.awaitOpen()
+	m.replaceGenerators()
+}
