@@ -1,0 +1,26 @@
+{{- $domain := include "seqsvr.domain" . }}
+{{- $peers := list }}
+{{- $hosts := list }}
+{{- range until (int .Values.initialReplicas) }}
+  {{- $pod := printf "%s-%d" $.Release.Name . }}
+  {{- $peers = append $peers (printf "%s=%s.%s" $pod $pod $domain) }}
+  {{- $hosts = append $hosts (printf "%s.%s" $pod $domain) }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{- include "seqsvr.labels" . | nindent 4 }}
+data:
+  {{- range until (int .Values.replicas) }}
+  {{- $pod := printf "%s-%d" $.Release.Name . }}
+  {{ $pod }}.yaml: |
+    node: {{ $pod }}
+    advertise_host: {{ $pod }}.{{ $domain }}
+    {{- if lt . (len $peers) }}
+    peers: {{ toJson $peers }}
+    {{- else }}
+    join: {{ toJson $hosts }}
+    {{- end }}
+    {{- include "seqsvr.config" $ | nindent 4 }}
+  {{- end }}

@@ -1,0 +1,113 @@
+{{- $scheme := ternary "HTTP" "HTTPS" .Values.insecure }}
+{{- $apart := dict "topologyKey" .Values.antiAffinity.topologyKey "labelSelector" (dict "matchLabels" (include "seqsvr.selector" . | fromYaml)) }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name | quote }}
+  labels: {{- include "seqsvr.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  # No pod is ready without a quorum, so all must start together.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "seqsvr.labels" . | nindent 8 }}
+      annotations: {{ merge (dict "checksum/config" (include "seqsvr.config" . | sha256sum)) .Values.podAnnotations | toJson }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      priorityClassName: {{ .Values.priorityClassName | quote }}
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      affinity:
+        podAntiAffinity:
+          {{- if .Values.antiAffinity.required }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {{ toJson $apart }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: {{ toJson $apart }}
+          {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: seqsvr
+          image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [run]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: SEQ_CONFIG
+              value: /etc/seqsvr/$(POD_NAME).yaml
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          ports:
+            - {name: client, containerPort: 7100}
+            - {name: http, containerPort: 7180}
+            - {name: redis, containerPort: 7379}
+            - {name: store, containerPort: 7110}
+            - {name: raft, containerPort: 7120}
+            - {name: admin, containerPort: 7130}
+          startupProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/seqsvr/data}
+            - {name: backups, mountPath: /var/lib/seqsvr/backups}
+            - {name: arena, mountPath: /dev/shm}
+            - {name: tmp, mountPath: /tmp}
+            - {name: config, mountPath: /etc/seqsvr, readOnly: true}
+            {{- if .Values.tls.secretName }}
+            - {name: tls, mountPath: /etc/seqsvr-tls, readOnly: true}
+            {{- end }}
+      volumes:
+        # An emptyDir outlives a crashed container.
+        - name: arena
+          emptyDir: {medium: Memory, sizeLimit: {{ add .Values.arenaMB 64 }}Mi}
+        - name: tmp
+          emptyDir: {}
+        - name: config
+          configMap: {name: {{ .Release.Name | quote }}}
+        {{- with .Values.tls.secretName }}
+        - name: tls
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+  volumeClaimTemplates:
+    {{- range $name, $volume := .Values.persistence }}
+    - metadata: {name: {{ $name }}}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $volume.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote $volume.size }}}
+    {{- end }}

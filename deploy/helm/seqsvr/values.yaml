@@ -1,0 +1,52 @@
+image:
+  repository: seqsvr
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+replicas: 3
+# How many pods bootstrap the cluster; later ones join it. Never change this after installing.
+initialReplicas: 3
+
+tls:
+  # A Secret with ca.crt, and POD.crt and POD.key for each pod.
+  secretName: ""
+# Run without TLS and logins instead. Anyone who reaches a pod then has full access.
+insecure: false
+
+# More settings of "seqsvr run", such as {lease_ttl: 3s}.
+config: {}
+extraEnv: []
+
+# One volume of each kind per pod. Uninstalling keeps them.
+persistence:
+  data: {size: 10Gi, storageClass: ""}
+  backups: {size: 10Gi, storageClass: ""}
+
+# Memory for active counters and request IDs. It counts against the memory limit.
+arenaMB: 1024
+# No CPU limit: throttling delays lease renewals.
+resources:
+  requests: {cpu: "1", memory: 3Gi}
+  limits: {memory: 3Gi}
+
+antiAffinity:
+  # With false, pods may share a machine, whose loss can then take the quorum.
+  required: true
+  topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+priorityClassName: ""
+terminationGracePeriodSeconds: 45
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceMonitor:
+  enabled: false
+  labels: {}
+  # A Secret whose key "token" belongs to a user with the read role.
+  tokenSecretName: ""
