@@ -175,6 +175,18 @@ func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
 	r.replies(r.port, "INCR seq:1", "160")
 }
 
+func TestCutoverRepeatsNoProxiedNumberSoonAfterBack(t *testing.T) {
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start", "here", "back")
+	r.replies(r.old, "SAVE", "OK")
+	r.replies(r.port, "INCR seq:1", "58")
+	r.rollBack()
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "59")
+}
+
 func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
 	t.Parallel()
 	r := newCutoverRig(t)

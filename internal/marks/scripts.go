@@ -39,12 +39,25 @@ if at[3] then return redis.error_reply('STARTING') end
 -- Changes nothing, but fails on a replica, before any number is consumed.
 redis.call('HSETNX', KEYS[1], 'id', ARGV[1])
 
+-- The replication ID changes with a restart or a promotion, which may lose writes.
+local replid
+local function history()
+  if replid == nil then
+    local info = redis.pcall('INFO', 'replication')
+    replid = type(info) == 'string' and string.match(info, 'master_replid:(%x+)') or ''
+  end
+  return replid
+end
+local function returned_in(key) return KEYS[1] .. ':history:' .. key end
+
 local function exchange(key, op, arg, ours, ours_exists)
   local mark, last, err = find(key)
   if err then return 'error', err end
   local value, exists = last or '0', last or ours_exists == '1'
-  -- After a key's return, the cluster's counter is ahead only by numbers that will not be confirmed.
+  -- After a key's return, the cluster's counter is ahead only by numbers that will not be confirmed,
+  -- unless Redis has lost increments since.
   local unconfirmed = not here and last and not mark and above(ours, last) and redis.call('EXISTS', returned(key)) == 1
+    and history() ~= '' and redis.call('GET', returned_in(key)) == history()
   if above(ours, value) and not unconfirmed then value = ours end
   local before = exists and value or ''
   if op == 'read' or not exists and (op == 'follow' or op == 'copy') then return before, before end
@@ -52,11 +65,14 @@ local function exchange(key, op, arg, ours, ours_exists)
   local raised = (op == 'raise' or op == 'seed' and not exists) and above(arg, value)
   if raised then value = arg end
   if here then
-    if not mark then redis.call('DEL', returned(key)) end
+    if not mark then redis.call('DEL', returned(key), returned_in(key)) end
     if raised or not mark then put(key, 'moving:' .. value) end
     return before, value
   end
-  if mark then redis.call('SET', returned(key), value, 'PX', 10000) end
+  if mark then
+    redis.call('SET', returned(key), value, 'PX', 10000)
+    redis.call('SET', returned_in(key), history(), 'PX', 10000)
+  end
   if mark or value ~= last then put(key, value) end
   if op ~= 'count' then return before, value end
   local r = redis.pcall('INCRBY', key, arg)
