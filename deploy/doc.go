@@ -1,2 +1,2 @@
-// Package deploy holds the Prometheus rules and the Grafana dashboard, and their tests.
+// Package deploy holds the packaging, the Helm chart, the Prometheus rules and the Grafana dashboard, and their tests.
 package deploy

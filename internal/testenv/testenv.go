@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Slow skips a test that takes more than about a second when -short is set.
+// Slow skips a test that takes more than about a second when -short is set, unless SEQ_ALL is too.
 func Slow(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
+	if testing.Short() && os.Getenv("SEQ_ALL") == "" {
 		t.Skip("slow: run without -short")
 	}
 }

@@ -1,0 +1,188 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+func helmTemplate(values string, flags ...string) *exec.Cmd {
+	return exec.Command("helm", append([]string{"template", "seq", "helm/seqsvr", "--namespace", "chat", "--set", values}, flags...)...)
+}
+
+func TestChartRefusesBadValues(t *testing.T) {
+	testenv.Slow(t)
+	need(t, "helm")
+	for values, want := range map[string]string{
+		"replicas=3":                                   "tls.secretName",
+		"insecure=true,tls.secretName=s":               "either",
+		"insecure=true,replicas=1":                     "initialReplicas",
+		"insecure=true,replica=5":                      "replica",
+		"insecure=true,config.data=/tmp":               "config.data",
+		"tls.secretName=s,serviceMonitor.enabled=true": "tokenSecretName",
+	} {
+		if out, err := helmTemplate(values).CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: %v, %.300s; want an error about %s", values, err, out, want)
+		}
+	}
+}
+
+// startAPIServer returns a function that runs kubectl against it.
+func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error) {
+	dir := t.TempDir()
+	etcd, peer, api := listen(t), listen(t), listen(t)
+	must(t, cmp.Or(etcd.Close(), peer.Close(), api.Close()))
+	etcdURL, key := "http://"+etcd.Addr().String(), write(t, dir+"/key", run(t, "openssl", "genrsa"))
+	_, port, _ := net.SplitHostPort(api.Addr().String())
+	for _, args := range [][]string{
+		{"etcd", "--log-level=error", "--listen-client-urls=" + etcdURL, "--advertise-client-urls=" + etcdURL, "--listen-peer-urls=http://" + peer.Addr().String()},
+		{
+			"kube-apiserver", "--etcd-servers=" + etcdURL, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port=" + port,
+			"--endpoint-reconciler-type=none", "--cert-dir=.", "--token-auth-file=" + write(t, dir+"/tokens", "token,admin,1,system:masters"),
+			"--service-account-issuer=test", "--service-account-key-file=" + key, "--service-account-signing-key-file=" + key,
+		},
+	} {
+		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		cmd.Dir, cmd.Stderr = dir, t.Output()
+		must(t, cmd.Start())
+		t.Cleanup(func() { _ = cmd.Wait() })
+	}
+	kubectl = func(stdin string, args ...string) error {
+		cmd := exec.CommandContext(t.Context(), "kubectl", append(args, "--server=https://"+api.Addr().String(), "--token=token",
+			"--certificate-authority="+dir+"/apiserver.crt", "--namespace=chat", "--warnings-as-errors")...)
+		cmd.Stdin, cmd.Env = strings.NewReader(stdin), []string{"HOME=" + dir}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	}
+	retry(t, func() error { return kubectl("", "get", "--raw", "/readyz") })
+	return kubectl
+}
+
+func TestChartPassesAPIServerValidation(t *testing.T) {
+	testenv.Long(t)
+	for _, program := range []string{"helm", "etcd", "kube-apiserver", "kubectl", "openssl"} {
+		need(t, program)
+	}
+	t.Parallel()
+	kubectl := startAPIServer(t)
+	must(t, kubectl("", "create", "namespace", "chat"))
+	must(t, kubectl("", "label", "namespace", "chat", "pod-security.kubernetes.io/warn=restricted"))
+	var manifests string
+	// Applied in turn, so that a change of an immutable field fails too.
+	for _, values := range []string{
+		"insecure=true",
+		"tls.secretName=s,replicas=5,antiAffinity.required=false,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
+	} {
+		manifests = output(t, helmTemplate(values))
+		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))
+	}
+	if kubectl(strings.ReplaceAll(manifests, "readinessProbe", "readyProbe"), "apply", "--validate=strict", "--filename=-") == nil {
+		t.Error("the API server accepts an unknown field")
+	}
+}
+
+type podContainer struct {
+	Args   []string
+	Env    []struct{ Name, Value string }
+	Mounts []struct {
+		Name string
+		Path string `yaml:"mountPath"`
+	} `yaml:"volumeMounts"`
+	Startup   probe `yaml:"startupProbe"`
+	Liveness  probe `yaml:"livenessProbe"`
+	Readiness probe `yaml:"readinessProbe"`
+}
+
+type probe struct {
+	Get struct{ Path, Scheme string } `yaml:"httpGet"`
+}
+
+// prepare does a kubelet's work. volumes has the files of the ConfigMap and the Secret.
+func (p *podContainer) prepare(c *container, pod string, volumes map[string]map[string]string) {
+	for _, v := range p.Env {
+		c.env = append(c.env, v.Name+"="+strings.ReplaceAll(v.Value, "$(POD_NAME)", pod))
+	}
+	run(c.t, "chown", "-R", "0:0", c.dir+"/var") // the root file system is read-only
+	for _, m := range p.Mounts {
+		if volumes[m.Name] == nil {
+			c.volume(m.Path)
+		}
+		for name, text := range volumes[m.Name] {
+			write(c.t, filepath.Join(c.dir, m.Path, name), text)
+		}
+	}
+}
+
+func (p *podContainer) start(all ...*container) {
+	for _, c := range all {
+		c.start(p.Args)
+	}
+	for _, c := range all {
+		for _, probe := range []probe{p.Startup, p.Liveness, p.Readiness} {
+			url := probe.Get.Scheme + "://" + c.ip + ":7180" + probe.Get.Path
+			retry(c.t, func() error { return exec.Command("curl", "--fail", "--insecure", "--noproxy", "*", url).Run() })
+		}
+	}
+}
+
+func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
+	need(t, "helm")
+	need(t, "curl")
+	var pods, hosts, nodes []string
+	for i := range 5 {
+		pods, hosts = append(pods, fmt.Sprint("seq-", i)), append(hosts, fmt.Sprintf("seq-%d.seq-nodes.chat.svc", i))
+		nodes = append(nodes, pods[i]+"="+hosts[i])
+	}
+	all := unpackImage(t).containers(t, append(hosts, "operator")...)
+	operator := all[5]
+	output(t, operator.command("seqsvr", "init", "--nodes", strings.Join(nodes, ","), "--out", "/tmp/c"))
+	operator.env = []string{"SEQ_CA=/tmp/c/admin/ca.crt", "SEQ_CERT=/tmp/c/admin/admin.crt", "SEQ_KEY=/tmp/c/admin/admin.key"}
+	secret := map[string]string{}
+	files, _ := filepath.Glob(operator.dir + "/tmp/c/seq-*/*.[ck]??")
+	for _, file := range files {
+		secret[filepath.Base(file)] = read(t, file)
+	}
+
+	var rendered struct {
+		Data map[string]string
+		Spec struct {
+			Template struct {
+				Spec struct{ Containers []podContainer }
+			}
+		}
+	}
+	for _, file := range []string{"templates/configmap.yaml", "templates/statefulset.yaml"} {
+		text := output(t, helmTemplate("tls.secretName=s,replicas=5,config.lease_ttl=10s", "--show-only", file))
+		must(t, yaml.Unmarshal([]byte(text), &rendered))
+	}
+	spec := rendered.Spec.Template.Spec.Containers[0]
+	for i, pod := range pods {
+		spec.prepare(all[i], pod, map[string]map[string]string{"config": rendered.Data, "tls": secret})
+	}
+
+	spec.start(all[:3]...)
+	for i, c := range all[:3] {
+		operator.expectNext(hosts[i], i+1)
+		stopAll(c)
+		spec.start(c)
+	}
+	spec.start(all[3:5]...)
+	operator.expectNext(hosts[4], 4)
+	retry(t, func() error {
+		out, err := operator.command("seqctl", "--server", hosts[0]+":7100", "status", "--check", "-o", "json").CombinedOutput()
+		if strings.Count(string(out), `"follower"`) != 4 {
+			return fmt.Errorf("want five stores: %s", out)
+		}
+		return err
+	})
+}

@@ -1,0 +1,111 @@
+package deploy
+
+import (
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+)
+
+// artifact returns a file of the release in SEQ_DIST, which scripts/release has written.
+func artifact(t *testing.T, pattern string) string {
+	t.Helper()
+	dist := os.Getenv("SEQ_DIST")
+	if dist == "" {
+		t.Skip("set SEQ_DIST to the output of scripts/release")
+	}
+	found, _ := filepath.Glob(filepath.Join(dist, strings.ReplaceAll(pattern, "ARCH", runtime.GOARCH)))
+	if len(found) == 0 {
+		t.Fatalf("%s has no %s", dist, pattern)
+	}
+	return found[0]
+}
+
+func needNamespaces(t *testing.T) {
+	t.Helper()
+	if err := exec.Command("unshare", "--mount", "--net", "true").Run(); err != nil {
+		t.Skip("cannot create namespaces:", err)
+	}
+}
+
+func output(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+func run(t *testing.T, args ...string) string {
+	t.Helper()
+	return output(t, exec.CommandContext(t.Context(), args[0], args[1:]...))
+}
+
+func write(t *testing.T, path, text string) string {
+	t.Helper()
+	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	must(t, os.WriteFile(path, []byte(text), 0o644))
+	return path
+}
+
+func retry(t *testing.T, attempt func() error) {
+	t.Helper()
+	err := attempt()
+	for end := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(end); err = attempt() {
+		time.Sleep(250 * time.Millisecond)
+	}
+	must(t, err)
+}
+
+func TestArchiveHasVersionedProgramsAndAChecksum(t *testing.T) {
+	archive, dir := artifact(t, "*_linux_ARCH.tar.gz"), t.TempDir()
+	if out := run(t, "env", "-C", filepath.Dir(archive), "sha256sum", "--check", "SHA256SUMS"); !strings.Contains(out, filepath.Base(archive)) {
+		t.Errorf("no checksum of the archive: %s", out)
+	}
+	run(t, "tar", "-xf", archive, "-C", dir)
+	version := strings.Split(filepath.Base(archive), "_")[1]
+	for _, program := range []string{"seqsvr", "seqctl", "storesvr", "allocsvr"} {
+		if out := run(t, filepath.Join(dir, program), "--version"); !strings.Contains(out, version) {
+			t.Errorf("%s, want version %s", out, version)
+		}
+	}
+}
+
+func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
+	for format, pattern := range map[string]string{
+		"deb": "*_ARCH.deb",
+		"rpm": "*" + map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH] + ".rpm",
+	} {
+		t.Run(format, func(t *testing.T) {
+			file := artifact(t, pattern)
+			needNamespaces(t)
+			need(t, map[string]string{"deb": "dpkg", "rpm": "rpm"}[format])
+			need(t, "systemd-analyze")
+			t.Parallel()
+			t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir()))
+		})
+	}
+}
+
+func TestGoInstallFromAGitURL(t *testing.T) {
+	if os.Getenv("SEQ_LONG") == "" {
+		t.Skip("adds the current commit to the module cache: set SEQ_LONG=1")
+	}
+	const module = "github.com/seqsvr/seqsvr"
+	repo, err := filepath.Abs("..")
+	must(t, err)
+	commit, dir := strings.TrimSpace(run(t, "git", "rev-parse", "HEAD")), t.TempDir()
+	origin := url.URL{Scheme: "file", Path: repo}
+	run(t, "env", "-C", dir, "GOBIN="+dir, "GOPRIVATE="+module, "GONOPROXY="+module, "GIT_CONFIG_COUNT=1",
+		"GIT_CONFIG_KEY_0=url."+origin.String()+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+module,
+		"go", "install", module+"/cmd/seqsvr@"+commit)
+	if out := run(t, filepath.Join(dir, "seqsvr"), "--version"); !strings.Contains(out, "version v") {
+		t.Errorf("no module version: %s", out)
+	}
+}
