@@ -35,6 +35,16 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
+func TestChartNeverBootstrapsAGrownSingleNode(t *testing.T) {
+	testenv.Slow(t)
+	need(t, "helm")
+	for replicas, want := range map[string]bool{"1": true, "3": false} {
+		if got := strings.Contains(output(t, helmTemplate("insecure=true,initialReplicas=1,replicas="+replicas)), "peers:"); got != want {
+			t.Errorf("%s replicas: bootstraps is %v", replicas, got)
+		}
+	}
+}
+
 // startAPIServer returns a function that runs kubectl against it.
 func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error) {
 	dir := t.TempDir()

@@ -6,7 +6,8 @@ image:
 imagePullSecrets: []
 
 replicas: 3
-# How many pods bootstrap the cluster; later ones join it. Never change this after installing.
+# How many pods bootstrap the cluster; later ones join it. Set it to replicas
+# when installing, and never change it.
 initialReplicas: 3
 
 tls:

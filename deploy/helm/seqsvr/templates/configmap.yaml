@@ -1,11 +1,14 @@
 {{- $domain := include "seqsvr.domain" . }}
 {{- $peers := list }}
 {{- $hosts := list }}
-{{- range until (int .Values.initialReplicas) }}
+{{- range until (int .Values.replicas) }}
   {{- $pod := printf "%s-%d" $.Release.Name . }}
   {{- $peers = append $peers (printf "%s=%s.%s" $pod $pod $domain) }}
   {{- $hosts = append $hosts (printf "%s.%s" $pod $domain) }}
 {{- end }}
+{{- $peers = slice $peers 0 (min .Values.initialReplicas .Values.replicas) }}
+{{- /* A single node that has grown must not bootstrap an empty cluster after losing its disk. */}}
+{{- if and (eq (len $peers) 1) (gt (len $hosts) 1) }}{{ $peers = list }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -20,7 +23,7 @@ data:
     {{- if lt . (len $peers) }}
     peers: {{ toJson $peers }}
     {{- else }}
-    join: {{ toJson $hosts }}
+    join: {{ without $hosts (index $hosts .) | toJson }}
     {{- end }}
     {{- include "seqsvr.config" $ | nindent 4 }}
   {{- end }}
