@@ -13,6 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -26,6 +27,7 @@ type backend struct {
 
 // What a chat back end asks for beside single numbers, through each door.
 func TestAChatBackEndIsServedThroughEachDoor(t *testing.T) {
+	testenv.Long(t)
 	w := lines(t, "a1", "a2")
 	f := startBeside(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
 		if w[node] == nil {

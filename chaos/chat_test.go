@@ -14,6 +14,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/client/examples/im"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -31,6 +32,7 @@ func startBeside(t *testing.T, o cluster.ProcessOptions) *fleet {
 // three machines are lost: the reference loop of client/examples/im, and beside it
 // the trace of a chat service.
 func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
+	testenv.Long(t)
 	f := startBeside(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // conversation is what the callers of one key were given.
@@ -97,6 +98,7 @@ func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray
 // Thousands of callers on one conversation, while the process that serves it is
 // killed and comes back, and then its machine is lost.
 func TestAHotConversationIsOneChain(t *testing.T) {
+	testenv.Long(t)
 	const callers, step = 2000, 5000
 	settings := func(node string) map[string]string {
 		if node[0] != 'a' {

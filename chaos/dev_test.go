@@ -10,11 +10,13 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // The whole cluster in one process is killed with SIGKILL again and again
 // while clients allocate, and started on the same directory.
 func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel() // it waits more than it works, and holds no bound on time
 	const kills = 20
 	d := startDev(t, t.TempDir())
@@ -49,6 +51,7 @@ func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
 
 // A clean stop hands everything back: the next number is exactly the next one.
 func TestRestartingDevContinuesExactly(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel() // it waits more than it works, and holds no bound on time
 	d := startDev(t, t.TempDir())
 	keys := mixedKeys(20)

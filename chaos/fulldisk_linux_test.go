@@ -12,11 +12,13 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // A store on a file system of its own, which runs full: as a follower and as the leader.
 func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
+	testenv.Long(t)
 	dir := t.TempDir()
 	small := filepath.Join(dir, "s1", "data")
 	must(t, os.MkdirAll(small, 0o755))

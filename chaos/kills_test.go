@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // mixedKeys are n keys, half of them uids in neighbouring and far blocks, half conversations.
@@ -85,6 +86,7 @@ func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
 
 // Every fault that can be done to processes, once each in random order.
 func TestEveryFaultOnProcessesBreaksNothing(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	keys := mixedKeys(60)
 	rec := history.NewRecorder()

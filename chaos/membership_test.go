@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -19,6 +20,7 @@ import (
 // The store group grows, and a dead member is replaced, while clients go on; what
 // would cost the quorum is refused.
 func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
 	c := clients{targets: f.targets(t, 4), keys: 50, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -23,6 +24,7 @@ import (
 // be turned away, to "section opened" by the next owner. What callers see of it is
 // in the latencies of those that used keys meanwhile.
 func TestAPlannedMoveFreezesEachSectionShortlyAndLosesNothing(t *testing.T) {
+	testenv.Long(t)
 	const sections = 1000
 	keys := sections * 1000
 	if long() == 0 {

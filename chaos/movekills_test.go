@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -51,6 +52,7 @@ type aim struct{ kills, hits int }
 // Some steps last milliseconds. A kill that is seen to have come too late is done again,
 // and how many fell where they should is logged.
 func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
+	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 3}, map[string]string{"part_keys": "300"})
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

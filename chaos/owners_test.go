@@ -10,10 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // What may become of an owner, and of the leader, is done to one cluster.
 func TestOwnersThatDieBreakNothing(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	// Few keys, so that each is called often: what the checker takes for the time
 	// that a key went unserved is at most one pause between two calls too long.

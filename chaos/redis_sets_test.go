@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -27,6 +28,7 @@ import (
 // after their keys move to another Set, right and in order. When that Set is dead, its
 // keys are refused in time and by name of the reason, and all others go on.
 func TestRedisClientsUseTheKeysOfEverySetThroughAnyNode(t *testing.T) {
+	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2, Allocs: 2, Redis: true}, map[string]string{"part_keys": "500"})
 	const warm = 2000
 	allocAll(t, f.client, warm, 1)

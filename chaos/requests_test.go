@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -77,6 +78,7 @@ func (f *fleet) idDoors(t *testing.T) []idDoor {
 // Request ids through both doors that have them. The Redis door has none: an INCR
 // carries nothing but its key.
 func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true, settings: func(node string) map[string]string {
 		if node[0] != 'a' {
 			return nil

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Of uids and names, many more than an arena holds, each is called again and again by
 // clients that mix them, while one is called all the time. The pages of the arena are
 // fewer than the sections, so names alone cannot have one each.
 func TestUidsAndNamesTakeTurnsInAnArenaThatIsTooSmall(t *testing.T) {
+	testenv.Long(t)
 	// A megabyte more than what holds pages.
 	each, batch, mb := 6_000, 1000, 2
 	if long() == 1 {

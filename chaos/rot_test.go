@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -32,6 +33,7 @@ type rotting struct {
 // without the damage: no key gets another number than the one after its last, but for a
 // declared hole where an arena was given up.
 func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
+	testenv.Long(t)
 	flips := 12 + 88*long()
 	w := &rotting{
 		fleet: startBeside(t, cluster.ProcessOptions{Stores: 1, Allocs: 1}),

@@ -12,10 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // What follows is done to one cluster, which nothing bad happens to.
 func TestOneHealthyCluster(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true})
 	t.Run("100 000 uids touched once read back right", func(t *testing.T) { touchAndRead(t, f) })
 	t.Run("a day of chat leaves every conversation without a hole", func(t *testing.T) { replayTrace(t, f) })

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -23,6 +24,7 @@ import (
 // without a failed call; cold ones are answered within their deadline, rightly or
 // with a refusal; a store whose disk has failed ends and says so.
 func TestStoreFaultsCostNoWarmKeyACall(t *testing.T) {
+	testenv.Long(t)
 	dir := t.TempDir()
 	delay := func(node string) string { return filepath.Join(dir, node+".delay") }
 	f := startProcesses(t, cluster.ProcessOptions{

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -127,6 +128,7 @@ func addUser(t *testing.T, admin *rpc.AdminConn, name, role string) (token strin
 }
 
 func TestPrometheusMonitorsACluster(t *testing.T) {
+	testenv.Long(t)
 	need(t, "prometheus")
 	ca := certstest.NewValidFor(t, "prod", 365*day)
 	issue := func(name string, valid time.Duration) certs.Files {

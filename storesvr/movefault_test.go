@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -30,6 +31,7 @@ func (w *realm) atNth(step string, n int32, f func()) *atomic.Bool {
 // Whoever leads one of the three Sets dies before each step of a move's second
 // part: the move gets to its end by itself, and nothing is lost.
 func TestAMoveSurvivesTheLossOfAnyLeaderAtEachStep(t *testing.T) {
+	testenv.Long(t)
 	for _, step := range []string{"OpenPart", "Import", "Freeze", "Seal", "CommitPart", "Activate", "Drop", "EndPart"} {
 		for _, who := range []string{"s1", "s2", "s3"} {
 			t.Run(step+"/"+who, func(t *testing.T) {

@@ -8,11 +8,14 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Clients as back ends have them, in their default settings. What they send on
 // connecting, and how they read the replies, is their own affair.
 func TestRealClientsWork(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("builds and fetches clients")
 	}

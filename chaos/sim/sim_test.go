@@ -24,7 +24,7 @@ var (
 	fromFlag      = flag.Uint64("from", 1, "the first seed to simulate")
 	dumpFlag      = flag.Bool("dump", false, "write the events of each scripted play to a file")
 	setsFlag      = flag.Bool("sets", false, "simulate every seed with two Sets")
-	failoversFlag = flag.Int64("failovers", 0, "simulate until there were so many failovers (0: 1500, or 150 with -short)")
+	failoversFlag = flag.Int64("failovers", 0, "simulate until there were so many failovers (0: 150)")
 )
 
 // judge fails the test with what a run violated, and how to see it again.
@@ -42,13 +42,10 @@ func judge(t *testing.T, rep Report) {
 
 // failovers is how many the default run wants.
 func failovers() int64 {
-	switch {
-	case *failoversFlag > 0:
+	if *failoversFlag > 0 {
 		return *failoversFlag
-	case testing.Short():
-		return 150
 	}
-	return 1500
+	return 150 // CI continues the same seeds to 10,000
 }
 
 // filesEvery: of so many seeds one has its stores on real files.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // randomStep runs any cutover command, and interrupts one in three. Failures are expected.
@@ -35,6 +37,7 @@ func startRandomCutover(t *testing.T) *cutoverRig {
 }
 
 func TestRandomCutoverStepsRepeatNoNumber(t *testing.T) {
+	testenv.Long(t)
 	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(1, 1))
 	var issued sync.Map
 	increment := func(c *redis.Client, key string) error {

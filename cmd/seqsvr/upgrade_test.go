@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/fixtures"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -29,6 +30,7 @@ func noError(t *testing.T, err error) {
 }
 
 func TestDevServesReleasedData(t *testing.T) {
+	testenv.Long(t)
 	for _, name := range append(fixtures.Names(t, "*-stopped"), fixtures.Names(t, "*-killed")...) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -34,6 +35,7 @@ func (f *fixture) silence(t *testing.T) {
 }
 
 func TestConnectionsToADeadAddressAreDropped(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it waits for the kernel's timeout")
 	}

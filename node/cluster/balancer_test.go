@@ -12,10 +12,13 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // The balancer of docs/reference/redis.md, as it stands there but for the addresses.
 func TestAPlainRedisClientGoesOnBehindTheBalancer(t *testing.T) {
+	testenv.Long(t)
 	program, err := exec.LookPath("haproxy")
 	if err != nil {
 		t.Skip("haproxy is not on the PATH: Debian's package of that name has it")

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // drill runs the commands of a page of docs/operate/recovery.md against real processes.
@@ -203,6 +204,7 @@ func (d *drill) awaitOwners() {
 }
 
 func TestDrillsOfLostStores(t *testing.T) {
+	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
 	d.run("Back up and restore")
@@ -242,6 +244,7 @@ func TestDrillOfANewDisk(t *testing.T) {
 }
 
 func TestDrillOfOldCopies(t *testing.T) {
+	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
 	copies := filepath.Join(d.work, "copies")
@@ -282,6 +285,7 @@ func (d *drill) awaitClosed() {
 }
 
 func TestDrillOfALostSet(t *testing.T) {
+	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{Sets: 2, Stores: 1, Allocs: 1})
 	d.command("seqctl set move --from s1 --to s2 --range 0-30000 --yes")
 	d.issue(50, 100)

@@ -11,6 +11,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // deaf is for how long those that are to know what was given out have heard nothing when the
@@ -20,6 +21,7 @@ const deaf = 200 * time.Millisecond
 // The same clients use INCR, and lose the machine that counts, with redis-server and with this
 // cluster. docs/reference/performance.md has the outcome.
 func TestALostMachineBesideRedis(t *testing.T) {
+	testenv.Long(t)
 	twice, numbers := loseRedisMaster(t, false)
 	t.Logf("redis-server, its replica kept up: %d of %d numbers given twice", twice, numbers)
 	twice, numbers = loseRedisMaster(t, true)

@@ -8,9 +8,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestStatusReportsFaults(t *testing.T) {
+	testenv.Long(t)
 	p := startProcesses(t, ProcessOptions{})
 	a1, a2 := p.Allocs[0], p.Allocs[1]
 	ok := func(err error) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // runs says what carries out a program that is in FILE, by the mark of its language.
@@ -23,6 +25,7 @@ var runs = map[string]string{
 
 // The programs of docs/use/languages.md, as they stand there but for the ports.
 func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
+	testenv.Long(t)
 	page, err := os.ReadFile("../../docs/use/languages.md")
 	if err != nil {
 		t.Fatal(err)

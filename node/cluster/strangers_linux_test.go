@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -25,6 +26,7 @@ const strangersCost = 100 << 20
 
 // Whoever has no login begins much and ends nothing, at every port.
 func TestStrangersCostLittleMemory(t *testing.T) {
+	testenv.Long(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true})
 	u := usersOf(t, p.Allocs[0].RPCAddr)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
