@@ -21,7 +21,7 @@ func (s *Server) ReportCutoverFailure(reason string) { s.cutoverFailure.Store(re
 // updateReports keeps the health report current for the heartbeats, which must not
 // wait for a file system themselves.
 func (s *Server) updateReports(ctx context.Context, arenaPath string) {
-	var wasAtLimit bool
+	var wasStuck bool
 	var evictedBefore uint64
 	for running := true; running; running = notify.Pause(ctx, reportEvery) {
 		r := &seqpb.NodeReport{ArenaDeleted: s.arena.Deleted(), ArenaLimitBytes: s.arena.RefreshLimit()}
@@ -30,11 +30,12 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
-		// Touching the limit is normal as long as eviction makes progress.
+		// Touching the limit is normal as long as eviction makes progress. Recently used
+		// keys are evicted only when a request waits for room.
 		_, used, limit := s.arena.Usage()
 		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.held.Evicted.Load()
-		r.ArenaFull = atLimit && wasAtLimit && evicted == evictedBefore
-		wasAtLimit, evictedBefore = atLimit, evicted
+		r.ArenaFull = atLimit && wasStuck && evicted == evictedBefore
+		wasStuck, evictedBefore = r.ArenaFull || atLimit && (s.cfg.ArenaHighWater < 0 || s.issued.Crowded.Load() > 0), evicted
 
 		before := s.report.Swap(r)
 		if r.ArenaFull && !before.GetArenaFull() {
