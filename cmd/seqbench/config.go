@@ -54,7 +54,7 @@ const sampleEvery = 64
 
 // config is what to do, as asked for. check completes it.
 type config struct {
-	target, server, mode, dist, space, histogram, seconds, output string
+	target, server, workload, mode, dist, space, histogram, seconds, output string
 
 	callers, batch, keys, db  int
 	firstKey, seed            uint64
@@ -90,9 +90,7 @@ func (c *config) check() error {
 		}
 	}
 	switch {
-	case c.target == targetHTTP:
-		return cli.Usagef("--target http is not available yet: use native, grpc or redis")
-	case c.mode == modeCoalesced && (c.target == targetGRPC || c.target == targetInproc):
+	case c.mode == modeCoalesced && c.target != targetNative && c.target != targetRedis:
 		return cli.Usagef("--mode coalesced: --target %s sends each call by itself: use native or redis", c.target)
 	case c.batchGiven && c.mode != modeBatch:
 		return cli.Usagef("--batch is for --mode batch: add it, or leave --batch out")
@@ -132,7 +130,9 @@ func (c *config) checkServers() error {
 	}
 	if !c.serverGiven {
 		c.server = defaultRedis
-		if c.target != targetRedis {
+		if c.target == targetHTTP {
+			c.server = defaultHTTP
+		} else if c.target != targetRedis {
 			if c.server = serverFromEnvironment(); c.server == "" {
 				c.server = defaultServer
 			}

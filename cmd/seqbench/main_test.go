@@ -23,7 +23,9 @@ func seqbench(args ...string) (code int, out, errs string) {
 
 func TestWrongUsageIsExitTwo(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
-		{"--target http", "not available yet"},
+		{"--target http --mode coalesced", "each call by itself"},
+		{"--workload mail", "plain or chat"},
+		{"--workload chat --mode batch", "its own batches"},
 		{"--target carrier-pigeon", "want one of native"},
 		{"--mode fast", "want one of single"},
 		{"--target grpc --mode coalesced", "sends each call by itself"},
@@ -58,8 +60,8 @@ func TestNoServerIsExitOneWithARemedy(t *testing.T) {
 }
 
 func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
-	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
-	rpc, redis := c.Endpoints().RPC, c.Endpoints().Redis
+	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
+	rpc, redis, web := c.Endpoints().RPC, c.Endpoints().Redis, c.Endpoints().HTTP
 	const common = "--callers 4 --keys 300 --timeout 30s --duration 200ms --warmup 0s --output json --first-key"
 	for i, args := range []string{
 		"--target native --mode single --server " + rpc,
@@ -74,6 +76,11 @@ func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
 		"--target redis --mode batch --touch --server " + redis,
 		"--target redis --mode coalesced --server " + redis,
 		"--target redis --mode single --space conv --db 1 --server " + redis,
+		"--target http --server " + web,
+		"--target http --mode batch --space conv --touch --server " + web,
+		"--workload chat --server " + rpc,
+		"--workload chat --target redis --server " + redis,
+		"--workload chat --target http --server " + web,
 		"--target inproc --mode single --touch",
 		"--target inproc --mode batch --space conv",
 	} {
@@ -103,6 +110,7 @@ func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
 			code       int
 		}{
 			{"--space nowhere --server " + rpc, `there is no space "nowhere"`, 2},
+			{"--target http --space nowhere --server " + web, `there is no space "nowhere"`, 1},
 			{"--first-key 4294967295 --server " + rpc, "the largest of space uid", 2},
 			{"--target grpc --server " + strings.Replace(rpc, "127.0.0.1", "localhost", 1), "name one of 127.0.0.1", 1},
 		} {

@@ -30,6 +30,8 @@ type reportJSON struct {
 	Latency  latencyJSON `json:"latency_us"`
 	Verified bool        `json:"verified"`
 
+	Workload string `json:"workload"`
+
 	Dist string  `json:"dist"`
 	Rate float64 `json:"rate,omitempty"`
 	Seed uint64  `json:"seed"`
@@ -54,7 +56,7 @@ func (m *measurement) report(measured time.Duration, interrupted bool) *reportJS
 	c, h := m.cfg, m.latency.total
 	r := &reportJSON{
 		Target: c.target, Mode: c.mode, Callers: c.callers, Batch: c.batch, Keys: c.keys,
-		Dist: c.dist, Rate: c.rate, Seed: c.seed, Interrupted: interrupted,
+		Workload: c.workload, Dist: c.dist, Rate: c.rate, Seed: c.seed, Interrupted: interrupted,
 		Seconds: math.Round(measured.Seconds()*1e3) / 1e3,
 		Latency: latencyJSON{
 			P50: micros(h.ValueAtPercentile(50)), P90: micros(h.ValueAtPercentile(90)),
@@ -88,6 +90,9 @@ func (r *reportJSON) print(w io.Writer, format string) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(t, name+"\t"+format+"\n", args...) }
 	row("target", "%s, %s", r.Target, r.Mode)
 	load := fmt.Sprintf("%d callers, %s keys, %s", r.Callers, thousands(float64(r.Keys)), r.Dist)
+	if r.Workload == workloadChat {
+		load += ", chat workload"
+	}
 	if r.Batch > 1 {
 		load += fmt.Sprintf(", %d keys per call", r.Batch)
 	}

@@ -31,7 +31,7 @@ Targets:
           connection, to the node at --server, with keys that this node owns
   redis   INCR, to any server that speaks the Redis protocol
   inproc  a cluster in this process, called without a network
-  http    not available yet
+  http    POST /v1/alloc, with one connection per caller
 
 Modes:
   single     one key per call, each call a request of its own
@@ -39,10 +39,15 @@ Modes:
   coalesced  one key per call; concurrent calls share requests (native: the SDK's
              coalescing; redis: go-redis' automatic pipelining)
 
+The chat workload sends messages to named conversations: 93 % by a Zipf distribution,
+5 % uniformly (new or returning conversations), and 2 % to groups of 20 inboxes. Each
+has a request ID, except over the Redis protocol. Calls are coalesced where possible.
+
 Latency is per call. Verification reads the counters first, so they need
 not be new, but no other client may use them during the run. Ctrl-C ends the run and
 reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 		Example: `  seqbench --target native --mode coalesced --callers 64
+  seqbench --workload chat --callers 64
   seqbench --target native --mode batch --batch 1000 --callers 2 --touch
   seqbench --target redis --server 127.0.0.1:7379 --callers 64 --output json   # the Redis port of seqsvr dev
   seqbench --target redis --server 127.0.0.1:6379 --callers 64                 # a redis-server
@@ -53,6 +58,9 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.serverGiven = cmd.Flags().Changed("server")
 			c.batchGiven = cmd.Flags().Changed("batch")
+			if err := c.applyWorkload(cmd.Flags()); err != nil {
+				return err
+			}
 			if err := c.check(); err != nil {
 				return err
 			}
@@ -65,9 +73,10 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	}
 	fs := root.Flags()
 	fs.StringVar(&c.target, "target", "native", "native, grpc, redis, inproc or http")
-	fs.StringVar(&c.server, "server", "", "HOST:PORT[,HOST:PORT…] of the target (default "+defaultServer+" or "+serverVariable+"; redis: "+defaultRedis+")")
+	fs.StringVar(&c.server, "server", "", "HOST:PORT[,HOST:PORT…] of the target (default "+defaultServer+" or "+serverVariable+"; redis: "+defaultRedis+"; http: "+defaultHTTP+")")
 	fs.StringVar(&c.tokenFile, "token-file", "", "file with the token to log in with (or the token itself in "+cli.TokenVariable+")")
 	c.files.Declare(fs)
+	fs.StringVar(&c.workload, "workload", workloadPlain, "plain, or chat, which changes the defaults of --space, --dist and --mode")
 	fs.StringVar(&c.mode, "mode", "single", "single, batch or coalesced")
 	fs.IntVar(&c.callers, "callers", 50, "number of concurrent callers")
 	fs.IntVar(&c.batch, "batch", 100, "keys per call in batch mode")
@@ -86,7 +95,7 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	fs.Uint64Var(&c.seed, "seed", 1, "random seed for choosing keys")
 	fs.DurationVar(&c.timeout, "timeout", 5*time.Second, "how long a call may take")
 	fs.StringVar(&c.output, "output", "table", "table or json")
-	for flag, values := range map[string][]string{"target": targetNames, "mode": modeNames, "dist": distNames, "output": outputNames} {
+	for flag, values := range map[string][]string{"target": targetNames, "workload": workloadNames, "mode": modeNames, "dist": distNames, "output": outputNames} {
 		_ = root.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 	}
 	root.SetFlagErrorFunc(flagError)

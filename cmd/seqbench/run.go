@@ -85,10 +85,11 @@ func (m *measurement) run(ctx context.Context, live func(*measurement)) (measure
 
 // callerLoop is one caller, until the run stops.
 func (m *measurement) callerLoop(n int, start time.Time) {
-	w := m.worker(m.target.caller(), m.cfg.batch)
+	_, most := m.cfg.keysPerCall()
+	w := m.worker(m.target.caller(), most)
 	choose := newChooser(m.cfg, n)
 	stripe, tally := m.latency.stripe(n), &m.tallies[n]
-	keys := make([]int, m.cfg.batch)
+	keys, chat := make([]int, most), m.cfg.isChat()
 	pace := newPace(m.cfg, n, start)
 	every := m.cfg.sampling()
 	var back backOff
@@ -99,7 +100,11 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 				return
 			}
 		}
-		choose.fill(keys)
+		if chat {
+			keys = choose.message(keys[:most])
+		} else {
+			choose.fill(keys)
+		}
 		w.prepare(keys)
 		// What was due in the warm-up is not measured, however late it is.
 		measuring := m.measuring.Load() && (pace == nil || !due.Before(m.began))
@@ -107,7 +112,7 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 		if timed && pace == nil {
 			due = time.Now()
 		}
-		w.caller.alloc(keys, w.got)
+		w.caller.alloc(keys, w.got[:len(keys)])
 		if timed {
 			stripe.record(time.Since(due))
 		}
@@ -141,7 +146,8 @@ func newPace(c *config, caller int, start time.Time) *pace {
 	if c.rate == 0 {
 		return nil
 	}
-	between := float64(time.Second) * float64(c.batch) / c.rate // of calls of all callers
+	mean, _ := c.keysPerCall()
+	between := float64(time.Second) * mean / c.rate // of calls of all callers
 	return &pace{
 		due:   start.Add(time.Duration(between * float64(caller))),
 		every: max(time.Duration(between*float64(c.callers)), 1),

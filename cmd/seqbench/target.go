@@ -57,6 +57,8 @@ func openTarget(ctx context.Context, c *config) (target, error) {
 		return openGRPC(ctx, c)
 	case targetRedis:
 		return openRedis(ctx, c)
+	case targetHTTP:
+		return openHTTP(ctx, c)
 	case targetInproc:
 		return openInproc(ctx, c)
 	}

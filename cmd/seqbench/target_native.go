@@ -11,13 +11,14 @@ import (
 type native struct {
 	ks    *keyset
 	space string
+	cfg   *config
 	// measured is the client of the callers; whole that of bulk work. They differ
 	// in mode single, where the callers' client must not let calls ride together.
 	measured, whole *client.Client
 }
 
 func openNative(ctx context.Context, c *config) (target, error) {
-	n := &native{ks: newKeyset(c), space: c.space}
+	n := &native{ks: newKeyset(c), space: c.space, cfg: c}
 	var err error
 	if n.whole, err = dialSDK(ctx, c); err != nil {
 		return nil, err
@@ -66,14 +67,19 @@ type nativeCaller struct {
 }
 
 func (a *nativeCaller) alloc(keys []int, into []number) {
+	id := a.n.cfg.requestID()
 	if len(keys) == 1 {
-		r, err := a.c.Alloc(context.Background(), a.n.key(keys[0]))
+		var opts []client.CallOption
+		if id != [16]byte{} {
+			opts = []client.CallOption{client.WithRequestID(id)}
+		}
+		r, err := a.c.Alloc(context.Background(), a.n.key(keys[0]), opts...)
 		into[0] = numberOf(&r, err)
 		return
 	}
 	a.reqs = a.reqs[:0]
 	for _, k := range keys {
-		a.reqs = append(a.reqs, client.Request{Key: a.n.key(k), N: 1})
+		a.reqs = append(a.reqs, client.Request{Key: a.n.key(k), N: 1, RequestID: id})
 	}
 	results, err := a.c.AllocMany(context.Background(), a.reqs)
 	if len(results) != len(keys) {

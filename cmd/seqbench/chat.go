@@ -1,0 +1,81 @@
+package main
+
+import (
+	"crypto/rand"
+
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+)
+
+const (
+	workloadPlain = "plain"
+	workloadChat  = "chat"
+
+	// Of all messages of the chat workload, coldShare go to a conversation drawn uniformly, which
+	// is new or has been quiet for long. groupShare go to the inboxes of groupSize members.
+	coldShare  = 0.05
+	groupShare = 0.02
+	groupSize  = 20
+)
+
+var workloadNames = []string{workloadPlain, workloadChat}
+
+// applyWorkload sets the workload's defaults for the flags that were not given.
+func (c *config) applyWorkload(fs *pflag.FlagSet) error {
+	switch {
+	case c.workload == workloadPlain:
+		return nil
+	case c.workload != workloadChat:
+		return cli.Usagef("--workload %q: want plain or chat", c.workload)
+	case c.target == targetGRPC || c.target == targetInproc:
+		return cli.Usagef("--workload chat: want --target native, redis or http")
+	case c.mode == modeBatch:
+		return cli.Usagef("--workload chat makes its own batches: want --mode single or coalesced")
+	case c.keys < groupSize:
+		return cli.Usagef("--workload chat: want at least %d --keys", groupSize)
+	}
+	if !fs.Changed("space") {
+		c.space = "conv"
+	}
+	if !fs.Changed("dist") {
+		c.dist = distZipf
+	}
+	if !fs.Changed("mode") && c.target != targetHTTP {
+		c.mode = modeCoalesced
+	}
+	return nil
+}
+
+func (c *config) isChat() bool { return c.workload == workloadChat }
+
+// keysPerCall returns the mean and the maximum.
+func (c *config) keysPerCall() (mean float64, most int) {
+	if c.isChat() {
+		return 1 + groupShare*(groupSize-1), groupSize
+	}
+	return float64(c.batch), c.batch
+}
+
+// requestID is zero outside the chat workload. It ignores --seed, or a second run would be replayed.
+func (c *config) requestID() (id [16]byte) {
+	if c.isChat() {
+		_, _ = rand.Read(id[:]) // never fails
+	}
+	return id
+}
+
+// message draws the keys of one chat message into buf. A group always has the same members.
+func (c *chooser) message(buf []int) []int {
+	switch draw := c.rng.Float64(); {
+	case draw < coldShare:
+		return append(buf[:0], int(c.rng.Uint64N(c.keys)))
+	case draw < coldShare+groupShare:
+		first := c.next()
+		for i := range groupSize {
+			buf[i] = (first + i) % int(c.keys)
+		}
+		return buf[:groupSize]
+	}
+	return append(buf[:0], c.next())
+}
