@@ -223,7 +223,7 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 		hb.SetVersion = set.Version
 	}
 	sv.Stage().Sweep()
-	hb.Directive = sv.CarriedOut()
+	hb.Directive, hb.LastEpoch = sv.CarriedOut(), sv.lastEpochs()
 	load := l.load.look(l.arena, sv)
 	hb.Keys, hb.Rate = uint64(load.keys), load.rate
 	hb.StoreMs = float64(l.queue.Stats().Took) / float64(time.Millisecond)

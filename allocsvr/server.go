@@ -152,6 +152,9 @@ func (s *Server) Routes() *router.Hub { return s.hub }
 // Leader is the RPC address of the Set's leader; "" while none is known.
 func (s *Server) Leader() string { return s.session.Leader() }
 
+// ClusterVersion is the Set's cluster version, as the leader last reported it.
+func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
+
 // Stop hands everything back and ends. While it does, and for StopLinger
 // after, callers are told who serves instead. If no leader takes the sections
 // within StopTimeout (or ctx), it ends all the same and keeps the arena, from
@@ -172,6 +175,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	case <-s.ended:
 		notify.Pause(ctx, s.cfg.StopLinger)
 	case <-s.down:
+	case <-s.releasedWithoutLeader(ctx):
 	case <-ctx.Done():
 		err := fmt.Errorf("sections not released (%w); the arena is kept: restart this node on the same machine before its lease ends, to lose no number", ctx.Err())
 		return errors.Join(err, s.shutdown(false))

@@ -128,7 +128,7 @@ func (n *Combined) Stop(ctx context.Context) error {
 	n.cancel()
 	n.wg.Wait()
 	err := n.alloc.Stop(ctx)
-	if storeErr := n.store.Stop(ctx); storeErr != nil {
+	if storeErr := n.store.Shutdown(ctx); storeErr != nil {
 		return errors.Join(err, fmt.Errorf("store: %w", storeErr))
 	}
 	return err

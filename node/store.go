@@ -44,6 +44,7 @@ type Store struct {
 	admin *storeAdmin
 	rpc   *rpc.Server
 	http  *httpd.Server
+	log   *zap.Logger
 }
 
 // StartStore opens the directory and starts.
@@ -59,6 +60,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
+	s.log = cfg.Logger
 	cfg.Guard = access.NewGuard()
 	as := dialerOf(cfg.Certs)
 	as.Token = cfg.Guard.Key
@@ -84,7 +86,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 		return nil, err
 	}
 	undo.add(s.Node.Kill)
-	s.admin = &storeAdmin{Service: s.Admin(), id: cfg.ID, conns: stores.New(as.Admin)}
+	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: stores.New(as.Admin)}
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
 		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin,

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 )
 
@@ -19,6 +21,9 @@ type storeAdmin struct {
 	*admin.Service
 	id    string
 	conns *stores.Conns[*rpc.AdminConn]
+	node  *storesvr.Node
+	// stopping is set when a graceful shutdown begins.
+	stopping atomic.Bool
 }
 
 // follow repeats a redirected call at the leader. If it returns false, nothing was

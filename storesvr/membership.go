@@ -11,7 +11,7 @@ import (
 func (n *Node) Membership() (listed, votes bool) {
 	for _, m := range n.group.Members() {
 		if m.ID == n.cfg.ID {
-			return true, m.Voter && !n.group.Joining()
+			return true, m.Voter && !n.group.Joining() && n.group.Err() == nil
 		}
 	}
 	return false, false

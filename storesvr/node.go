@@ -198,7 +198,7 @@ func (n *Node) stop(ctx context.Context, orderly bool) error {
 
 // handOn gives leadership to a peer, if there is one.
 func (n *Node) handOn(ctx context.Context) {
-	if !n.group.Status().Leads || len(n.group.Members()) < 2 || n.group.Err() != nil {
+	if !n.group.Status().Leads || len(n.group.Members()) < 2 || n.group.Err() != nil || n.leader.Releasing() {
 		return
 	}
 	if err := n.group.Transfer(ctx); err != nil {

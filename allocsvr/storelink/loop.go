@@ -55,7 +55,7 @@ func (s *Session) run(ctx context.Context) {
 	defer close(s.done)
 	m := newMachine(s.cfg.Peer, s.cfg.Stores, s.cfg.Resume, s.cfg.Bugs, s.cfg.Jitter)
 	m.number = s.cfg.Memory.Progress().Heartbeat
-	l := loop{s: s, m: m, ctx: ctx}
+	l := loop{s: s, m: m, ctx: ctx, quietUntil: map[string]time.Duration{}}
 	defer l.finish()
 	s.wg.Go(func() { s.watchFoundings(ctx) })
 	timer := time.NewTimer(time.Hour)
@@ -86,7 +86,11 @@ type loop struct {
 	m   *machine
 	ctx context.Context
 	cur *stream
+	// quietUntil limits the log lines about each unreachable store.
+	quietUntil map[string]time.Duration
 }
+
+const unreachableLogEvery = 10 * time.Second
 
 func (l *loop) take(e event) []action {
 	now := l.s.cfg.Clock.Now()
@@ -98,7 +102,8 @@ func (l *loop) take(e event) []action {
 	case e.foundings != nil:
 		return l.m.asked(now, e.foundings)
 	case e.broken != nil:
-		if l.cur != nil && l.cur.gen == e.gen {
+		if l.cur != nil && l.cur.gen == e.gen && (l.cur.conn != nil || now >= l.quietUntil[l.cur.addr]) {
+			l.quietUntil[l.cur.addr] = now + unreachableLogEvery
 			l.s.log.Info("session stream broken", zap.String("store", l.cur.addr), zap.Error(e.broken))
 		}
 		return l.m.broken(now, e.gen)

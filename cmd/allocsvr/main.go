@@ -56,6 +56,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 		return nil, err
 	}
 	restarts.ReleaseIf(n.ArenaDeleted)
+	restarts.RequireVersion(n.ClusterVersion)
 	return &daemon.Running{
 		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop, Restarts: restarts, Yield: n.Yield, Listeners: lns,
 		ReadyLine: fmt.Sprintf("node=%s listen=%s redis=%s http=%s", c.Node, cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr),

@@ -107,3 +107,14 @@ func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
 		t.Error("the check created the data directory")
 	}
 }
+
+func TestPastedConfigurationNamesTheCause(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for text, want := range map[string]string{
+		"```yaml\ndata: d\n```\n":  "Markdown fence in line 1",
+		"node:\u00a0n1\ndata: d\n": "non-breaking space in line 1",
+	} {
+		noError(t, os.WriteFile("c.yaml", []byte(text), 0o600))
+		expect(t, 2, "run --check-config --config c.yaml", want)
+	}
+}

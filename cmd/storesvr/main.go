@@ -40,7 +40,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 		return nil, err
 	}
 	return &daemon.Running{
-		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop,
+		Ready: n.Ready, Failed: n.Failed(), Stop: n.Shutdown,
 		ReadyLine: fmt.Sprintf("node=%s rpc=%s raft=%s http=%s", c.Node, c.RPCAdvertise, c.RaftAdvertise, cfg.HTTPAddr),
 	}, nil
 }

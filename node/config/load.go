@@ -97,7 +97,7 @@ func (k *Keys) loadFile(file string) []error {
 		if errors.Is(err, io.EOF) {
 			return nil // an empty file sets nothing
 		}
-		return []error{fmt.Errorf("%s: %w", file, err)}
+		return []error{fmt.Errorf("%s: %w%s", file, err, pasteHint(b))}
 	}
 	var more yaml.Node
 	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
@@ -142,6 +142,19 @@ func (k *Keys) loadFile(file string) []error {
 		}
 	}
 	return problems
+}
+
+// pasteHint names what copying from a web page leaves in a file; the YAML parser does not.
+func pasteHint(text []byte) string {
+	for i, line := range strings.Split(string(text), "\n") {
+		switch line, _, _ = strings.Cut(line, "#"); {
+		case strings.HasPrefix(line, "```"):
+			return fmt.Sprintf(": remove the Markdown fence in line %d", i+1)
+		case strings.Contains(line, "\u00a0"):
+			return fmt.Sprintf(": replace the non-breaking space in line %d with a normal one", i+1)
+		}
+	}
+	return ""
 }
 
 // scalars are the texts of a value: one, or those of a list.

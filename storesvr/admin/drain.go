@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -189,6 +190,14 @@ func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep 
 		defer a.refused(&rep.Refusal, &err)
 	} else {
 		defer a.noted(ctx, "rebalance", a.cfg.Set, &rep.Refusal, &err)
+	}
+	if q.ReleaseAll {
+		if !access.LoginOf(ctx).IsNode() {
+			return rep, status.Invalidf("only a stopping store may release all sections")
+		}
+		done, err := a.leader.ReleaseAll()
+		rep.Releasing = !done
+		return rep, err
 	}
 	return rep, a.leader.Rebalance(rep, q.DryRun)
 }

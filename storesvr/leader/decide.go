@@ -36,6 +36,8 @@ type load struct {
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
+	// released has the last epochs of its former sections, while it has none.
+	released map[terms.Section]terms.Epoch
 }
 
 // situation is all that the leader decides on.
@@ -56,6 +58,9 @@ type situation struct {
 	// balancing, unevenFor and force are as in placement.Input.
 	balancing, force bool
 	unevenFor        time.Duration
+	// releasing: see Leader.ReleaseAll. returnBy: see awaitsPreviousOwners.
+	releasing bool
+	returnBy  time.Duration
 }
 
 // decision is what to do, in this order.
@@ -87,13 +92,18 @@ func decide(s *situation) decision {
 		}
 	}
 	for _, e := range s.expired {
+		if s.releasing {
+			break // Nobody needs its sections, and it may still resume from its arena.
+		}
 		d.expire = append(d.expire, state.Expire{Session: e.ID, Incarnation: e.Incarnation})
 	}
 	if len(d.expire) > 0 {
 		return d
 	}
 	d.leave = s.leavers()
-	s.place(&d)
+	if !s.awaitsPreviousOwners() {
+		s.place(&d)
+	}
 	return d
 }
 
@@ -150,9 +160,12 @@ func (s *situation) placementInput() placement.Input {
 		Now: s.now, Limits: s.limits, Balancing: s.balancing, UnevenFor: s.unevenFor, Force: s.force,
 		Sections: make([]placement.Section, len(s.meta.Sections)),
 	}
+	if s.releasing {
+		in.Limits.MovingMax = len(in.Sections) + 1
+	}
 	for _, ses := range liveSessions(s.meta) {
 		in.Sessions = append(in.Sessions, placement.Session{
-			ID: ses.ID, Draining: s.meta.Draining[ses.Node], Leaving: ses.Leaving,
+			ID: ses.ID, Draining: s.meta.Draining[ses.Node], Leaving: ses.Leaving || s.releasing,
 			HoldOff: !s.force && s.holdOff(ses.Node), Contact: s.contact(ses.ID),
 		})
 	}
@@ -160,6 +173,8 @@ func (s *situation) placementInput() placement.Input {
 		st := &s.meta.Sections[i]
 		p := placement.Section{Owner: st.Owner, MovedAt: s.movedAt[terms.Section(i)]}
 		switch m, ok := s.moves[terms.Section(i)]; {
+		case !ok && st.Owner == 0:
+			p.Last = s.previousOwner(terms.Section(i))
 		case !ok:
 		case !s.isOver(m):
 			p.Moving, p.To = true, m.to

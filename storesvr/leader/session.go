@@ -249,6 +249,7 @@ func loadOf(hb *seqpb.Heartbeat, sections uint32) *load {
 		return nil
 	}
 	ld := &load{keys: hb.Keys, rate: hb.Rate, steps: hb.Steps, storeMS: hb.StoreMs, report: hb.Report, sections: make(map[terms.Section]sectionLoad, n)}
+	ld.released = releasedOf(hb, sections)
 	for i, s := range hb.Section {
 		ld.sections[terms.Section(s)] = sectionLoad{keys: hb.SectionKeys[i], rate: float64(hb.SectionRate[i])}
 	}

@@ -77,6 +77,11 @@ type term struct {
 	directives uint64
 	// minVersion is the cluster version that is being enabled.
 	minVersion uint32
+	// releaseUntil is when ReleaseAll lapses, and released whether it is done.
+	releaseUntil time.Duration
+	released     bool
+	// returnBy: see situation. It is 0 if the term began without sessions.
+	returnBy time.Duration
 }
 
 func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
@@ -125,7 +130,12 @@ func (t *term) run() {
 	}
 	t.mu.Lock()
 	// Later than the election, so what a predecessor promised ends before our wait does.
-	_ = t.l.group.Read(func(st *state.State) { t.measure(&st.Meta) })
+	_ = t.l.group.Read(func(st *state.State) {
+		t.measure(&st.Meta)
+		if len(st.Meta.Sessions) > 0 {
+			t.returnBy = t.l.cfg.Clock.Now() + returnWait
+		}
+	})
 	t.book.Lead(t.l.cfg.Clock.Now())
 	t.mu.Unlock()
 	t.ready.Store(true)
@@ -239,8 +249,12 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		if t.unevenSince != 0 {
 			s.unevenFor = now - t.unevenSince
 		}
+		s.releasing, s.returnBy = now < t.releaseUntil, t.returnBy
 		d = decide(s)
-		if at, ok := t.book.Next(live); ok {
+		t.released = s.releasing && s.allReleased()
+		if s.releasing || s.awaitsPreviousOwners() {
+			next = retryPause
+		} else if at, ok := t.book.Next(live); ok {
 			next = min(next, max(at-now, stepMin))
 		}
 		for i := range d.revoke {

@@ -14,6 +14,9 @@ type StatusRequest struct {
 
 	// An AllocSvr answers with its own recent traffic only, without asking a store.
 	Traffic bool `protobuf:"varint,2,opt,name=traffic" json:"traffic,omitempty"`
+
+	// Between stores: answer only with stopping and joining.
+	Liveness bool `protobuf:"varint,14,opt,name=liveness" json:"liveness,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -36,6 +39,13 @@ func (x *StatusRequest) GetTraffic() bool {
 	return false
 }
 
+func (x *StatusRequest) GetLiveness() bool {
+	if x != nil {
+		return x.Liveness
+	}
+	return false
+}
+
 type StatusReply struct {
 	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
@@ -43,6 +53,10 @@ type StatusReply struct {
 	MapVersion uint64           `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
 	Sets       []*SetStatus     `protobuf:"bytes,5,rep,name=sets" json:"sets,omitempty"`
 	Traffic    []*TrafficSample `protobuf:"bytes,6,rep,name=traffic" json:"traffic,omitempty"`
+
+	// For a liveness request: the store is shutting down; its vote does not count.
+	Stopping bool `protobuf:"varint,14,opt,name=stopping" json:"stopping,omitempty"`
+	Joining  bool `protobuf:"varint,15,opt,name=joining" json:"joining,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -91,6 +105,20 @@ func (x *StatusReply) GetTraffic() []*TrafficSample {
 		return x.Traffic
 	}
 	return nil
+}
+
+func (x *StatusReply) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
+func (x *StatusReply) GetJoining() bool {
+	if x != nil {
+		return x.Joining
+	}
+	return false
 }
 
 // TrafficSample counts the requests that one AllocSvr finished in one interval.
@@ -636,6 +664,9 @@ func (x *UndrainReply) GetRefusal() *Refusal {
 
 type RebalanceRequest struct {
 	DryRun bool `protobuf:"varint,1,opt,name=dry_run" json:"dry_run,omitempty"`
+
+	// From a stopping store that the quorum needs: leave all sections unowned for a moment.
+	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all" json:"release_all,omitempty"`
 }
 
 func (x *RebalanceRequest) Reset() { *x = RebalanceRequest{} }
@@ -651,6 +682,13 @@ func (x *RebalanceRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *RebalanceRequest) GetReleaseAll() bool {
+	if x != nil {
+		return x.ReleaseAll
+	}
+	return false
+}
+
 type RebalanceReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Moves   uint32   `protobuf:"varint,2,opt,name=moves" json:"moves,omitempty"`
@@ -658,6 +696,9 @@ type RebalanceReply struct {
 
 	// Sections that were on the move already; moves does not count them.
 	Moving uint32 `protobuf:"varint,4,opt,name=moving" json:"moving,omitempty"`
+
+	// For release_all: some sections still have owners, so ask again.
+	Releasing bool `protobuf:"varint,5,opt,name=releasing" json:"releasing,omitempty"`
 }
 
 func (x *RebalanceReply) Reset() { *x = RebalanceReply{} }
@@ -692,6 +733,13 @@ func (x *RebalanceReply) GetMoving() uint32 {
 		return x.Moving
 	}
 	return 0
+}
+
+func (x *RebalanceReply) GetReleasing() bool {
+	if x != nil {
+		return x.Releasing
+	}
+	return false
 }
 
 type AddStoreRequest struct {

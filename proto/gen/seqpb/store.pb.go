@@ -287,6 +287,9 @@ type Heartbeat struct {
 	// How long the store group takes for a batch of raises and hand-backs, smoothed; 0: there was none.
 	StoreMs float64     `protobuf:"fixed64,11,opt,name=store_ms" json:"store_ms,omitempty"`
 	Report  *NodeReport `protobuf:"bytes,12,opt,name=report" json:"report,omitempty"`
+
+	// Only while it owns nothing: per section, the epoch in which it last owned it, or 0.
+	LastEpoch []uint64 `protobuf:"varint,15,rep,packed,name=last_epoch" json:"last_epoch,omitempty"`
 }
 
 func (x *Heartbeat) Reset() { *x = Heartbeat{} }
@@ -375,6 +378,13 @@ func (x *Heartbeat) GetStoreMs() float64 {
 func (x *Heartbeat) GetReport() *NodeReport {
 	if x != nil {
 		return x.Report
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetLastEpoch() []uint64 {
+	if x != nil {
+		return x.LastEpoch
 	}
 	return nil
 }

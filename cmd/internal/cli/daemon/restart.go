@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // A server restarts in place: it has the program that is on the disk now say whether it
@@ -28,6 +29,8 @@ import (
 
 const (
 	checkFlag = "check-restart"
+	// versionFlag is unknown to releases that support only cluster version 1, so they fail the check too.
+	versionFlag = "check-cluster-version"
 	// exitEmpty: the program can start, but not go on from what the running one has in memory.
 	exitEmpty = 3
 	// checkPatience is for a machine that has much to do.
@@ -44,8 +47,12 @@ const (
 // names what a process with this configuration goes on from; an error: it would not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
+	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if *version > state.MaxVersion {
+			return errTooOld(*version)
+		}
 		if *running == "" {
 			return run(c, args)
 		}
@@ -64,12 +71,17 @@ func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Comma
 	return c
 }
 
+func errTooOld(version uint32) error {
+	return fmt.Errorf("this binary is too old for cluster version %d: install a newer one", version)
+}
+
 // Restarts has a server go on as a new process.
 type Restarts struct {
 	heritage string
 	// wishes has room for one. True: what is held is handed back before.
 	wishes      chan bool
 	mustRelease atomic.Pointer[func() bool]
+	version     atomic.Pointer[func() uint32]
 }
 
 // NewRestarts is for a server that has heritage in memory: see Restartable.
@@ -79,6 +91,9 @@ func NewRestarts(heritage string) *Restarts {
 
 // ReleaseIf makes a restart release all keys first whenever condition holds.
 func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
+
+// RequireVersion makes Ask refuse a binary that does not support the current cluster version.
+func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&current) }
 
 // Ask has the next program checked, and if it is fit, this process followed by it soon after.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
@@ -90,8 +105,18 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	}
 	var said bytes.Buffer
 	c := exec.CommandContext(ctx, path, append(slices.Clone(os.Args[1:]), "--"+checkFlag+"="+r.heritage)...)
+	var version uint32
+	if current := r.version.Load(); current != nil {
+		version = (*current)()
+	}
+	if version > 1 {
+		c.Args = append(c.Args, fmt.Sprintf("--%s=%d", versionFlag, version))
+	}
 	c.Stderr, c.WaitDelay = &said, time.Second
 	if err = c.Run(); err != nil {
+		if strings.Contains(said.String(), "unknown flag: --"+versionFlag) {
+			return false, fmt.Errorf("%s: %w", path, errTooOld(version))
+		}
 		var exit *exec.ExitError
 		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitEmpty; !handsBack {
 			return false, fmt.Errorf("%s: %w: %s", path, err, strings.Join(strings.Fields(said.String()), " "))

@@ -1,0 +1,142 @@
+package deploytest_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// counters checks that every key continues exactly where it was.
+type counters struct {
+	s    *shell
+	last int64
+}
+
+func (k *counters) next(c *client.Client, after string) {
+	k.s.Helper()
+	k.last++
+	for i := range keyCount {
+		if r, err := c.Alloc(k.s.Context(), client.UID(uid(i))); err != nil || r.First != k.last {
+			k.s.Fatalf("after %s, key %d: got %d, %v; want %d", after, uid(i), r.First, err, k.last)
+		}
+	}
+}
+
+func startAll(all ...*process) {
+	for _, p := range all {
+		p.start()
+	}
+	awaitReady(all...)
+}
+
+// checkOrders stops the processes group by group, each group at once, and reboots all machines.
+func checkOrders(n *network, c *client.Client, all []*process, orders ...[][]int) {
+	k := counters{s: n.shell}
+	n.awaitOwners(c, 3)
+	k.next(c, "the first start")
+	for _, order := range orders {
+		for _, group := range order {
+			var together []*process
+			for _, i := range group {
+				together = append(together, all[i])
+			}
+			stop(together...)
+		}
+		n.run("rm -f */shm/*")
+		startAll(all...)
+		k.next(c, fmt.Sprint("stopping in the order ", order))
+	}
+}
+
+func TestStoppingNodesInAnyOrderSkipsNothing(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.follow(n.blocks("Bootstrap a cluster"))
+		checkOrders(n, n.dialAsApp(allNodes), n.nodes, [][]int{{0, 1, 2}}, [][]int{{0}, {1}, {2}}, [][]int{{1, 2}, {0}})
+		n.eventually(asAdmin + "seqctl status --check")
+	})
+}
+
+func TestStoppingTiersInAnyOrderSkipsNothing(t *testing.T) {
+	isolated(t, func(n *network) {
+		const peers = "s1=10.0.0.1:7120/10.0.0.1:7110,s2=10.0.0.2:7120/10.0.0.2:7110,s3=10.0.0.3:7120/10.0.0.3:7110"
+		var stores, allocs []*process
+		for i := 1; i <= 3; i++ {
+			host := fmt.Sprint("10.0.0.", i)
+			stores = append(stores, n.start(on(host, fmt.Sprintf(
+				"storesvr --insecure --node s%d --data /var/lib/s --rpc-listen %s:7110 --raft-listen %[2]s:7120 --bootstrap --peers %s", i, host, peers))))
+			allocs = append(allocs, n.start(on(host, fmt.Sprintf(
+				"allocsvr --insecure --node a%d --rpc-listen %s:7100 --stores %s", i, host, strings.ReplaceAll(allNodes, "7100", "7110")))))
+		}
+		all := slices.Concat(stores, allocs)
+		awaitReady(all...)
+		c := n.dial(allNodes)
+		checkOrders(n, c, all, [][]int{{0, 1, 2, 3, 4, 5}}, [][]int{{3}, {0}, {4}, {1}, {5}, {2}}, [][]int{{0, 1, 2}, {3, 4, 5}})
+
+		// Sections return to the AllocSvrs that have their request IDs.
+		n.eventually("seqctl --server " + allNodes + " status | grep '0 unowned, 0 moving'")
+		var requests []client.Request
+		for i := range keyCount {
+			requests = append(requests, client.Request{Key: client.UID(uid(i)), N: 1, RequestID: uuid.New()})
+		}
+		_, err := c.AllocMany(t.Context(), requests)
+		n.must(err)
+		stop(stores...)
+		startAll(stores...)
+		results, err := c.AllocMany(t.Context(), requests)
+		n.must(err)
+		for _, r := range results {
+			if !r.Replayed {
+				t.Errorf("%v: its request ID was lost in a restart of the stores", r.Key)
+			}
+		}
+	})
+}
+
+func TestSingleNodeSkipsNothing(t *testing.T) {
+	s := newShell(t)
+	p := s.start("seqsvr run --data data --arena-dir shm" + freePorts)
+	k := counters{s: s}
+	next := func(after string) {
+		c := s.dial(p.addr("listen"))
+		defer c.Close()
+		k.next(c, after)
+	}
+	next("the first start")
+	s.run("seqsvr health --http "+p.addr("http"), "ready")
+	s.fails(p.line, "in use")
+	p.kill()
+	p.start()
+	next("a crash")
+	stop(p)
+	s.fails("seqsvr dev --data data"+freePorts, "belongs to seqsvr run")
+	s.run("rm -r shm; mv data moved")
+	p.line += " --data moved"
+	p.start()
+	next("a reboot and a move")
+}
+
+func TestLoopbackNodeCanBeExposedAndGrown(t *testing.T) {
+	isolated(t, func(n *network) {
+		const run = "seqsvr run --data /var/lib/seqsvr"
+		first := n.start(on("10.0.0.1", run))
+		awaitReady(first)
+		n.run(on("10.0.0.1", "seqctl alloc 42"))
+		n.run(on("10.0.0.1", "seqctl user add ops --role admin") + " > token")
+		stop(first)
+		n.fails(on("10.0.0.1", "seqsvr health"), "no answer")
+		second := n.start(on("10.0.0.2", run+" --insecure --advertise-host 10.0.0.2 --node n2 --join 10.0.0.1"))
+		n.eventually(on("10.0.0.2", "seqsvr health") + " 2>&1 | grep 'not ready'")
+		first.line = on("10.0.0.1", run+" --insecure --advertise-host 10.0.0.1")
+		third := n.start(on("10.0.0.3", run+" --insecure --advertise-host 10.0.0.3 --node n3 --join 10.0.0.2"))
+		awaitReady(first.start(), second, third)
+		stop(first)
+		startAll(first)
+		stop(second)
+		n.run("seqctl --server 10.0.0.3:7100 --token-file token --timeout 30s -o json alloc 42", `"first":2,`)
+	})
+}

@@ -1,0 +1,121 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	stopCallTimeout = time.Second
+	releasePoll     = 20 * time.Millisecond
+)
+
+// Shutdown is Stop for a machine that may not return soon. If the Set would lose its
+// quorum, all AllocSvrs release their sections first, because they cannot do so later.
+func (s *Store) Shutdown(ctx context.Context) error {
+	release := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10) // Stop needs the rest.
+		defer cancel()
+	}
+	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
+}
+
+// releaseIfNeeded announces the stop before it counts the others. So of several stores
+// that stop at once, those that leave without a release always leave a majority behind.
+func (s *Store) releaseIfNeeded(ctx context.Context) error {
+	s.admin.stopping.Store(true)
+	if !s.neededForQuorum(ctx) {
+		return nil
+	}
+	s.log.Info("the Set has no quorum without this store: releasing all sections first")
+	for {
+		reply, err := s.askRelease(ctx)
+		answered := err == nil && reply.GetRefusal() == nil
+		// A leader of an older release never reports that it is releasing.
+		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
+			return nil
+		}
+		if !notify.Pause(ctx, releasePoll) {
+			return fmt.Errorf("not all sections were released (%w): start the stores again before rebooting an AllocSvr's machine, and raise stop_timeout", ctx.Err())
+		}
+	}
+}
+
+func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, stopCallTimeout)
+	defer cancel()
+	q := &seqpb.RebalanceRequest{DryRun: true, ReleaseAll: true}
+	reply, err := s.Admin().Rebalance(ctx, q)
+	if leader := reply.GetRefusal().GetLeader(); leader != "" {
+		_, err = s.admin.conns.Call([]string{leader}, true, func(c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+			reply, err = c.Rebalance(ctx, q)
+			return reply.GetRefusal(), err
+		})
+	}
+	return reply, err
+}
+
+// neededForQuorum reports whether a majority is running now, but will not be once the
+// stopping stores are gone.
+func (s *Store) neededForQuorum(ctx context.Context) bool {
+	var others []state.StoreNode
+	err := s.Inspect(func(_ uint64, st *state.State) {
+		for id, store := range st.Meta.Stores {
+			if id != s.admin.id {
+				others = append(others, store)
+			}
+		}
+	})
+	if _, votes := s.Membership(); err != nil || !votes {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, stopCallTimeout)
+	defer cancel()
+	answers := make(chan *seqpb.StatusReply, len(others))
+	for _, other := range others {
+		go func() { answers <- s.askVoter(ctx, other) }()
+	}
+	majority, running, staying := (len(others)+1)/2+1, 1, 0
+	for range others {
+		if reply := <-answers; reply != nil {
+			if running++; !reply.Stopping {
+				staying++
+			}
+		}
+		if staying >= majority {
+			return false
+		}
+	}
+	return running >= majority
+}
+
+// askVoter returns nil unless the store answers and its vote counts.
+func (s *Store) askVoter(ctx context.Context, store state.StoreNode) *seqpb.StatusReply {
+	conn, err := s.admin.conns.To(store.RPCAddr)
+	if err != nil {
+		return nil
+	}
+	reply, err := conn.Status(ctx, &seqpb.StatusRequest{Local: true, Liveness: true})
+	if err != nil || reply.Joining {
+		return nil
+	}
+	return reply
+}
+
+// Status answers a liveness request itself, without waiting for any other store.
+func (s *storeAdmin) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	if !q.GetLiveness() {
+		return s.Service.Status(ctx, q)
+	}
+	_, votes := s.node.Membership()
+	return &seqpb.StatusReply{Stopping: s.stopping.Load(), Joining: !votes}, nil
+}

@@ -1,0 +1,92 @@
+package leader
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	// releaseHold is how long one call of ReleaseAll keeps the sections unowned. If
+	// the quorum survives after all, they are assigned again afterwards.
+	releaseHold = 2 * time.Second
+	// returnWait is how long a new leader waits for the previous owners of released sections.
+	returnWait = 2 * time.Second
+)
+
+// ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose
+// its quorum. The caller repeats it until it is done.
+func (l *Leader) ReleaseAll() (done bool, err error) {
+	t := l.acting()
+	if t == nil {
+		return false, raftnode.ErrNotLeader
+	}
+	defer t.poke()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.releaseUntil = l.cfg.Clock.Now() + releaseHold
+	return t.released, nil
+}
+
+// Releasing reports whether ReleaseAll is in effect. Another leader would not know of it.
+func (l *Leader) Releasing() bool {
+	t := l.acting()
+	if t == nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return l.cfg.Clock.Now() < t.releaseUntil
+}
+
+// allReleased ignores sessions whose lease has run out: they cannot release anything.
+func (s *situation) allReleased() bool {
+	waitsFor := func(id terms.SessionID) bool {
+		return id != 0 && !slices.ContainsFunc(s.expired, func(e lease.Session) bool { return e.ID == id })
+	}
+	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
+}
+
+// awaitsPreviousOwners reports whether all sections were released under an earlier
+// leader, and an AllocSvr has yet to say which of them it had.
+func (s *situation) awaitsPreviousOwners() bool {
+	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
+		return false
+	}
+	// By node, because a rebooted one has a new session beside its old one.
+	reported := map[string]bool{}
+	for id, session := range s.meta.Sessions {
+		reported[session.Node] = reported[session.Node] || s.loads[id] != nil
+	}
+	return slices.Contains(slices.Collect(maps.Values(reported)), false)
+}
+
+// previousOwner returns the session that released an unowned section and may still
+// have its request IDs; 0 if unknown.
+func (s *situation) previousOwner(section terms.Section) terms.SessionID {
+	for id, l := range s.loads {
+		if epoch, ok := l.released[section]; ok && epoch == s.meta.Sections[section].Epoch {
+			return id
+		}
+	}
+	return 0
+}
+
+func releasedOf(hb *seqpb.Heartbeat, sections uint32) map[terms.Section]terms.Epoch {
+	if len(hb.LastEpoch) != int(sections) {
+		return nil
+	}
+	released := map[terms.Section]terms.Epoch{}
+	for i, epoch := range hb.LastEpoch {
+		if epoch != 0 {
+			released[terms.Section(i)] = terms.Epoch(epoch)
+		}
+	}
+	return released
+}
