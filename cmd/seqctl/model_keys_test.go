@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -27,6 +28,8 @@ type modelRequest struct {
 	id     uuid.UUID
 	sent   time.Time
 	result client.Result
+	// earlier are the first numbers that it got before its window was cut short.
+	earlier []int64
 }
 
 func (m *model) drawKey() *modelKey { return m.keys[rapid.IntRange(0, len(m.keys)-1).Draw(m.t, "key")] }
@@ -64,11 +67,14 @@ func (m *model) retry() {
 	}
 	again, err := m.sdk.AllocN(m.ctx, q.key.key(), q.result.Count, client.WithRequestID(q.id))
 	m.must(err)
+	cutShort := !again.WindowSince.Before(q.sent.Truncate(time.Millisecond))
 	switch {
 	case again.Replayed && again.First == q.result.First:
-	case !again.Replayed && !again.WindowSince.Before(q.sent.Truncate(time.Millisecond)):
+	case again.Replayed && cutShort && slices.Contains(q.earlier, again.First):
+		// The key moved back to a Set that still remembers the request.
+	case !again.Replayed && cutShort:
 		m.issued(q.key, again.First, again.Count)
-		q.result = again
+		q.result, q.earlier = again, append(q.earlier, q.result.First)
 	default:
 		m.t.Fatalf("the retry of %+v returned %+v", q.result, again)
 	}
