@@ -9,12 +9,13 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const keyCount = 30
 
-// uid spreads the test keys over the sections.
-func uid(i int) uint64 { return 1000 + uint64(i)*100_003 }
+// uid spreads the test keys evenly over the 1024 sections.
+func uid(i int) uint64 { return 1000 + uint64(i)*35<<terms.BlockShift }
 
 func (s *shell) dial(servers string, opts ...client.Option) (c *client.Client) {
 	s.await("a connection to "+servers, func() bool {
@@ -28,6 +29,11 @@ func (s *shell) dial(servers string, opts ...client.Option) (c *client.Client) {
 // awaitOwners waits until the test keys are spread over n nodes.
 func (s *shell) awaitOwners(c *client.Client, n int) {
 	s.Helper()
+	defer func() {
+		if s.Failed() {
+			s.Logf("routes: %v", *c.Routes().Sets[0])
+		}
+	}()
 	s.await("keys on every node", func() bool {
 		owners := map[string]bool{}
 		for i := range keyCount {
