@@ -14,7 +14,7 @@ const allServe = asAdmin + "[ $(seqctl nodes | grep -c serving) = 3 ]"
 func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
 	isolated(t, func(n *network) {
 		status := n.follow(n.blocks("Bootstrap a cluster"))
-		if strings.Count(status, "follower") != 2 || strings.Count(status, ":7100") != 3 {
+		if strings.Count(status, "follower") != 2 || strings.Count(status, " serving ")+strings.Count(status, " idle ") != 3 {
 			t.Fatalf("not three nodes:\n%s", status)
 		}
 		n.fails("seqctl --server 10.0.0.1:7100 --timeout 1s alloc 1", "TLS")
