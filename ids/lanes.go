@@ -24,7 +24,7 @@ type lane struct {
 
 // sessionLanes is how many processes share each worker of session IDs. The first processes
 // get whole workers. Both halves are alike, because a restore withholds the lower one.
-var sessionLanes = []uint32{
+var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
 }

@@ -21,8 +21,9 @@ type timeline struct {
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes is how many processes may share each worker; nil for one.
-	lanes []uint32
+	// lanes is how many processes may share each worker; nil for one. A slice would
+	// make the exported generators incomparable.
+	lanes *[16]uint32
 	// scatter masks the random sequence number with which each tick starts.
 	scatter int64
 

@@ -28,7 +28,7 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	}
 	c.Margin = terms.Seq(rep.Margin)
 	if m.ClusterVersion() >= state.RecoveryVersion {
-		if c.Restores = &q.RestoresMs; len(q.RestoresMs) == 0 {
+		if c.Restores = new(q.Details.GetRestoresMs()); len(*c.Restores) == 0 {
 			c.Restores = &[]int64{time.Now().UnixMilli()}
 		}
 	}
@@ -46,8 +46,8 @@ func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 }
 
 // restoreUsers installs a backup's users and cutover, unless the cluster's own are newer.
-func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.ReopenSetRequest) (restored bool, err error) {
-	if len(q.Users) == 0 {
+func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (restored bool, err error) {
+	if len(q.GetUsers()) == 0 {
 		return false, nil
 	}
 	saved, err := access.DecodeUsers(q.Users)

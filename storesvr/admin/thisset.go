@@ -50,7 +50,7 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
 	}
 	// Before the wait, so that every node has them when the Set opens.
-	if rep.UsersRestored, err = t.restoreUsers(ctx, q); err != nil {
+	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
 		return rep, err
 	}
 	// While the Set is closed no lease is given, by this leader or any later one; whatever

@@ -44,7 +44,7 @@ func (m assumption) announce(a *app.App, data string) {
 }
 
 func (m assumption) request(restores ...int64) *seqpb.ReopenSetRequest {
-	return &seqpb.ReopenSetRequest{Margin: uint64(m.margin), Estimated: m.basis != "", RestoresMs: restores}
+	return &seqpb.ReopenSetRequest{Margin: uint64(m.margin), Estimated: m.basis != "", Details: &seqpb.RestoreDetails{RestoresMs: restores}}
 }
 
 // latestClock is the latest time among this machine and the leaders.

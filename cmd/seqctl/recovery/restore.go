@@ -268,7 +268,7 @@ func (r *restoring) openAll(ctx context.Context) error {
 			continue
 		}
 		if q.Margin += uint64(r.untouched); s.Said.Directory {
-			q.Users, q.UsersClusterId = saved.EncodedUsers(), saved.Genesis.ClusterID
+			q.Details.Users, q.Details.UsersClusterId = saved.EncodedUsers(), saved.Genesis.ClusterID
 		}
 		rep, err := reopenSet(ctx, r.App, s, q)
 		if err != nil {

@@ -884,14 +884,8 @@ type ReopenSetRequest struct {
 	Margin uint64 `protobuf:"varint,1,opt,name=margin" json:"margin,omitempty"`
 
 	// The margin is a default, which the leader increases if surviving AllocSvrs saw more growth.
-	Estimated bool `protobuf:"varint,2,opt,name=estimated" json:"estimated,omitempty"`
-
-	// The times of this restore and of those in the backup (Unix ms); empty means now.
-	RestoresMs []int64 `protobuf:"varint,3,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
-
-	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
-	Users          []byte `protobuf:"bytes,4,opt,name=users" json:"users,omitempty"`
-	UsersClusterId string `protobuf:"bytes,5,opt,name=users_cluster_id" json:"users_cluster_id,omitempty"`
+	Estimated bool            `protobuf:"varint,2,opt,name=estimated" json:"estimated,omitempty"`
+	Details   *RestoreDetails `protobuf:"bytes,3,opt,name=details" json:"details,omitempty"`
 }
 
 func (x *ReopenSetRequest) Reset() { *x = ReopenSetRequest{} }
@@ -914,21 +908,44 @@ func (x *ReopenSetRequest) GetEstimated() bool {
 	return false
 }
 
-func (x *ReopenSetRequest) GetRestoresMs() []int64 {
+func (x *ReopenSetRequest) GetDetails() *RestoreDetails {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
+// RestoreDetails is a message of its own so that ReopenSetRequest stays comparable in Go.
+type RestoreDetails struct {
+	// The times of this restore and of those in the backup (Unix ms); empty means now.
+	RestoresMs []int64 `protobuf:"varint,1,rep,packed,name=restores_ms" json:"restores_ms,omitempty"`
+
+	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
+	Users          []byte `protobuf:"bytes,2,opt,name=users" json:"users,omitempty"`
+	UsersClusterId string `protobuf:"bytes,3,opt,name=users_cluster_id" json:"users_cluster_id,omitempty"`
+}
+
+func (x *RestoreDetails) Reset() { *x = RestoreDetails{} }
+
+func (x *RestoreDetails) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *RestoreDetails) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *RestoreDetails) GetRestoresMs() []int64 {
 	if x != nil {
 		return x.RestoresMs
 	}
 	return nil
 }
 
-func (x *ReopenSetRequest) GetUsers() []byte {
+func (x *RestoreDetails) GetUsers() []byte {
 	if x != nil {
 		return x.Users
 	}
 	return nil
 }
 
-func (x *ReopenSetRequest) GetUsersClusterId() string {
+func (x *RestoreDetails) GetUsersClusterId() string {
 	if x != nil {
 		return x.UsersClusterId
 	}
