@@ -35,6 +35,14 @@ func (k *keyset) text(i int) string {
 	return strconv.FormatUint(k.uid(i), 10)
 }
 
+func (k *keyset) texts(keys []int) []string {
+	texts := make([]string, len(keys))
+	for i, key := range keys {
+		texts[i] = k.text(key)
+	}
+	return texts
+}
+
 // chooser draws keys for one caller.
 type chooser struct {
 	keys uint64

@@ -70,14 +70,6 @@ func (h *httpTarget) close() error {
 	return nil
 }
 
-func (h *httpTarget) texts(keys []int) []string {
-	texts := make([]string, len(keys))
-	for i, k := range keys {
-		texts[i] = h.ks.text(k)
-	}
-	return texts
-}
-
 // call returns one result for each of n keys.
 func (h *httpTarget) call(ctx context.Context, method, path string, body []byte, n int) ([]httpResult, error) {
 	req, err := http.NewRequestWithContext(ctx, method, h.base+path, bytes.NewReader(body))
@@ -115,7 +107,7 @@ func (h *httpTarget) call(ctx context.Context, method, path string, body []byte,
 
 func (h *httpTarget) current(ctx context.Context, keys []int, into []uint64) error {
 	for chunk := range slices.Chunk(keys, httpReadKeys) {
-		query := url.Values{"space": {h.cfg.space}, "key": h.texts(chunk)}
+		query := url.Values{"space": {h.cfg.space}, "key": h.ks.texts(chunk)}
 		results, err := h.call(ctx, http.MethodGet, "/v1/current?"+query.Encode(), nil, len(chunk))
 		if err != nil {
 			return err
@@ -133,7 +125,7 @@ func (h *httpTarget) current(ctx context.Context, keys []int, into []uint64) err
 
 // alloc counts every failure as an unknown outcome, as the Redis target does.
 func (h *httpTarget) alloc(keys []int, into []number) {
-	req := httpAllocRequest{Space: h.cfg.space, Keys: h.texts(keys), RequestID: h.cfg.requestID()}
+	req := httpAllocRequest{Space: h.cfg.space, Keys: h.ks.texts(keys), RequestID: h.cfg.requestID()}
 	if len(keys) == 1 {
 		req.Key, req.Keys = req.Keys[0], nil
 	}

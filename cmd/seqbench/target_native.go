@@ -9,16 +9,15 @@ import (
 
 // native calls by the SDK.
 type native struct {
-	ks    *keyset
-	space string
-	cfg   *config
+	ks  *keyset
+	cfg *config
 	// measured is the client of the callers; whole that of bulk work. They differ
 	// in mode single, where the callers' client must not let calls ride together.
 	measured, whole *client.Client
 }
 
 func openNative(ctx context.Context, c *config) (target, error) {
-	n := &native{ks: newKeyset(c), space: c.space, cfg: c}
+	n := &native{ks: newKeyset(c), cfg: c}
 	var err error
 	if n.whole, err = dialSDK(ctx, c); err != nil {
 		return nil, err
@@ -37,11 +36,11 @@ func openNative(ctx context.Context, c *config) (target, error) {
 func (n *native) key(i int) client.Key {
 	switch {
 	case n.ks.names:
-		return client.Name(n.space, n.ks.text(i))
-	case n.space == client.DefaultSpace:
+		return client.Name(n.cfg.space, n.ks.text(i))
+	case n.cfg.space == client.DefaultSpace:
 		return client.UID(n.ks.uid(i))
 	}
-	return client.In(n.space, n.ks.text(i))
+	return client.In(n.cfg.space, n.ks.text(i))
 }
 
 func (n *native) keys() *keyset  { return n.ks }

@@ -49,10 +49,7 @@ func (r *redisTarget) caller() caller { return redisCaller{r} }
 func (r *redisTarget) bulk() caller   { return redisCaller{r} }
 
 func (r *redisTarget) current(ctx context.Context, keys []int, into []uint64) error {
-	texts := make([]string, len(keys))
-	for i, k := range keys {
-		texts[i] = r.ks.text(k)
-	}
+	texts := r.ks.texts(keys)
 	values, err := r.rdb.MGet(ctx, texts...).Result()
 	if err != nil {
 		return err

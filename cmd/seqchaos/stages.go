@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -34,6 +35,7 @@ const (
 
 // plan decides which of the requested faults can be injected into processes here.
 func (f *runFlags) plan() error {
+	probe := sync.OnceValue(sandbox.Probe)
 	for _, name := range f.faults {
 		can, skipped, err := faults.Plan([]string{name}, f.sets)
 		switch {
@@ -46,7 +48,7 @@ func (f *runFlags) plan() error {
 			if os.Getenv(stageEnv) != "" {
 				break // the parent has probed
 			}
-			if err := sandbox.Probe(); err != nil {
+			if err := probe(); err != nil {
 				can, skipped = nil, []string{name + ": " + err.Error()}
 			}
 		}

@@ -40,7 +40,11 @@ The Redis password is read from REDIS_PASSWORD.`,
   seqctl cutover end`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return withCutover(a, c, cutoverFlags{}, func(x *cutover) error { return x.report(c.Context()) })
+			err := withCutover(a, c, cutoverFlags{}, func(x *cutover) error { return x.report(c.Context()) })
+			if failure, ok := errors.AsType[*marks.Error](err); ok && errors.As(failure, new(*net.OpError)) {
+				return fmt.Errorf("%w: after a failover, run seqctl cutover start with the new address; if Redis is gone for good, see seqctl cutover end --help", err)
+			}
+			return err
 		},
 	}
 	c.AddCommand(cutoverStartCommand(a), cutoverHereCommand(a), cutoverBackCommand(a), cutoverEndCommand(a))
@@ -100,11 +104,7 @@ func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cuto
 	defer cl.Close()
 	x := openCutover(a, *at, cl, flags)
 	defer x.marks.Close()
-	err = do(x)
-	if failure, ok := errors.AsType[*marks.Error](err); ok && c.HasSubCommands() && errors.As(failure, new(*net.OpError)) {
-		return fmt.Errorf("%w: after a failover, run seqctl cutover start with the new address; if Redis is gone for good, see seqctl cutover end --help", err)
-	}
-	return err
+	return do(x)
 }
 
 // cutover is the one that the cluster knows of; nil for none.
@@ -115,6 +115,14 @@ func askCutover(ctx context.Context, a *app.App) (*access.Cutover, error) {
 		return nil, err
 	}
 	return &access.Cutover{ID: c.Id, Addr: c.Addr, User: c.User, DB: c.Db, TLS: c.Tls, Pattern: c.Pattern, Names: c.Names}, nil
+}
+
+// BeginCutover records a cutover in the cluster.
+func BeginCutover(ctx context.Context, a *app.App, how app.AdminCall, c *access.Cutover) error {
+	_, err := app.Ask(ctx, a, how, (*rpc.AdminConn).CutoverBegin, &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
+		Id: c.ID, Addr: c.Addr, User: c.User, Password: c.Password, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names,
+	}})
+	return err
 }
 
 var changeOfCutover = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl cutover", See: "seqctl cutover"}

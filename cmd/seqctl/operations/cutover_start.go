@@ -13,9 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // cutoverStart holds the flags of the start command.
@@ -94,10 +92,7 @@ func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
 			return err
 		}
 	}
-	q := &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
-		Id: x.ID, Addr: x.Addr, User: x.User, Password: x.Password, Db: x.DB, Tls: at.TLS, Pattern: x.Pattern, Names: x.Names,
-	}}
-	if _, err := app.Ask(ctx, a, changeOfCutover, (*rpc.AdminConn).CutoverBegin, q); err != nil {
+	if err := BeginCutover(ctx, a, changeOfCutover, &x.Cutover); err != nil {
 		return err
 	}
 	state, err := x.marks.State(ctx)

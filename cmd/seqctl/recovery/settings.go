@@ -62,9 +62,7 @@ func (r *restoring) resumeCutover(ctx context.Context) error {
 	}
 	running, err := app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	if err == nil && running.Cutover.GetId() != c.ID {
-		_, err = app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverBegin, &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
-			Id: c.ID, Addr: c.Addr, User: c.User, Password: c.Password, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names,
-		}})
+		err = operations.BeginCutover(ctx, r.App, repeatable, c)
 	}
 	if err != nil {
 		return fmt.Errorf("resume the cutover from %s: %w", c.Addr, err)

@@ -27,8 +27,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
-{{- $service := printf "%s.%s" .Release.Name .Release.Namespace }}
-{{- $hosts := list .Release.Name $service (print $service ".svc") (print $service ".svc.cluster.local") }}
-{{- $hosts = concat $hosts (.Values.config.http_allowed_hosts | default list) }}
+{{- /* The server already accepts the Service's other names. */}}
+{{- $hosts := prepend (.Values.config.http_allowed_hosts | default list) (printf "%s.%s" .Release.Name .Release.Namespace) }}
 {{- mergeOverwrite $config .Values.config (dict "http_allowed_hosts" $hosts) | toYaml }}
 {{- end }}
