@@ -18,6 +18,8 @@ const (
 	releaseHold = 2 * time.Second
 	// returnWait is how long a new leader waits for the previous owners of released sections.
 	returnWait = 2 * time.Second
+	// releaseReportedSince is the cluster version from which every AllocSvr sends Heartbeat.LastEpoch.
+	releaseReportedSince = 3
 )
 
 // ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose
@@ -45,10 +47,27 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
+// dropStaleReleases forgets what a session reported before it was given a section.
+func (s *situation) dropStaleReleases() {
+	for _, sec := range s.meta.Sections {
+		if l := s.loads[sec.Owner]; l != nil {
+			l.released = nil
+		}
+	}
+}
+
 // allReleased ignores sessions whose lease has run out: they cannot release anything.
 func (s *situation) allReleased() bool {
 	waitsFor := func(id terms.SessionID) bool {
 		return id != 0 && !slices.ContainsFunc(s.expired, func(e lease.Session) bool { return e.ID == id })
+	}
+	// A release is committed before its AllocSvr gets the reply, so a heartbeat must confirm it.
+	if s.meta.ClusterVersion() >= releaseReportedSince {
+		for id := range s.meta.Sessions {
+			if l := s.loads[id]; l != nil && l.released == nil && waitsFor(id) {
+				return false
+			}
+		}
 	}
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
 }

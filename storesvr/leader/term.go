@@ -250,6 +250,9 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 			s.unevenFor = now - t.unevenSince
 		}
 		s.releasing, s.returnBy = now < t.releaseUntil, t.returnBy
+		if s.releasing {
+			s.dropStaleReleases()
+		}
 		d = decide(s)
 		t.released = s.releasing && s.allReleased()
 		if s.releasing || s.awaitsPreviousOwners() {
