@@ -212,7 +212,7 @@ func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Admin}}})
 	f := start(t, Options{Guard: guard})
 	flood := func() (calls int, took time.Duration) {
-		h, began := dialH2(t, f.addr), time.Now()
+		began, h := time.Now(), dialH2(t, f.addr)
 		defer h.c.Close()
 		for ; calls <= refusedCallsMax; calls++ {
 			id := h.open(t, "/seqsvr.v1.Seq/GetRoutes")
