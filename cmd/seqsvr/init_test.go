@@ -85,7 +85,13 @@ func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
 		"--arena-dir c/admin/env":       "arena_dir: cannot write",
 		"--tls-dir c/n2":                "n1.crt: no such file",
 		"--tls-dir c/n1 --cluster x":    "it was issued to",
-		"--redis 7110":                  "port 7110 is also used by redis",
+		"--redis 7110":                  "--redis: redis: port 7110 is also used by store_listen (by default, the listen port + 10)",
+		"--listen 7379":                 "--listen: listen: port 7379 is also used by redis (by default)",
+		"--listen 7170":                 "--listen: listen: store_listen (by default, the listen port + 10) and http",
+		"--listen 65530":                "--listen: listen: port 65530 is too high",
+		"--redis off":                   `or "" to disable it`,
+		"--node a --peers a=h,a=i":      `"a" is listed twice`,
+		"--node a --peers a=h,b=h":      `"b=h" has the same address as a`,
 		"--listen x":                    "want PORT or HOST:PORT",
 		"--listen 0.0.0.0:7100":         "without TLS",
 		"--advertise-host h":            "without TLS",
@@ -95,13 +101,16 @@ func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
 		"--space-settings uid":          "space_settings:",
 		"--initial-admin ops":           "requires TLS",
 		"--peers n1=h":                  "node: must be given",
-		"--node n2 --peers n1=h":        "is not among",
+		"--node n2 --peers n1=h":        `--node: node: "n2" is not among the peers (n1)`,
 		"--node n2 --join h":            "cannot reach this node",
 		"--node n --peers n=h --join i": "cannot be combined",
 		"--node n --peers n=h --advertise-host i --insecure": "advertise_host and listen",
 	} {
 		expect(t, 2, "run --check-config --data d "+args, want)
 	}
+	expect(t, 2, "run --check-config --config c/n1/seqsvr.yaml --node n2", `--node: node: "n2", but`, `the peer "n1=localhost:7100"`)
+	expect(t, 0, "run --check-config --config c/n1/seqsvr.yaml --data d", "peers: 2 nodes have no fault tolerance")
+	expect(t, 0, "run --check-config --data d --insecure --node a --peers a=h,b=i,c=j,d=k", "4 nodes tolerate no more failures than 3")
 	expect(t, 0, "run --check-config --data d")
 	if _, err := os.Stat("d"); err == nil {
 		t.Error("the check created the data directory")

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -36,7 +37,7 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	}
 	host, clientPort, err := address(withHost("", a.RPCListen))
 	if err != nil {
-		return []error{k.Problem("listen", "%q: want PORT or HOST:PORT", a.RPCListen)}
+		return []error{c.listeners()[0].malformed(k)}
 	}
 	if problems = c.resolveHosts(k, host); problems != nil {
 		return problems
@@ -56,14 +57,20 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 			continue
 		case clientPort == 0:
 			*l.listen = "0"
+		case clientPort+l.offset > math.MaxUint16:
+			return []error{k.Problem("listen", "port %d is too high for %s", clientPort, l.describe(k))}
 		default:
 			*l.listen = strconv.Itoa(clientPort + l.offset)
 		}
-		*l.listen = withHost(c.listenHost, *l.listen)
-		host, port, err := address(*l.listen)
-		if err == nil && port == 0 {
+		addr := withHost(c.listenHost, *l.listen)
+		host, port, err := address(addr)
+		if err != nil {
+			problems = append(problems, l.malformed(k))
+			continue
+		}
+		if port == 0 {
 			var ln net.Listener
-			if ln, err = net.Listen("tcp", *l.listen); err == nil {
+			if ln, err = net.Listen("tcp", addr); err == nil {
 				reserved, port = append(reserved, ln), ln.Addr().(*net.TCPAddr).Port
 			}
 		}
@@ -87,6 +94,14 @@ type listener struct {
 	listen, advertise *string
 	// offset from the client port gives the default of an internal port; 0 for the others.
 	offset int
+}
+
+func (l listener) malformed(k *Keys) error {
+	hint := ""
+	if l.flag == "redis" || l.flag == "http" {
+		hint = `, or "" to disable it`
+	}
+	return k.Problem(l.flag, "%q: want PORT or HOST:PORT with a port up to 65535%s", *l.listen, hint)
 }
 
 func (c *Combined) listeners() []listener {
@@ -147,12 +162,20 @@ func (c *Combined) resolveMembers(k *Keys) (problems []error) {
 		}
 	}
 	listed := len(c.peers) == 0
+	var names []string
 	for _, text := range c.peers {
 		p, err := parseCombinedPeer(text)
 		if err != nil {
 			problems = append(problems, k.Problem("peers", "%v", err))
 			continue
 		}
+		if slices.Contains(names, p.ID) {
+			return []error{k.Problem("peers", "%q is listed twice", p.ID)}
+		}
+		if i := slices.Index(c.Alloc.Stores, p.RPCAddr); i >= 0 {
+			return []error{k.Problem("peers", "%q has the same address as %s", text, names[i])}
+		}
+		names = append(names, p.ID)
 		c.Store.Peers = append(c.Store.Peers, p.ID+"="+p.RaftAddr+"/"+p.RPCAddr)
 		c.Alloc.Stores = append(c.Alloc.Stores, p.RPCAddr)
 		if p.ID == c.Alloc.Node {
@@ -161,7 +184,7 @@ func (c *Combined) resolveMembers(k *Keys) (problems []error) {
 		}
 	}
 	if !listed && problems == nil {
-		return []error{k.Problem("peers", "this node, %q, is not among %s: correct node, or use join to add it to a running cluster", c.Alloc.Node, joined(c.peers))}
+		return []error{k.Problem("node", "%q is not among the peers (%s): use one of those names or, to add a node to a running cluster, replace peers with join", c.Alloc.Node, joined(names))}
 	}
 	return problems
 }
@@ -176,12 +199,16 @@ func parseCombinedPeer(text string) (Peer, error) {
 
 func (c *Combined) checkOwnPeer(k *Keys) error {
 	own := c.Store.RaftAdvertise + "/" + c.Store.RPCAdvertise
-	for _, peer := range c.Store.Peers {
-		if listed, ok := strings.CutPrefix(peer, c.Alloc.Node+"="); ok && listed != own {
-			return k.Problem("peers", "it puts this node's Raft and store ports at %s, but advertise_host and listen put them at %s", listed, own)
+	var mismatch error
+	for i, text := range c.peers {
+		switch name, listed, _ := strings.Cut(c.Store.Peers[i], "="); {
+		case name != c.Alloc.Node && listed == own:
+			return k.Problem("node", "%q, but advertise_host and listen are those of the peer %q: correct node, or use the configuration of %[1]s", c.Alloc.Node, text)
+		case name == c.Alloc.Node && listed != own:
+			mismatch = k.Problem("peers", "%q does not match this node: advertise_host and listen give %s, with Raft and the store at %s", text, c.Alloc.RPCAdvertise, own)
 		}
 	}
-	return nil
+	return mismatch
 }
 
 func (c *Combined) checkExposure(k *Keys) error {

@@ -113,7 +113,7 @@ func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
 		"open stores":        {&StoreSvr{}, goodStore + "raft_listen: ':7120'\nraft_advertise: 127.0.0.1:7120\n", nil, nil, []string{"FILE:3: raft_listen", "insecure: true"}},
 		"half a certificate": {&StoreSvr{}, goodStore + "tls_cert: s1.crt\ntls_ca: ca.crt\n", nil, nil, []string{"not set: tls_key: must be given"}},
 		"missing peers":      {&StoreSvr{}, goodStore + "bootstrap: true\n", nil, nil, []string{"not set: peers: bootstrap needs them"}},
-		"not among peers":    {&StoreSvr{}, "node: s9\ndata: /d\n" + three, nil, nil, []string{`FILE:3: peers: this node, "s9", is not among`}},
+		"not among peers":    {&StoreSvr{}, "node: s9\ndata: /d\n" + three, nil, nil, []string{`FILE:1: node: "s9" is not among the peers`}},
 		"peer of other addr": {&StoreSvr{}, goodStore + three + "raft_listen: h:9\nrpc_listen: h:2\n", nil, nil, []string{`FILE:3: peers: "s1=h:1/h:2": this node's raft_advertise is "h:9"`}},
 		"peer twice":         {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:1/h:4]\n", nil, nil, []string{"address h:1 is also used by"}},
 		"bad directory":      {&StoreSvr{}, goodStore + "directory: [h:1, h:1, nonsense]\nfreeze_timeout: 1ms\npart_keys: 0\n", nil, nil, []string{"directory: h:1 is listed twice", `directory: "nonsense" is not HOST:PORT`, "freeze_timeout", "part_keys: 0 is outside"}},

@@ -17,13 +17,13 @@ import (
 func (c *AllocSvr) Preflight(k *Keys) error {
 	arenaDir, _ := filepath.Split(c.Arena)
 	return errors.Join(
-		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise),
+		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()),
 		checkWritable(k, "data", c.Data), checkWritable(k, "arena", arenaDir))
 }
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *StoreSvr) Preflight(k *Keys) error {
-	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), c.checkDirs(k))
+	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()), c.checkDirs(k))
 }
 
 // Preflight checks a valid configuration against this machine, without changing anything.
@@ -106,18 +106,46 @@ func checkBindable(k *Keys, flag, addr string) error {
 	return k.Problem(flag, "%v", err)
 }
 
-// checkDistinct refuses two listeners on one port.
+// checkDistinct refuses two listeners on one port, and blames one that the user has set.
 func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 	for i, l := range listeners {
 		host, port, _ := address(*l.listen)
 		for _, other := range listeners[:i] {
 			otherHost, otherPort, _ := address(*other.listen)
-			if port != 0 && port == otherPort && (host == otherHost || wildcard(host) || wildcard(otherHost)) {
-				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, fileKey(other.flag)))
+			if port == 0 || port != otherPort || host != otherHost && !wildcard(host) && !wildcard(otherHost) {
+				continue
+			}
+			switch {
+			case k.given(l.flag):
+				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, other.describe(k)))
+			case k.given(other.flag):
+				problems = append(problems, k.Problem(other.flag, "port %d is also used by %s", port, l.describe(k)))
+			default: // Two defaults collide only if one follows the client port.
+				problems = append(problems, k.Problem("listen", "%s and %s would share port %d", l.describe(k), other.describe(k), port))
 			}
 		}
 	}
 	return problems
+}
+
+// describe names a listener and, if the user has not set it, where its port comes from.
+func (l listener) describe(k *Keys) string {
+	switch {
+	case k.given(l.flag):
+		return fileKey(l.flag)
+	case l.offset != 0:
+		return fmt.Sprintf("%s (by default, the listen port + %d)", fileKey(l.flag), l.offset)
+	}
+	return fileKey(l.flag) + " (by default)"
+}
+
+// checkPorts tests the listeners of a separate tier.
+func checkPorts(k *Keys, endpoints []endpoint) error {
+	var listeners []listener
+	for _, e := range endpoints {
+		listeners = append(listeners, listener{flag: e.flag + "-listen", listen: e.listen})
+	}
+	return errors.Join(checkDistinct(k, listeners)...)
 }
 
 // checkNotDev refuses the directory of seqsvr dev, where a new store would start all counters again at 1.

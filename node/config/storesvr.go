@@ -209,7 +209,12 @@ func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 		}
 	}
 	if !self && len(problems) == 0 {
-		problems = append(problems, k.Problem("peers", "this node, %q, is not among %s", c.Node, joined(c.Peers)))
+		problems = append(problems, k.Problem("node", "%q is not among the peers (%s)", c.Node, joined(c.Peers)))
+	}
+	if n := len(c.Peers); n == 2 {
+		k.warn("peers", "2 nodes have no fault tolerance, because the cluster stops when either fails: use 3")
+	} else if n%2 == 0 {
+		k.warn("peers", "%d nodes tolerate no more failures than %d: use an odd number", n, n-1)
 	}
 	return problems
 }
