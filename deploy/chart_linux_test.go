@@ -22,15 +22,32 @@ func TestChartRefusesBadValues(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for values, want := range map[string]string{
-		"replicas=3":                                   "tls.secretName",
-		"insecure=true,tls.secretName=s":               "either",
-		"insecure=true,replicas=1":                     "initialReplicas",
-		"insecure=true,replica=5":                      "replica",
-		"insecure=true,config.data=/tmp":               "config.data",
-		"tls.secretName=s,serviceMonitor.enabled=true": "tokenSecretName",
+		"replicas=3":                                      "tls.secretName",
+		"insecure=true,tls.secretName=s":                  "either",
+		"insecure=true,replicas=1":                        "initialReplicas",
+		"insecure=true,arenaMB=4096":                      "at least 4352Mi",
+		"insecure=true,resources.limits.memory=3GB":       "not a quantity",
+		"insecure=true,extraEnv[0].name=SEQ_ARENA_MAX_MB": "overrides",
+		"insecure=true,replica=5":                         "replica",
+		"insecure=true,config.data=/tmp":                  "config.data",
+		"tls.secretName=s,serviceMonitor.enabled=true":    "tokenSecretName",
 	} {
 		if out, err := helmTemplate(values).CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v, %.300s; want an error about %s", values, err, out, want)
+		}
+	}
+}
+
+func TestChartComparesTheArenaWithTheMemoryLimit(t *testing.T) {
+	testenv.Slow(t)
+	need(t, "helm")
+	for limit, fits := range map[string]bool{
+		`"1.25Gi"`: true, `"1279Mi"`: false, `"1.3G"`: false, `"2e9"`: true, `"3000m"`: false,
+		"1342177280": true, "1342177279": false, "null": true,
+	} {
+		out, err := helmTemplate("insecure=true", "--set-json", "resources.limits.memory="+limit).CombinedOutput()
+		if fits && err != nil || !fits && !strings.Contains(string(out), "at least 1280Mi") {
+			t.Errorf("limit %s: %v, %.300s", limit, err, out)
 		}
 	}
 }
@@ -96,6 +113,10 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 		manifests = output(t, helmTemplate(values))
 		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))
 	}
+	_, copyPod, _ := strings.Cut(read(t, "../docs/operate/kubernetes.md"), "```yaml\n")
+	copyPod, _, _ = strings.Cut(copyPod, "```")
+	must(t, kubectl("", "create", "serviceaccount", "default"))
+	must(t, kubectl(copyPod, "apply", "--validate=strict", "--filename=-"))
 	if kubectl(strings.ReplaceAll(manifests, "readinessProbe", "readyProbe"), "apply", "--validate=strict", "--filename=-") == nil {
 		t.Error("the API server accepts an unknown field")
 	}
@@ -137,24 +158,39 @@ func (p *podContainer) start(all ...*container) {
 	for _, c := range all {
 		c.start(p.Args)
 	}
+	awaitProbes(all, p.Startup, p.Liveness, p.Readiness)
+}
+
+func (p probe) check(c *container) error {
+	return exec.Command("curl", "--fail", "--insecure", "--noproxy", "*", p.Get.Scheme+"://"+c.ip+":7180"+p.Get.Path).Run()
+}
+
+func awaitProbes(all []*container, probes ...probe) {
 	for _, c := range all {
-		for _, probe := range []probe{p.Startup, p.Liveness, p.Readiness} {
-			url := probe.Get.Scheme + "://" + c.ip + ":7180" + probe.Get.Path
-			retry(c.t, func() error { return exec.Command("curl", "--fail", "--insecure", "--noproxy", "*", url).Run() })
+		for _, p := range probes {
+			retry(c.t, func() error { return p.check(c) })
 		}
 	}
 }
 
-func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
+// release is the Helm release seq, with a workstation that has the administrator's certificate.
+type release struct {
+	pods     []*container
+	hosts    []string
+	operator *container
+	secret   map[string]string
+}
+
+func newRelease(t *testing.T, replicas int) *release {
 	need(t, "helm")
 	need(t, "curl")
 	var pods, hosts, nodes []string
-	for i := range 5 {
+	for i := range replicas {
 		pods, hosts = append(pods, fmt.Sprint("seq-", i)), append(hosts, fmt.Sprintf("seq-%d.seq-nodes.chat.svc", i))
 		nodes = append(nodes, pods[i]+"="+hosts[i])
 	}
 	all := unpackImage(t).containers(t, append(hosts, "operator")...)
-	operator := all[5]
+	operator := all[replicas]
 	output(t, operator.command("seqsvr", "init", "--nodes", strings.Join(nodes, ","), "--out", "/tmp/c"))
 	operator.env = []string{"SEQ_CA=/tmp/c/admin/ca.crt", "SEQ_CERT=/tmp/c/admin/admin.crt", "SEQ_KEY=/tmp/c/admin/admin.key"}
 	secret := map[string]string{}
@@ -162,7 +198,12 @@ func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
 	for _, file := range files {
 		secret[filepath.Base(file)] = read(t, file)
 	}
+	return &release{all[:replicas], hosts, operator, secret}
+}
 
+// install renders the chart and gives all pods empty volumes.
+func (r *release) install(values string) *podContainer {
+	t := r.operator.t
 	var rendered struct {
 		Data map[string]string
 		Spec struct {
@@ -172,14 +213,19 @@ func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
 		}
 	}
 	for _, file := range []string{"templates/configmap.yaml", "templates/statefulset.yaml"} {
-		text := output(t, helmTemplate("tls.secretName=s,replicas=5,config.lease_ttl=10s", "--show-only", file))
+		text := output(t, helmTemplate("tls.secretName=s,config.lease_ttl=10s,"+values, "--show-only", file))
 		must(t, yaml.Unmarshal([]byte(text), &rendered))
 	}
 	spec := rendered.Spec.Template.Spec.Containers[0]
-	for i, pod := range pods {
-		spec.prepare(all[i], pod, map[string]map[string]string{"config": rendered.Data, "tls": secret})
+	for i, pod := range r.pods {
+		spec.prepare(pod, fmt.Sprint("seq-", i), map[string]map[string]string{"config": rendered.Data, "tls": r.secret})
 	}
+	return &spec
+}
 
+func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
+	r := newRelease(t, 5)
+	spec, all, hosts, operator := r.install("replicas=5"), r.pods, r.hosts, r.operator
 	spec.start(all[:3]...)
 	for i, c := range all[:3] {
 		operator.expectNext(hosts[i], i+1)

@@ -25,7 +25,8 @@ persistence:
   data: {size: 10Gi, storageClass: ""}
   backups: {size: 10Gi, storageClass: ""}
 
-# Memory for active counters and request IDs. It counts against the memory limit.
+# Memory for active counters and request IDs. It counts against the memory limit,
+# which must be at least 256 MiB higher; a store with millions of keys needs gigabytes.
 arenaMB: 1024
 # No CPU limit: throttling delays lease renewals.
 resources:

@@ -1,0 +1,78 @@
+package deploy
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestChartRestoresThroughAPodThatIsNotReady follows the recovery procedures in kubernetes.md.
+func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
+	r := newRelease(t, 3)
+	operator := r.operator
+	// As with kubectl port-forward, localhost leads to one pod, and the pods' names lead nowhere.
+	write(t, operator.dir+"/etc/hosts", fmt.Sprintf("%s localhost\n%s %s\n", r.pods[0].ip, operator.ip, strings.Join(r.hosts, " ")))
+	seqctl := func(args string) string {
+		return output(t, operator.command(strings.Fields("seqctl --server localhost:7100 --timeout 60s "+args)...))
+	}
+	next := func() int64 {
+		var reply struct{ First int64 }
+		must(t, json.Unmarshal([]byte(seqctl("-o json alloc 42")), &reply))
+		return reply.First
+	}
+	r.install("replicas=3").start(r.pods...)
+	last := next()
+
+	for _, volume := range []string{"backups", "data"} {
+		source := r.pods[1].dir + "/var/lib/seqsvr/" + volume + "/node"
+		if volume == "backups" {
+			retry(t, func() error { _, err := newestBackup(source); return err })
+		}
+		stopAll(r.pods...)
+		run(t, "cp", "-a", source, operator.dir+"/tmp/"+volume)
+		if volume == "data" {
+			seqctl("backup /tmp/data/left.seqbackup --data /tmp/data")
+		}
+		backup, err := newestBackup(operator.dir + "/tmp/" + volume)
+		must(t, err)
+
+		spec := r.install("config.found_closed=true,config.lease_ttl=5s") // A restore waits for one lease.
+		for _, pod := range r.pods {
+			pod.start(spec.Args)
+		}
+		retry(t, func() error {
+			if out, _ := r.pods[0].command("seqsvr", "health").CombinedOutput(); !strings.Contains(string(out), "seqctl restore") {
+				return fmt.Errorf("not waiting for a restore: %s", out)
+			}
+			return nil
+		})
+		awaitProbes(r.pods, spec.Startup, spec.Liveness)
+		if spec.Readiness.check(r.pods[0]) == nil {
+			t.Error("a closed pod is ready")
+		}
+		seqctl("restore --yes " + strings.TrimPrefix(backup, operator.dir))
+		awaitProbes(r.pods, spec.Readiness)
+		restored := next()
+		if restored <= last {
+			t.Fatalf("got %d after %d, with a restore from %s", restored, last, volume)
+		}
+
+		// One pod loses its data, with found_closed still set.
+		stopAll(r.pods[0])
+		r.pods[0].volume("/var/lib/seqsvr/data")
+		spec.start(r.pods[0])
+		if last = next(); last != restored+1 {
+			t.Fatalf("got %d after %d, with a replaced volume", last, restored)
+		}
+	}
+}
+
+func newestBackup(dir string) (string, error) {
+	files, _ := filepath.Glob(dir + "/*.seqbackup")
+	if len(files) == 0 {
+		return "", fmt.Errorf("%s has no backup", dir)
+	}
+	return files[len(files)-1], nil
+}
