@@ -42,12 +42,8 @@ const (
 	CutoverFailing      Kind = "cutover_failing"
 )
 
-const (
-	startStore = "storesvr --config storesvr.yaml"
-	startAlloc = "allocsvr --config allocsvr.yaml"
-	// expiryCritical is the remaining validity below which a certificate is a critical problem.
-	expiryCritical = 24 * time.Hour
-)
+// expiryCritical is the remaining validity below which a certificate is a critical problem.
+const expiryCritical = 24 * time.Hour
 
 // inspection collects the problems of one Set.
 type inspection struct {
@@ -58,14 +54,16 @@ type inspection struct {
 
 func (s *inspection) add(p Problem, what string, args ...any) {
 	p.Set, p.What = s.Name, fmt.Sprintf(what, args...)
-	s.found = append(s.found, p)
+	if !slices.Contains(s.found, p) { // Both tiers of one process report its certificate.
+		s.found = append(s.found, p)
+	}
 }
 
 func (s *Set) problems(now time.Time) []Problem {
 	in := &inspection{Set: s, now: now}
 	if s.Unheard() {
 		in.add(Problem{
-			Kind: SetUnreachable, Bad: true, Command: startStore,
+			Kind: SetUnreachable, Bad: true, Command: s.startCommand("storesvr"),
 			Why: `Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow "Two of three stores are lost" in the recovery guide.`,
 		}, "Set %s does not answer", s.Name)
 		return in.found
@@ -120,7 +118,7 @@ func (s *inspection) checkQuorum() {
 	}
 	if s.Leader() == nil && len(down) > 0 && votersUp <= voters/2 {
 		s.add(Problem{
-			Kind: NoQuorum, Bad: true, Command: startStore,
+			Kind: NoQuorum, Bad: true, Command: s.startCommand("storesvr"),
 			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up.",
 		}, "Set %s has no quorum: %d of %d stores are unreachable (%s)", s.Name, len(down), len(s.Stores), strings.Join(down, ", "))
 		return
@@ -132,8 +130,11 @@ func (s *inspection) checkQuorum() {
 		}, "Set %s has no leader", s.Name)
 	}
 	for _, id := range down {
-		s.add(Problem{Kind: StoreUnreachable, Node: id, Command: startStore, Why: "The Set tolerates fewer failures until it is back. Start it."},
-			"Set %s: store %s is unreachable", s.Name, id)
+		p := Problem{Kind: StoreUnreachable, Node: id, Command: s.startCommand("storesvr"), Why: "The Set tolerates fewer failures until it is back. Start it."}
+		if p.Command == startNode {
+			p.Why += " If it lost its disk, it copies the data from the nodes in its peers or join setting."
+		}
+		s.add(p, "Set %s: store %s is unreachable", s.Name, id)
 	}
 }
 
@@ -182,7 +183,7 @@ func (s *inspection) checkBackupCoverage() {
 
 func (s *inspection) checkAllocs() {
 	if len(s.Allocs) == 0 {
-		s.add(Problem{Kind: NoAllocs, Bad: true, Command: startAlloc, Why: "Its keys are not served until one starts."}, "Set %s has no AllocSvr", s.Name)
+		s.add(Problem{Kind: NoAllocs, Bad: true, Command: s.startCommand("allocsvr"), Why: "Its keys are not served until one starts."}, "Set %s has no AllocSvr", s.Name)
 		return
 	}
 	if s.Unowned > 0 {
@@ -217,9 +218,13 @@ func (s *inspection) checkCutover() {
 
 func (s *inspection) checkLost() {
 	for _, n := range s.Lost {
+		start, remove := startTier("allocsvr"), fmt.Sprintf(`"seqctl nodes remove-alloc %s"`, n.Id)
+		if s.combined(n.Id) {
+			start, remove = startNode, fmt.Sprintf(`"seqctl nodes remove-store %s" and %s`, n.Id, remove)
+		}
 		s.add(Problem{
-			Kind: AllocLost, Node: n.Id, Command: startAlloc,
-			Why: fmt.Sprintf(`Its lease expired. Start it again or, if it is gone for good, run "seqctl nodes remove-alloc %s".`, n.Id),
+			Kind: AllocLost, Node: n.Id, Command: start,
+			Why: "Its lease expired. Start it again or, if it is gone for good, run " + remove + ".",
 		}, "AllocSvr %s at %s is lost", n.Id, n.Addr)
 	}
 }
@@ -228,19 +233,19 @@ func (s *inspection) checkArenas() {
 	for _, n := range s.Allocs {
 		if n.Report.GetArenaFull() {
 			s.add(Problem{
-				Kind: ArenaFull, Node: n.Id, Bad: true, Command: "seqctl restart " + n.Id,
+				Kind: ArenaFull, Node: n.Id, Bad: true, Command: s.restartCommand(n.Id),
 				Why: "It refuses new keys. Free space on its file system, or change arena_max_mb or arena_high_water and restart it.",
 			}, "The arena of %s is full at %d MB", n.Id, n.Report.ArenaLimitBytes>>20)
 		}
 		if n.Report.GetArenaDeleted() {
 			s.add(Problem{
-				Kind: ArenaDeleted, Node: n.Id, Command: "seqctl restart " + n.Id,
+				Kind: ArenaDeleted, Node: n.Id, Command: s.restartCommand(n.Id),
 				Why: "A crash would now leave gaps. A restart releases its keys without gaps and creates a new file.",
 			}, "The arena file of %s was deleted", n.Id)
 		}
 		if have, want := n.Report.GetRequestWindowEffectiveMs(), n.Report.GetRequestWindowMs(); have < want {
 			s.add(Problem{
-				Kind: RequestWindowShort, Node: n.Id, Command: "seqctl restart " + n.Id,
+				Kind: RequestWindowShort, Node: n.Id, Command: s.restartCommand(n.Id),
 				Why: "Its deduplication cache overflowed, so a later retry gets a new number. Increase arena_max_mb, or request_entries_max if it is set, and restart it.",
 			}, "AllocSvr %s deduplicates retries for %v instead of %v", n.Id, time.Duration(have/1000)*time.Second, time.Duration(want)*time.Millisecond)
 		}
@@ -251,7 +256,7 @@ func (s *inspection) checkCertificates() {
 	var caExpiries []int64
 	node := func(id string, r *seqpb.NodeReport) {
 		s.checkExpiry(Problem{
-			Kind: CertificateExpiring, Node: id, Command: "seqctl certs node " + id + " HOST --dir pki",
+			Kind: CertificateExpiring, Node: id, Command: "seqctl certs node " + id + " HOST --dir CA_DIR",
 			Why: "New connections fail after that. Reissue it and overwrite the files; the node reloads them.",
 		}, "The certificate of "+id, r.GetCertExpiryMs())
 		if ms := r.GetCaExpiryMs(); ms != 0 {

@@ -100,7 +100,7 @@ func (s *Set) State(n *seqpb.AllocStatus) string {
 func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 	found := []Problem{}
 	if len(sets) == 0 {
-		found = append(found, Problem{Kind: NoSets, Bad: true, What: "The cluster has no Sets", Why: "Start the stores of the first Set with bootstrap.", Command: "storesvr --help"})
+		found = append(found, Problem{Kind: NoSets, Bad: true, What: "The cluster has no Sets", Why: "Start all initial nodes. Separate stores need the bootstrap setting.", Command: startNode})
 	}
 	for i := range sets {
 		found = append(found, sets[i].problems(now)...)

@@ -85,3 +85,53 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		t.Errorf("a cluster without Sets: %v", got)
 	}
 }
+
+func TestCommandsMatchTheDeployment(t *testing.T) {
+	const (
+		run     = "seqsvr run --config seqsvr.yaml"
+		either  = run + " # with separate tiers: "
+		restart = "systemctl restart seqsvr # on n1, or restart its container"
+	)
+	for name, c := range map[string]struct {
+		change             func(*seqpb.SetStatus)
+		combined, separate []string
+	}{
+		"stopped node": {func(s *seqpb.SetStatus) { s.Stores[1].Unreachable = true }, []string{run}, []string{"storesvr --config storesvr.yaml"}},
+		"lost node": {
+			func(s *seqpb.SetStatus) { s.Lost = []*seqpb.AllocStatus{{Id: s.Allocs[0].Id[:1] + "2"}} },
+			[]string{run}, []string{"allocsvr --config allocsvr.yaml"},
+		},
+		"no AllocSvr": {func(s *seqpb.SetStatus) { s.Allocs = nil }, []string{either + "allocsvr"}, []string{either + "allocsvr"}},
+		"stores known by address": {
+			func(s *seqpb.SetStatus) { s.Stores = []*seqpb.StoreStatus{{Id: "h:1", Addr: "h:1", Unreachable: true}} },
+			[]string{either + "storesvr"}, []string{either + "storesvr"},
+		},
+		"arena": {
+			func(s *seqpb.SetStatus) {
+				s.Allocs[0].Report = &seqpb.NodeReport{ArenaFull: true, ArenaDeleted: true, RequestWindowMs: 1}
+			},
+			slices.Repeat([]string{restart}, 3), slices.Repeat([]string{"seqctl restart a1"}, 3),
+		},
+		"certificate": {
+			func(s *seqpb.SetStatus) {
+				s.Stores[0].Report = &seqpb.NodeReport{CertExpiryMs: 1}
+				s.Allocs[0].Report = s.Stores[0].Report
+			},
+			[]string{"seqctl certs node n1 HOST --dir CA_DIR"},
+			[]string{"seqctl certs node n1 HOST --dir CA_DIR", "seqctl certs node a1 HOST --dir CA_DIR"},
+		},
+	} {
+		for alloc, want := range map[string][]string{"n1": c.combined, "a1": c.separate} {
+			s := healthy()
+			s.Allocs[0].Id = alloc
+			c.change(s)
+			var got []string
+			for _, p := range Problems([]Set{{SetStatus: s}}, nil, time.UnixMilli(2)) {
+				got = append(got, p.Command)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("%s, AllocSvr %s: %q, want %q", name, alloc, got, want)
+			}
+		}
+	}
+}

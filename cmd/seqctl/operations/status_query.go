@@ -29,7 +29,7 @@ func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *an
 	moves, unreachable := addOtherSets(ctx, a, rep)
 	j := answers.StatusOf(rep, moves)
 	for _, what := range slices.Backward(unreachable) {
-		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Check that a majority of its stores is running and reachable.", Command: "storesvr --config storesvr.yaml"}
+		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Check that a majority of its stores is running and reachable.", Command: "seqsvr run --config seqsvr.yaml # with separate tiers: storesvr"}
 		j.Advice, j.Problems = slices.Insert(j.Advice, 0, p), slices.Insert(j.Problems, 0, p.String())
 	}
 	return j
