@@ -200,3 +200,28 @@ func TestAWarmSectionMovesOnlyForADifferenceThatLasts(t *testing.T) {
 		t.Error("a node that has come waits for its share")
 	}
 }
+
+// Nodes that return in quick succession skip the busy sections that are cooling down.
+// They must still get their share: of sections at once, and of load after the cool-down.
+func TestReturningNodesGetTheirShare(t *testing.T) {
+	for _, rate := range []float64{50, 5000} {
+		c := newCluster(1024, 1, 2, 3)
+		c.settle(t)
+		for i := range 30 {
+			c.in.Sections[i*35].Keys, c.in.Sections[i*35].Rate = 1, rate
+		}
+		for id := terms.SessionID(4); id <= 6; id++ {
+			c.lose(id - 3)
+			c.settle(t)
+			c.join(id)
+			c.settle(t)
+			if owned := c.owned(); owned[id] < 1024/4 {
+				t.Errorf("rate %v: sections after session %d joined: %v", rate, id, owned)
+			}
+		}
+		c.in.Now += DefaultLimits().CoolDown
+		if c.settle(t); Uneven(c.in) {
+			t.Errorf("rate %v: loads after the cool-down: %v", rate, c.load())
+		}
+	}
+}

@@ -45,6 +45,37 @@ func (s *shell) awaitOwners(c *client.Client, n int) {
 	})
 }
 
+// awaitShares waits until each of three nodes owns at least a quarter of the sections, and
+// returns a key per section, by owner. Unlike awaitOwners, it holds under load too, when
+// the balancer passes over busy sections that have just moved.
+func (s *shell) awaitShares(c *client.Client) (keys map[string][]client.Key) {
+	s.Helper()
+	const sections = 1024
+	s.await("a share of the sections on every node", func() bool {
+		keys = map[string][]client.Key{}
+		for i := range uint64(sections) {
+			key := client.UID(i<<terms.BlockShift + 1)
+			r, err := c.Route(s.Context(), key)
+			if err != nil {
+				return false
+			}
+			keys[r.Owner] = append(keys[r.Owner], key)
+		}
+		return min(len(keys["n1"]), len(keys["n2"]), len(keys["n3"])) >= sections/4
+	})
+	return keys
+}
+
+func (s *shell) allocate(c *client.Client, key client.Key) (number int64) {
+	s.Helper()
+	s.await("a number", func() bool {
+		r, err := c.Alloc(s.Context(), key)
+		number = r.First
+		return err == nil
+	})
+	return number
+}
+
 // load has one caller per key. Numbers must always increase and, unless lossy, be consecutive.
 type load struct {
 	s      *shell

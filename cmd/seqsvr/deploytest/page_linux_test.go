@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 const allNodes = "10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100"
-
-// allServe succeeds when every node owns sections. Balancing need not move the few that have test keys.
-const allServe = asAdmin + "[ $(seqctl nodes | grep -c serving) = 3 ]"
 
 func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
 	isolated(t, func(n *network) {
@@ -28,11 +26,17 @@ func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
 		l := n.startLoad(c)
 		l.lossy.Store(true)
 		for i := range n.nodes {
-			n.eventually(asAdmin + "seqctl rebalance")
-			n.eventually(allServe)
+			// The node need not own any key of the load, so also follow one that it does own.
+			key := n.awaitShares(c)[fmt.Sprint("n", i+1)][0]
+			before := n.allocate(c, key)
 			role := strings.Fields(n.run(asAdmin + fmt.Sprintf("seqctl nodes | grep '^n%d .*store'", i+1)))[4]
 			restore := n.lose(i)
-			t.Logf("lost n%d (%s): all keys served again after %v", i+1, role, l.awaitAll())
+			lost := time.Now()
+			if after := n.allocate(c, key); after <= before {
+				t.Errorf("key %v: got %d after %d", key, after, before)
+			}
+			l.awaitAll()
+			t.Logf("lost n%d (%s): all keys served again after %v", i+1, role, time.Since(lost).Round(10*time.Millisecond))
 			restore()
 		}
 		l.awaitAll()
@@ -46,7 +50,7 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 		c := n.dialAsApp("10.0.0.1:7100")
 		l := n.startLoad(c)
 		n.follow(n.blocks("Add nodes"))
-		n.eventually(allServe)
+		n.awaitShares(c)
 
 		// The others carry on alone, and take the first node back without its disk.
 		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
