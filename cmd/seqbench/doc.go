@@ -4,7 +4,7 @@
 // One program drives all targets with the same callers, keys and clocks, so
 // that the ratio of two runs says something. See docs/reference/performance.md.
 //
-// Verification (verify.go) is for every key and needs 32 bytes a key: every
+// Verification is for every key and needs 32 bytes a key: every
 // number is above all those that were there before its call began, and in the
 // end the numbers of a key are those from its base to its highest, each once.
 // Keys with a declared hole or a call of unknown outcome may lack numbers; the

@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"math/rand/v2"
@@ -48,6 +48,8 @@ type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
+	// With distUnique, a caller takes every stride-th rank. Otherwise stride is 0.
+	rank, stride uint64
 }
 
 const (
@@ -59,8 +61,11 @@ const (
 
 func newChooser(c *config, caller int) *chooser {
 	ch := &chooser{keys: uint64(c.keys), rng: rand.New(rand.NewPCG(c.seed, uint64(caller)))}
-	if c.dist == distZipf {
+	switch c.dist {
+	case distZipf:
 		ch.zipf = rand.NewZipf(ch.rng, zipfExponent, 1, ch.keys-1)
+	case distUnique:
+		ch.rank, ch.stride = uint64(caller), uint64(c.callers)
 	}
 	return ch
 }
@@ -68,6 +73,10 @@ func newChooser(c *config, caller int) *chooser {
 func (c *chooser) next() int {
 	if c.zipf != nil {
 		return int(c.zipf.Uint64() * scatter % c.keys)
+	}
+	if c.stride > 0 {
+		c.rank = (c.rank + c.stride) % c.keys
+		return int(c.rank * scatter % c.keys)
 	}
 	return int(c.rng.Uint64N(c.keys))
 }

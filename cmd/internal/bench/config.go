@@ -1,4 +1,4 @@
-package main
+package bench
 
 import (
 	"crypto/tls"
@@ -29,12 +29,13 @@ const (
 
 	distUniform = "uniform"
 	distZipf    = "zipf"
+	distUnique  = "unique"
 )
 
 var (
 	targetNames = []string{targetNative, targetGRPC, targetRedis, targetInproc, targetHTTP}
 	modeNames   = []string{modeSingle, modeBatch, modeCoalesced}
-	distNames   = []string{distUniform, distZipf}
+	distNames   = []string{distUniform, distZipf, distUnique}
 	outputNames = []string{"table", "json"}
 )
 
