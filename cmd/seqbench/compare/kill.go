@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+const (
+	killWorkload = "kill"
+	killKeys     = 100
+	killRate     = 5000
+	// The load runs for killLead before the kill, and for killTail after every name is served again.
+	killLead = time.Second
+	killTail = 500 * time.Millisecond
+	// killTimeout is short so that a lost request does not prolong the outage.
+	killTimeout = 500 * time.Millisecond
+)
+
+// gapDeclarer is a deployment that tells its clients which numbers it may have skipped.
+type gapDeclarer interface {
+	gaps(ctx context.Context, name string) ([]span, error)
+}
+
+// killTest kills the serving process under load. With restart, it starts it again at once.
+func killTest(ctx context.Context, box *sandbox, d deployment, restart bool, round int) (killResult, error) {
+	victim, err := d.victim(ctx)
+	if err != nil {
+		return killResult{}, err
+	}
+	driver, err := d.connect(ctx, killTimeout)
+	if err != nil {
+		return killResult{}, err
+	}
+	h := newHistory()
+	loadCtx, stopLoad := context.WithCancel(ctx)
+	defer stopLoad()
+	var faultErr error
+	_, err = bench.Run(loadCtx, h.recording(driver), bench.Load{
+		FirstKey: 9e10, Keys: killKeys, Rate: killRate, Callers: box.callers, Seed: uint64(round),
+		Warmup: killLead, Duration: 2 * awaitTimeout, NoVerify: true,
+		Observe: func(<-chan struct{}) {
+			defer stopLoad()
+			faultErr = killAndRecover(ctx, box, victim, restart, h)
+		},
+	})
+	if err := errors.Join(err, faultErr, ctx.Err()); err != nil {
+		return killResult{}, err
+	}
+	declared := map[string][]span{}
+	if g, ok := d.(gapDeclarer); ok {
+		for name := range h.calls {
+			if declared[name], err = g.gaps(ctx, name); err != nil {
+				return killResult{}, err
+			}
+		}
+	}
+	return h.result(declared), nil
+}
+
+func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart bool, h *history) error {
+	awaitService := func(since time.Duration) error {
+		return box.await(ctx, "every name to be served", func() error {
+			if n := h.servedSince(since); n < killKeys {
+				return fmt.Errorf("%d of %d were served", n, killKeys)
+			}
+			return nil
+		})
+	}
+	if err := awaitService(0); err != nil {
+		return err
+	}
+	victim.kill()
+	killed := h.now()
+	if restart {
+		if err := box.spawn(victim.name, victim.cmd.Path, victim.cmd.Args[1:]...); err != nil {
+			return err
+		}
+	}
+	if err := awaitService(killed); err != nil {
+		return err
+	}
+	notify.Pause(ctx, killTail)
+	// A second outage must end too, or it would not be measured.
+	return awaitService(h.now())
+}

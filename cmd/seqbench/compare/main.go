@@ -1,0 +1,84 @@
+// Command compare benchmarks seqsvr against other counter services. See README.md.
+package main
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+)
+
+const maxCallers = 1000
+
+type options struct {
+	systems, workloads []string
+	rounds, callers    int
+	duration, warmup   time.Duration
+	bin, data, out     string
+}
+
+func main() {
+	bench.TuneGC()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	code := cli.Run(ctx, command(), os.Args[1:], os.Stderr)
+	stop()
+	os.Exit(code)
+}
+
+func command() *cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "bench-compare",
+		Short: "Benchmark seqsvr against Redis, MariaDB segments, NATS and etcd on this machine",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.check(); err != nil {
+				return err
+			}
+			return compare(cmd.Context(), &o, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringSliceVar(&o.systems, "systems", systemNames(), "systems to measure")
+	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
+	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured")
+	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
+	fs.DurationVar(&o.duration, "duration", 10*time.Second, "measured time per workload and round")
+	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "unmeasured time before each workload")
+	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
+	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
+	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
+	return cmd
+}
+
+func (o *options) check() error {
+	switch {
+	case o.rounds < 1:
+		return cli.Usagef("--rounds %d: want at least 1", o.rounds)
+	case o.callers < 1 || o.callers > maxCallers:
+		return cli.Usagef("--callers %d: want 1 to %d", o.callers, maxCallers)
+	case o.duration <= 0:
+		return cli.Usagef("--duration %v: want a positive duration", o.duration)
+	case o.warmup < 0:
+		return cli.Usagef("--warmup %v: want zero or a positive duration", o.warmup)
+	}
+	if err := checkNames("systems", o.systems, systemNames()); err != nil {
+		return err
+	}
+	return checkNames("workloads", o.workloads, workloadNames())
+}
+
+func checkNames(flag string, given, known []string) error {
+	if len(given) == 0 || slices.ContainsFunc(given, func(name string) bool { return !slices.Contains(known, name) }) {
+		return cli.Usagef("--%s %q: want one or more of %s", flag, strings.Join(given, ","), strings.Join(known, ", "))
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const notMeasured = "not measured"
+
+func (r *results) markdown() string {
+	var b strings.Builder
+	b.WriteString("# Comparison\n\n")
+	if !r.Complete {
+		b.WriteString("**This run is incomplete.**\n\n")
+		for _, p := range r.Problems {
+			fmt.Fprintf(&b, "    %s\n\n", p)
+		}
+	}
+	fmt.Fprintf(&b, "%s CPU: %s.\n", r.method(), r.CPU)
+	if len(r.Workloads) > 0 {
+		r.metricTable(&b, "Numbers per second", rateOf)
+		r.metricTable(&b, "p99 latency (ms)", p99Of)
+		r.metricTable(&b, "Server CPU time per number (µs)", cpuOf)
+	}
+	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return len(s.Kills) > 0 }) {
+		r.killTable(&b)
+	}
+	b.WriteString("\n## Versions\n\n")
+	var versions []string
+	for _, s := range r.Systems {
+		versions = append(versions, s.Versions...)
+	}
+	slices.Sort(versions)
+	for _, v := range slices.Compact(versions) {
+		fmt.Fprintf(&b, "    %s\n", v)
+	}
+	return b.String()
+}
+
+func (r *results) metricTable(b *strings.Builder, title string, field func(sample) float64) {
+	fmt.Fprintf(b, "\n## %s\n\n| System |", title)
+	for _, w := range r.Workloads {
+		fmt.Fprintf(b, " %s |", w.Title)
+	}
+	fmt.Fprintf(b, "\n|---|%s\n", strings.Repeat("---:|", len(r.Workloads)))
+	for _, s := range r.Systems {
+		fmt.Fprintf(b, "| %s |", s.Title)
+		for _, w := range r.Workloads {
+			cell := figure(field(s.Medians[w.Name]))
+			if n := len(s.Samples[w.Name]); n == 0 {
+				cell = notMeasured
+			} else if n < r.Rounds {
+				cell += fmt.Sprintf(" (%d of %d rounds)", n, r.Rounds)
+			}
+			fmt.Fprintf(b, " %s |", cell)
+		}
+		b.WriteString("\n")
+	}
+}
+
+// killTable sums the counts, because a median could hide a round with repeats.
+func (r *results) killTable(b *strings.Builder) {
+	fmt.Fprintf(b, "\n## Killing the serving node\n\n%s calls/s on %d names. Counts are totals over all kills.\n\n", commas(killRate), killKeys)
+	b.WriteString("| System | Fault | Kills | Repeated | Skipped | Skipped, undeclared | Median outage (range) |\n|---|---|---:|---:|---:|---:|---:|\n")
+	for _, s := range r.Systems {
+		fmt.Fprintf(b, "| %s | %s | %d |", s.Title, s.Fault, len(s.Kills))
+		if len(s.Kills) == 0 {
+			fmt.Fprintf(b, " | | | %s |\n", notMeasured)
+			continue
+		}
+		var repeated, skipped, undeclared int
+		for _, k := range s.Kills {
+			repeated, skipped, undeclared = repeated+k.Repeated, skipped+k.Skipped, undeclared+k.Undeclared
+		}
+		outage := spreadOf(s.Kills, func(k killResult) float64 { return k.Outage })
+		fmt.Fprintf(b, " %s | %s | %s | %.1f s (%.1f–%.1f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
+	}
+}
+
+// figure rounds to at most three significant digits and one decimal.
+func figure(x float64) string {
+	if x < 99.95 {
+		return strconv.FormatFloat(x, 'f', 1, 64)
+	}
+	unit := math.Pow10(max(0, int(math.Log10(x))-2))
+	return commas(int(math.Round(x/unit) * unit))
+}
+
+func commas(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", commas(n/1000), n%1000)
+}

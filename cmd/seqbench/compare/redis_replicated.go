@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+)
+
+const sentinelConfig = `bind %[1]s
+port %[2]s
+sentinel monitor counters %[1]s %[3]s 2
+sentinel down-after-milliseconds counters 1000
+sentinel failover-timeout counters 3000
+`
+
+// redisReplicated is a primary, two replicas and three Sentinels.
+type redisReplicated struct{ box *sandbox }
+
+func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error) {
+	primary := dialRedis(box, 0, time.Second)
+	for i := range replicas {
+		settings := append([]string{"--repl-diskless-sync-delay", "0"}, redisSynced...)
+		if i > 0 {
+			settings = append(settings, "--replicaof", loopback, box.port(0))
+		}
+		if err := spawnRedis(box, i, settings...); err != nil {
+			return nil, err
+		}
+		if err := awaitInfo(ctx, box, primary, "replication", "state=online", i); err != nil {
+			return nil, err
+		}
+	}
+	for i, node := range eachNode(nodeName) {
+		// A replica rewrites its AOF after the initial sync, and does not fsync until that is done.
+		c := dialRedis(box, i, time.Second)
+		if err := awaitInfo(ctx, box, c, "persistence", "aof_enabled:1\r\naof_rewrite_in_progress:0", 1); err != nil {
+			return nil, err
+		}
+		name := "sentinel-" + node
+		config := box.file(name + ".conf")
+		if err := os.WriteFile(config, fmt.Appendf(nil, sentinelConfig, loopback, box.port(replicas+i), box.port(0)), 0o600); err != nil {
+			return nil, err
+		}
+		if err := box.spawn(name, "redis-server", config, "--sentinel"); err != nil {
+			return nil, err
+		}
+	}
+	return redisReplicated{box}, nil
+}
+
+// awaitInfo waits until a section of INFO contains text count times.
+func awaitInfo(ctx context.Context, box *sandbox, c *redis.Client, section, text string, count int) error {
+	return box.await(ctx, "Redis "+section, func() error {
+		info, err := c.Info(ctx, section).Result()
+		if err == nil && strings.Count(info, text) != count {
+			return fmt.Errorf("want %q %d times in %q", text, count, info)
+		}
+		return err
+	})
+}
+
+func (r redisReplicated) victim(ctx context.Context) (*process, error) {
+	want := fmt.Sprintf("status=ok,address=%s,slaves=%d,sentinels=%d", r.box.addr(0), replicas-1, replicas)
+	for i := range replicas {
+		if err := awaitInfo(ctx, r.box, dialRedis(r.box, replicas+i, time.Second), "sentinel", want, 1); err != nil {
+			return nil, err
+		}
+	}
+	return r.box.process(nodeName(0))
+}
+
+func (r redisReplicated) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
+	c := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: "counters", SentinelAddrs: eachNode(func(i int) string { return r.box.addr(replicas + i) }),
+		ReadTimeout: 2 * timeout, PoolSize: maxCallers, MaxRetries: -1,
+	})
+	r.box.onClose(func() { c.Close() })
+	return coalesce(r.box, func(names []string, numbers []uint64) error {
+		p := c.Pipeline()
+		queueIncrements(ctx, p, names)
+		wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // With the primary, one replica is a majority.
+		if err := execIncrements(ctx, p, numbers); err != nil {
+			return err
+		}
+		acknowledged, err := wait.Int()
+		if err == nil && acknowledged == 0 {
+			return errors.New("no replica acknowledged the write")
+		}
+		return err
+	}), nil
+}

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/prometheus/procfs"
+)
+
+// results is the content of comparison.json.
+type results struct {
+	Complete  bool             `json:"complete"`
+	Problems  []string         `json:"problems,omitempty"`
+	Started   time.Time        `json:"started"`
+	CPU       string           `json:"cpu"`
+	Cores     int              `json:"cores"`
+	Rounds    int              `json:"rounds"`
+	Callers   int              `json:"callers"`
+	Seconds   float64          `json:"seconds"`
+	Warmup    float64          `json:"warmup_seconds"`
+	Workloads []workload       `json:"workloads"`
+	Systems   []*systemResults `json:"systems"`
+}
+
+type systemResults struct {
+	system
+	Versions []string `json:"versions"`
+	// Medians and Samples are keyed by workload.
+	Medians map[string]sample   `json:"medians"`
+	Samples map[string][]sample `json:"samples"`
+	Kills   []killResult        `json:"kills,omitempty"`
+}
+
+func newResults(o *options) *results {
+	r := &results{
+		Started: time.Now(), CPU: cpuModel(), Cores: runtime.NumCPU(),
+		Rounds: o.rounds, Callers: o.callers, Seconds: o.duration.Seconds(), Warmup: o.warmup.Seconds(),
+	}
+	for _, w := range workloads {
+		if slices.Contains(o.workloads, w.Name) {
+			r.Workloads = append(r.Workloads, w)
+		}
+	}
+	for _, s := range systems {
+		if slices.Contains(o.systems, s.Name) {
+			r.Systems = append(r.Systems, &systemResults{system: s, Medians: map[string]sample{}, Samples: map[string][]sample{}})
+		}
+	}
+	return r
+}
+
+func cpuModel() string {
+	if fs, err := procfs.NewDefaultFS(); err == nil {
+		if cpus, err := fs.CPUInfo(); err == nil && len(cpus) > 0 && cpus[0].ModelName != "" {
+			return cpus[0].ModelName
+		}
+	}
+	return runtime.GOARCH
+}
+
+func rateOf(s sample) float64 { return s.PerSecond }
+func p50Of(s sample) float64  { return s.P50 }
+func p99Of(s sample) float64  { return s.P99 }
+func cpuOf(s sample) float64  { return s.CPU }
+
+func (s *systemResults) add(workload string, m sample) {
+	all := append(s.Samples[workload], m)
+	s.Samples[workload] = all
+	s.Medians[workload] = sample{spreadOf(all, rateOf).median, spreadOf(all, p50Of).median, spreadOf(all, p99Of).median, spreadOf(all, cpuOf).median}
+}
+
+type spread struct{ low, median, high float64 }
+
+// spreadOf summarizes one field of the rounds. It is zero if there are none.
+func spreadOf[T any](rounds []T, field func(T) float64) spread {
+	n := len(rounds)
+	if n == 0 {
+		return spread{}
+	}
+	values := make([]float64, n)
+	for i, r := range rounds {
+		values[i] = field(r)
+	}
+	slices.Sort(values)
+	return spread{values[0], (values[(n-1)/2] + values[n/2]) / 2, values[n-1]}
+}
+
+func (r *results) method() string {
+	return fmt.Sprintf("Medians of %d × %g s with %d callers. The client and all servers share %d cores.", r.Rounds, r.Seconds, r.Callers, r.Cores)
+}
+
+func (r *results) save(dir string) error {
+	encoded, err := json.MarshalIndent(r, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return fmt.Errorf("--out: %w", err)
+	}
+	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
+	return errors.Join(write("comparison.json", string(encoded)+"\n"), write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"encoding/xml"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+)
+
+func TestSpread(t *testing.T) {
+	for want, values := range map[spread][]float64{{}: nil, {7, 7, 7}: {7}, {1, 2, 90}: {90, 1, 2}, {1, 3, 90}: {4, 90, 1, 2}} {
+		if got := spreadOf(values, func(x float64) float64 { return x }); got != want {
+			t.Errorf("%v: got %v, want %v", values, got, want)
+		}
+	}
+}
+
+func TestFigure(t *testing.T) {
+	for x, want := range map[float64]string{0: "0.0", 1.26: "1.3", 99.96: "100", 1004: "1,000", 208_499: "208,000", 1_055_001: "1,060,000"} {
+		if got := figure(x); got != want {
+			t.Errorf("%v: got %s, want %s", x, got, want)
+		}
+	}
+}
+
+func TestReportHasMediansTotalsAndOmissions(t *testing.T) {
+	r := newResults(&options{systems: []string{"etcd"}, workloads: workloadNames(), rounds: 3})
+	s := r.Systems[0]
+	for _, rate := range []float64{9000, 2000, 1000} {
+		s.add("warm", sample{PerSecond: rate})
+	}
+	s.add("zipf", sample{PerSecond: 500})
+	s.Kills = []killResult{{Outage: 1}, {Repeated: 7, Outage: 9}, {Skipped: 2, Outage: 2}}
+	for _, want := range []string{"| etcd | 2,000 | 500 (1 of 3 rounds) | not measured |", "| 3 | 7 | 2 | 0 | 2.0 s (1.0–9.0) |"} {
+		if got := r.markdown(); !strings.Contains(got, want) {
+			t.Errorf("want %q in\n%s", want, got)
+		}
+	}
+	plot := r.plot()
+	if err := xml.Unmarshal([]byte(plot), new(struct{})); err != nil || !strings.Contains(plot, ">2,000<") {
+		t.Errorf("want valid XML with the median: %v\n%s", err, plot)
+	}
+}
+
+func TestMissingServerMakesTheRunIncomplete(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	var stderr strings.Builder
+	cmd := command()
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(io.Discard)
+	if code := cli.Run(t.Context(), cmd, []string{"--systems", "etcd", "--out", dir}, &stderr); code != cli.ExitFailed || !strings.Contains(stderr.String(), "cannot run etcd") {
+		t.Errorf("exit %d: %s", code, &stderr)
+	}
+	for ext, want := range map[string]string{"json": `"complete": false`, "md": "incomplete", "svg": "incomplete"} {
+		if got, err := os.ReadFile(filepath.Join(dir, "comparison."+ext)); !strings.Contains(string(got), want) {
+			t.Errorf("want %q in the %s file: %v\n%s", want, ext, err, got)
+		}
+	}
+}
+
+func TestBadFlagsAreUsageErrors(t *testing.T) {
+	for _, arg := range []string{"--systems=etcd,zookeeper", "--systems=", "--workloads=hot", "--rounds=0", "--callers=1001", "--duration=0s", "--warmup=-1s"} {
+		var stderr strings.Builder
+		flag, _, _ := strings.Cut(arg, "=")
+		if code := cli.Run(t.Context(), command(), []string{arg}, &stderr); code != cli.ExitUsage || !strings.Contains(stderr.String(), flag) {
+			t.Errorf("%s: exit %d: %s", arg, code, &stderr)
+		}
+	}
+}

@@ -1,0 +1,121 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+)
+
+// callTimeout is long so that a stall shows as latency rather than as a failure.
+const callTimeout = 20 * time.Second
+
+// compare runs all rounds. A failure does not stop the other systems, but makes the run incomplete.
+func compare(ctx context.Context, o *options, stdout, progress io.Writer) error {
+	r := newResults(o)
+	if err := r.save(o.out); err != nil {
+		return err
+	}
+	problem := func(what string, err error) {
+		r.Problems = append(r.Problems, what+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
+		fmt.Fprintf(progress, "warning: %s: %v\n", what, err)
+	}
+	var order []*systemResults
+	for _, s := range r.Systems {
+		if err := s.readVersions(ctx, o); err != nil {
+			problem(s.Name, err)
+			continue
+		}
+		order = append(order, s)
+	}
+	for round := 1; round <= o.rounds; round++ {
+		for _, s := range order {
+			if ctx.Err() != nil {
+				break
+			}
+			what := fmt.Sprintf("%s, round %d", s.Name, round)
+			log := func(text string) {
+				fmt.Fprintf(progress, "%5.1fs %s: %s\n", time.Since(r.Started).Seconds(), what, text)
+			}
+			if err := s.runRound(ctx, o, r.Workloads, round, log); err != nil && ctx.Err() == nil {
+				problem(what, err)
+			}
+		}
+		slices.Reverse(order)
+	}
+	if ctx.Err() != nil {
+		problem("interrupted", context.Cause(ctx))
+	}
+	r.Complete = len(r.Problems) == 0
+	fmt.Fprint(stdout, r.markdown())
+	if err := r.save(o.out); err != nil {
+		return err
+	}
+	if !r.Complete {
+		return fmt.Errorf("the comparison is incomplete:\n%s", strings.Join(r.Problems, "\n"))
+	}
+	return nil
+}
+
+// path returns the command that runs a program.
+func (o *options) path(program string) string {
+	if o.bin != "" && (program == "seqsvr" || program == "seqctl") {
+		return o.bin + string(filepath.Separator) + program // Join would reduce "./seqsvr" to a PATH lookup.
+	}
+	return program
+}
+
+func (s *systemResults) readVersions(ctx context.Context, o *options) error {
+	for _, program := range s.programs {
+		out, err := exec.CommandContext(ctx, o.path(program), "--version").Output()
+		if err != nil {
+			return fmt.Errorf("cannot run %s: %w: install it, or omit the system from --systems", program, err)
+		}
+		line, _, _ := strings.Cut(string(out), "\n")
+		s.Versions = append(s.Versions, line)
+	}
+	return nil
+}
+
+// runRound starts the system with empty data, runs the workloads and the kill test, and stops it.
+func (s *systemResults) runRound(ctx context.Context, o *options, selected []workload, round int, log func(string)) (err error) {
+	box, err := newSandbox(o)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, box.close()) }()
+	running, err := s.start(ctx, box)
+	if err != nil {
+		return err
+	}
+	driver, err := running.connect(ctx, callTimeout)
+	if err != nil {
+		return err
+	}
+	if err := box.await(ctx, "the first number", func() error { return driver([]string{"ready"}, []uint64{0}) }); err != nil {
+		return err
+	}
+	log("started")
+	for _, w := range selected {
+		m, err := w.measure(ctx, o, box, driver, round)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.Name, err)
+		}
+		s.add(w.Name, m)
+		log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
+	}
+	if slices.Contains(o.workloads, killWorkload) {
+		k, err := killTest(ctx, box, running, !s.Replicated, round)
+		if err != nil {
+			return fmt.Errorf("kill: %w", err)
+		}
+		s.Kills = append(s.Kills, k)
+		log(fmt.Sprintf("kill: %d repeated, %d skipped, outage %.2f s", k.Repeated, k.Skipped, k.Outage))
+	}
+	return nil
+}

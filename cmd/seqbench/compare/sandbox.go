@@ -1,0 +1,225 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/procfs"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+const (
+	loopback     = "127.0.0.1"
+	replicas     = 3
+	portCount    = 40
+	awaitTimeout = 30 * time.Second
+	awaitEvery   = 50 * time.Millisecond
+	clockTick    = 10 * time.Millisecond // the unit of CPU times in /proc
+)
+
+// sandbox owns the processes, clients, directories and loopback ports of one system for one round.
+type sandbox struct {
+	*options
+	dir, shm  string
+	firstPort int
+	processes []*process
+	closers   []func()
+}
+
+type process struct {
+	name   string
+	cmd    *exec.Cmd
+	exited chan struct{}
+	killed bool
+}
+
+func newSandbox(o *options) (*sandbox, error) {
+	b := &sandbox{options: o}
+	if err := b.findPorts(); err != nil {
+		return nil, err
+	}
+	data, err := filepath.Abs(o.data)
+	if err == nil {
+		b.dir, err = os.MkdirTemp(data, "bench-compare-")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--data: %w", err)
+	}
+	if b.shm, err = os.MkdirTemp("/dev/shm", "bench-compare-"); err != nil {
+		return nil, errors.Join(err, b.close())
+	}
+	return b, nil
+}
+
+// findPorts looks for a block of free ports below the ephemeral range.
+func (b *sandbox) findPorts() (err error) {
+	for range 20 {
+		b.firstPort = 12000 + rand.IntN(7000)
+		for i := range portCount {
+			var l net.Listener
+			if l, err = net.Listen("tcp", b.addr(i)); err != nil {
+				break
+			}
+			l.Close()
+		}
+		if err == nil {
+			return nil
+		}
+	}
+	return fmt.Errorf("no free ports: %w", err)
+}
+
+func (b *sandbox) port(i int) string { return strconv.Itoa(b.firstPort + i) }
+func (b *sandbox) addr(i int) string { return net.JoinHostPort(loopback, b.port(i)) }
+func (b *sandbox) onClose(f func())  { b.closers = append(b.closers, f) }
+
+func (b *sandbox) file(names ...string) string {
+	return filepath.Join(b.dir, filepath.Join(names...))
+}
+
+func nodeName(i int) string { return "n" + strconv.Itoa(i) }
+
+// eachNode returns one string per replica.
+func eachNode(f func(i int) string) (list []string) {
+	for i := range replicas {
+		list = append(list, f(i))
+	}
+	return list
+}
+
+// command drops the environment, whose SEQ_, ETCD_ and GO variables would change the settings.
+func (b *sandbox) command(program string, args ...string) *exec.Cmd {
+	cmd := exec.Command(b.path(program), args...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir}
+	cmd.SysProcAttr = cluster.ChildAttr()
+	return cmd
+}
+
+// output runs a program to completion.
+func (b *sandbox) output(program string, args ...string) ([]byte, error) {
+	out, err := b.command(program, args...).Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%s: %w: %s", program, err, exit.Stderr)
+	}
+	return out, err
+}
+
+// spawn creates the directory b.file(name) and starts a server.
+func (b *sandbox) spawn(name, program string, args ...string) error {
+	if err := os.MkdirAll(b.file(name), 0o700); err != nil {
+		return err
+	}
+	log, err := os.Create(b.file(name + ".log"))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	p := &process{name: name, cmd: b.command(program, args...), exited: make(chan struct{})}
+	p.cmd.Stdout, p.cmd.Stderr = log, log
+	if err := p.cmd.Start(); err != nil {
+		return err
+	}
+	go func() {
+		_ = p.cmd.Wait() // checkAlive reports the status.
+		close(p.exited)
+	}()
+	b.processes = append(b.processes, p)
+	return nil
+}
+
+func (b *sandbox) process(name string) (*process, error) {
+	for _, p := range b.processes {
+		if p.name == name {
+			return p, nil
+		}
+	}
+	return nil, fmt.Errorf("no server is named %q", name)
+}
+
+func (p *process) running() bool {
+	select {
+	case <-p.exited:
+		return false
+	default:
+		return true
+	}
+}
+
+// kill ends the process and its children, such as a Redis AOF rewrite.
+func (p *process) kill() {
+	if p.running() {
+		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // It may have just exited.
+	}
+	<-p.exited
+	p.killed = true
+}
+
+func (b *sandbox) checkAlive() error {
+	for _, p := range b.processes {
+		if !p.killed && !p.running() {
+			log, _ := os.ReadFile(b.file(p.name + ".log")) // The exit is reported even without its log.
+			return fmt.Errorf("%s ended with %v: %s", p.name, p.cmd.ProcessState, strings.TrimSpace(string(log[max(0, len(log)-600):])))
+		}
+	}
+	return nil
+}
+
+// await retries check until it succeeds, a server exits or awaitTimeout passes.
+func (b *sandbox) await(ctx context.Context, what string, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	defer cancel()
+	for {
+		if err := b.checkAlive(); err != nil {
+			return err
+		}
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if !notify.Pause(ctx, awaitEvery) {
+			return fmt.Errorf("gave up waiting for %s: %w", what, err)
+		}
+	}
+}
+
+// cpuTime sums the user and system time of all servers and their finished children.
+func (b *sandbox) cpuTime() (total time.Duration, err error) {
+	if err := b.checkAlive(); err != nil {
+		return 0, err
+	}
+	for _, p := range b.processes {
+		proc, err := procfs.NewProc(p.cmd.Process.Pid)
+		if err != nil {
+			return 0, err
+		}
+		s, err := proc.Stat()
+		if err != nil {
+			return 0, err
+		}
+		total += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * clockTick
+	}
+	return total, nil
+}
+
+func (b *sandbox) close() error {
+	for _, f := range slices.Backward(b.closers) {
+		f()
+	}
+	for _, p := range b.processes {
+		p.kill()
+	}
+	return errors.Join(os.RemoveAll(b.dir), os.RemoveAll(b.shm))
+}

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+)
+
+const segmentSize = 100
+
+// takeScript returns the next number of each key, or 0 if its segment is used up or missing.
+// Segments end at multiples of segmentSize. ARGV may hold the start of a new segment per key.
+var takeScript = redis.NewScript(fmt.Sprintf(`
+local numbers = {}
+for i, key in ipairs(KEYS) do
+  local last, start = tonumber(redis.call('GET', key) or 0), tonumber(ARGV[i] or 0)
+  if last %% %d ~= 0 then
+    numbers[i] = redis.call('INCR', key)
+  elseif start > last then
+    redis.call('SET', key, ARGV[i])
+    numbers[i] = start
+  else
+    numbers[i] = 0
+  end
+end
+return numbers`, segmentSize))
+
+// segments issues numbers from an unsynced Redis, within ranges reserved in MariaDB.
+type segments struct {
+	redisServer
+	db *sql.DB
+}
+
+func startSegments(ctx context.Context, box *sandbox) (deployment, error) {
+	if err := spawnRedis(box, 0); err != nil {
+		return nil, err
+	}
+	config := mysql.NewConfig()
+	config.Net, config.Addr = "unix", box.shm+"/mariadb.sock"
+	config.InterpolateParams, config.ReadTimeout = true, callTimeout
+	// Without grant tables, an empty directory needs no installation. Only this user can reach the socket.
+	args := []string{
+		"--no-defaults", "--datadir=" + box.file("mariadb"), "--socket=" + config.Addr, "--skip-networking", "--skip-grant-tables",
+		"--innodb-flush-log-at-trx-commit=1", "--innodb-buffer-pool-size=1G",
+	}
+	if os.Geteuid() == 0 {
+		args = append(args, "--user=root")
+	}
+	if err := box.spawn("mariadb", "mariadbd", args...); err != nil {
+		return nil, err
+	}
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, err
+	}
+	db := sql.OpenDB(connector)
+	box.onClose(func() { db.Close() })
+	if err := box.await(ctx, "MariaDB", func() error {
+		_, err := db.ExecContext(ctx, "CREATE DATABASE IF NOT EXISTS bench")
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	_, err = db.ExecContext(ctx, `CREATE TABLE bench.segments
+		(name VARBINARY(64) PRIMARY KEY, reserved BIGINT NOT NULL DEFAULT 1) ENGINE=InnoDB STATS_PERSISTENT=0`)
+	return segments{redisServer{box}, db}, err
+}
+
+func (s segments) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
+	c := dialRedis(s.box, 0, timeout)
+	run := func(names []string, numbers []uint64, starts ...any) error {
+		got, err := takeScript.Run(ctx, c, names, starts...).Uint64Slice()
+		copy(numbers, got)
+		return err
+	}
+	take := func(names []string, numbers []uint64) error { return run(names, numbers) }
+	refill := func(names []string, numbers []uint64) error {
+		starts, err := s.reserve(ctx, names)
+		if err != nil {
+			return err
+		}
+		return run(names, numbers, starts...)
+	}
+	// Refills have their own queue, so warm names never wait for MariaDB. They run one batch at a
+	// time and check Redis again first, so no segment is reserved needlessly.
+	return withFallback(coalesce(s.box, take), coalesce(s.box, withFallback(take, refill))), nil
+}
+
+// withFallback calls first, and then fallback for the names that got 0 until none is left.
+func withFallback(first, fallback bench.Driver) bench.Driver {
+	return func(names []string, numbers []uint64) error {
+		err := first(names, numbers)
+		for err == nil && slices.Contains(numbers, 0) {
+			var missing []int
+			for i, n := range numbers {
+				if n == 0 {
+					missing = append(missing, i)
+				}
+			}
+			err = callSubset(fallback, missing, names, numbers)
+		}
+		return err
+	}
+}
+
+// reserve commits one segment per distinct name and returns each name's first number.
+func (s segments) reserve(ctx context.Context, names []string) (starts []any, err error) {
+	var distinct []any
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		distinct = append(distinct, name)
+	}
+	rows, err := s.db.QueryContext(ctx, "INSERT INTO bench.segments (name) VALUES (?)"+strings.Repeat(",(?)", len(distinct)-1)+
+		" ON DUPLICATE KEY UPDATE reserved = reserved + 1 RETURNING name, reserved", distinct...)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	reserved := make(map[string]int64, len(distinct))
+	for rows.Next() {
+		var name string
+		var count int64
+		if err := rows.Scan(&name, &count); err != nil {
+			return nil, err
+		}
+		reserved[name] = count
+	}
+	for _, name := range names {
+		starts = append(starts, (reserved[name]-1)*segmentSize+1)
+	}
+	return starts, rows.Err()
+}

@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/node/answers"
+)
+
+const space = "conv"
+
+type seqsvrCluster struct {
+	box *sandbox
+	tls cli.TLS
+	sdk *client.Client
+}
+
+func seqsvrPeers(box *sandbox) string {
+	return strings.Join(eachNode(func(i int) string { return nodeName(i) + "=" + box.addr(i) }), ",")
+}
+
+func startSeqsvr(ctx context.Context, box *sandbox) (deployment, error) {
+	s := &seqsvrCluster{box: box}
+	return s, s.start(ctx)
+}
+
+func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
+	if _, err := box.output("seqsvr", "init", "--nodes", seqsvrPeers(box), "--out", box.file("tls")); err != nil {
+		return nil, err
+	}
+	s := &seqsvrCluster{box: box, tls: cli.TLS{
+		CA: box.file("tls/admin/ca.crt"), Cert: box.file("tls/admin/admin.crt"), Key: box.file("tls/admin/admin.key"),
+	}}
+	return s, s.start(ctx)
+}
+
+func (s *seqsvrCluster) start(ctx context.Context) error {
+	box := s.box
+	for i, name := range eachNode(nodeName) {
+		args := []string{
+			"run", "--node", name, "--peers", seqsvrPeers(box), "--listen", box.addr(i),
+			"--redis=", "--http=", "--data", box.file(name), "--arena-dir", box.shm,
+		}
+		if s.tls.CA != "" {
+			args = append(args, "--tls-dir", box.file("tls", name), "--initial-admin", "admin")
+		}
+		if err := box.spawn(name, "seqsvr", args...); err != nil {
+			return err
+		}
+	}
+	_, err := s.victim(ctx)
+	return err
+}
+
+// victim returns the Raft leader, once every node serves its share of the keys.
+func (s *seqsvrCluster) victim(ctx context.Context) (p *process, err error) {
+	err = s.box.await(ctx, "a balanced cluster", func() error {
+		out, err := s.box.output("seqctl", "status", "--output", "json", "--server", s.box.addr(0),
+			"--ca", s.tls.CA, "--cert", s.tls.Cert, "--key", s.tls.Key)
+		if err != nil {
+			return err
+		}
+		var status answers.Status
+		if err := json.Unmarshal(out, &status); err != nil {
+			return err
+		}
+		for _, set := range status.Sets {
+			for _, store := range set.Stores {
+				if store.Role == "leader" && balanced(set) {
+					p, err = s.box.process(store.ID)
+					return err
+				}
+			}
+		}
+		return fmt.Errorf("the status is %s", out)
+	})
+	return p, err
+}
+
+func balanced(set answers.Set) bool {
+	for _, a := range set.Allocs {
+		if a.Sections < set.Sections/(replicas+1) {
+			return false
+		}
+	}
+	return len(set.Allocs) == replicas && set.Unowned == 0 && set.Moving == 0
+}
+
+// connect ignores the timeout, because the SDK detects a lost node and retries within a call.
+func (s *seqsvrCluster) connect(ctx context.Context, _ time.Duration) (bench.Driver, error) {
+	if s.sdk != nil {
+		return s.increment, nil
+	}
+	config, err := s.tls.Config()
+	if err != nil {
+		return nil, err
+	}
+	opts := []client.Option{client.WithBudget(callTimeout)}
+	if config != nil {
+		opts = append(opts, client.WithTLS(config))
+	}
+	if s.sdk, err = client.Dial(ctx, eachNode(s.box.addr), opts...); err != nil {
+		return nil, err
+	}
+	s.box.onClose(func() { s.sdk.Close() })
+	return s.increment, nil
+}
+
+func (s *seqsvrCluster) increment(names []string, numbers []uint64) error {
+	if len(names) == 1 {
+		r, err := s.sdk.Alloc(context.Background(), client.Name(space, names[0]))
+		numbers[0] = uint64(r.First)
+		return err
+	}
+	requests := make([]client.Request, len(names))
+	for i, name := range names {
+		requests[i] = client.Request{Key: client.Name(space, name), N: 1}
+	}
+	replies, err := s.sdk.AllocMany(context.Background(), requests)
+	for i, r := range replies {
+		if r.Err != nil {
+			return r.Err
+		}
+		numbers[i] = uint64(r.First)
+	}
+	return err
+}
+
+func (s *seqsvrCluster) gaps(ctx context.Context, name string) (spans []span, err error) {
+	gaps, err := s.sdk.Gaps(ctx, client.Name(space, name))
+	for _, g := range gaps {
+		spans = append(spans, span{uint64(g.From), uint64(g.To)})
+	}
+	return spans, err
+}

@@ -1,0 +1,52 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+)
+
+// system is one configuration under test.
+type system struct {
+	Name  string `json:"name"`
+	Title string `json:"title"`
+	// Replicated is true if the counters outlive the loss of any one machine.
+	Replicated bool `json:"replicated"`
+	// Fault describes what the kill test does.
+	Fault string `json:"fault"`
+
+	programs []string
+	start    func(context.Context, *sandbox) (deployment, error)
+}
+
+// deployment is a running system.
+type deployment interface {
+	// connect creates a client, which the sandbox closes.
+	connect(ctx context.Context, timeout time.Duration) (bench.Driver, error)
+	// victim waits until the system is ready for the kill test and returns its serving process.
+	victim(ctx context.Context) (*process, error)
+}
+
+const (
+	faultFailover = "Leader killed; failover"
+	faultRestart  = "Process killed and restarted"
+)
+
+var systems = []system{
+	{"seqsvr", "seqsvr", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvr},
+	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS},
+	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated},
+	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS},
+	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd},
+	{"redis", "Redis, unsynced", false, faultRestart, []string{"redis-server"}, startRedisUnsynced},
+	{"redis-sync", "Redis, synced", false, faultRestart, []string{"redis-server"}, startRedisSynced},
+	{"segments", "Redis + MariaDB segments", false, "Redis killed and restarted empty", []string{"redis-server", "mariadbd"}, startSegments},
+}
+
+func systemNames() (names []string) {
+	for _, s := range systems {
+		names = append(names, s.Name)
+	}
+	return names
+}

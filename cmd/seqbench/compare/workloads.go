@@ -1,0 +1,98 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+type workload struct {
+	Name  string `json:"name"`
+	Title string `json:"title"`
+	load  bench.Load
+}
+
+// The workloads run in this order, on disjoint names of equal length.
+var workloads = []workload{
+	{"warm", "100,000 warm names", bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
+	{"zipf", "Zipf over 2 million names, cold start", bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
+	{"paced", "Zipf at 10,000/s", bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
+	{"chat", "Chat", bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
+	{"new", "Only new names", bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
+}
+
+func workloadNames() (names []string) {
+	for _, w := range workloads {
+		names = append(names, w.Name)
+	}
+	return append(names, killWorkload)
+}
+
+// sample is one round of one workload on one system.
+type sample struct {
+	PerSecond float64 `json:"per_second"`
+	P50       float64 `json:"p50_ms"`
+	P99       float64 `json:"p99_ms"`
+	CPU       float64 `json:"server_cpu_us_per_number"`
+}
+
+func (w workload) measure(ctx context.Context, o *options, box *sandbox, d bench.Driver, round int) (sample, error) {
+	l := w.load
+	l.Callers, l.Warmup, l.Duration, l.Seed = o.callers, o.warmup, o.duration, uint64(round)
+	if l.Dist == "unique" {
+		d = expectOnes(d)
+	}
+	var cpu time.Duration
+	var cpuErr error
+	l.Observe = func(done <-chan struct{}) {
+		before, errBefore := box.cpuTime()
+		<-done
+		after, errAfter := box.cpuTime()
+		cpu, cpuErr = after-before, errors.Join(errBefore, errAfter)
+	}
+	l.Prepared = func() { settle(ctx, box) }
+	r, err := bench.Run(ctx, d, l)
+	switch err = errors.Join(err, cpuErr, ctx.Err()); {
+	case err != nil:
+		return sample{}, err
+	case r.FirstError != "":
+		return sample{}, fmt.Errorf("calls failed, the first: %s", r.FirstError)
+	case r.Allocations == 0:
+		return sample{}, errors.New("no call was measured: raise --duration")
+	}
+	return sample{r.PerSecond, r.Latency.P50 / 1e3, r.Latency.P99 / 1e3, float64(cpu.Microseconds()) / float64(r.Allocations)}, nil
+}
+
+// settle keeps the deferred work of earlier load out of a measurement:
+// it waits a limited time for the servers to use at most a fifth of a core.
+func settle(ctx context.Context, box *sandbox) {
+	const interval, limit = 100 * time.Millisecond, 2 * time.Second
+	runtime.GC()
+	for range limit / interval {
+		before, _ := box.cpuTime() // The measurement reports a failure.
+		notify.Pause(ctx, interval)
+		if after, _ := box.cpuTime(); after-before <= interval/5 {
+			return
+		}
+	}
+}
+
+// expectOnes verifies a workload of new names without keeping state per name.
+func expectOnes(d bench.Driver) bench.Driver {
+	return func(names []string, numbers []uint64) error {
+		if err := d(names, numbers); err != nil {
+			return err
+		}
+		for i, n := range numbers {
+			if n != 1 {
+				return fmt.Errorf("new name %s got %d, want 1", names[i], n)
+			}
+		}
+		return nil
+	}
+}
