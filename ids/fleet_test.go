@@ -33,10 +33,13 @@ func TestSlowSnowflakesSpreadOverShards(t *testing.T) {
 // sharingCluster adds AllocShared.
 type sharingCluster struct {
 	RestorableCounter
+	mu     sync.Mutex
 	shared sync.Map
 }
 
 func (c *sharingCluster) AllocShared(ctx context.Context, key string) (uint64, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	fresh, err := c.Alloc(ctx, key, 1)
 	number, _ := c.shared.LoadOrStore(key, fresh)
 	return number.(uint64), err

@@ -3,6 +3,7 @@ package ids
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -49,12 +50,43 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	if skip >= uint64(p.part) {
 		return number, nil
 	}
-	if number-floor > skip {
-		return number - floor, nil
+	// Small steps, because concurrent callers that each skipped all the rest would use up the counter.
+	for number-floor <= skip {
+		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
+		if extra >= n {
+			extra = min(extra-n, p.part/skipStepsMax)
+		}
+		if number, err = counter.Alloc(ctx, key, extra+n); err != nil {
+			return 0, fmt.Errorf("skip the shares withheld after a restore: %w", err)
+		}
+		number += uint64(extra)
 	}
-	rest := skip - min(skip, number-floor-1+uint64(n))
-	if number, err = counter.Alloc(ctx, key, uint32(rest)+n); err != nil {
-		return 0, fmt.Errorf("skip the shares withheld after a restore: %w", err)
+	return number - floor, nil
+}
+
+// skipStepsMax bounds the calls that skip one counter's withheld shares.
+const skipStepsMax = 256
+
+// workersUsedUp is the error for a pool of workers that has none left.
+func (p pool) workersUsedUp(ctx context.Context) error {
+	restores := p.restores(ctx)
+	withheld := p.withheld(restores)
+	if withheld == 0 {
+		return fmt.Errorf("all %d are %w: have fewer processes start in a minute, or share a generator", p.size, ErrUsedUp)
 	}
-	return number - floor + rest, nil
+	until := slices.MaxFunc(restores, time.Time.Compare).Add(claimLead + time.Minute)
+	return fmt.Errorf("all %d are %w, including %d withheld because the cluster was just restored or reopened: retry; all are available again by %s",
+		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
+}
+
+// restores returns the times of recent restores, if they can be found. It uses a
+// key of its own, because counters that came with the backup have no floor.
+func (p pool) restores(ctx context.Context) (times []time.Time) {
+	if counter, ok := p.counter.(RestorableCounter); ok {
+		key := p.key + "/probe"
+		if _, err := counter.Alloc(ctx, key, 1); err == nil {
+			_, times, _ = counter.Floor(ctx, key)
+		}
+	}
+	return times
 }

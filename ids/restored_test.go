@@ -3,7 +3,10 @@ package ids
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -57,4 +60,38 @@ func TestPoolWithholdsSharesThatARestoreMayHaveLost(t *testing.T) {
 			t.Errorf("%s: %d shares, want %d", c.name, len(taken), c.total)
 		}
 	}
+}
+
+// distantCluster has a latency, so that the calls of concurrent claims interleave.
+type distantCluster struct{ restoredCluster }
+
+func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.Time, error) {
+	time.Sleep(time.Millisecond)
+	return c.restoredCluster.Floor(ctx, key)
+}
+
+func TestProcessesThatStartTogetherGetEveryLaneLeftByRestores(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var restores []time.Time
+		for _, processes := range []int{120, 58, 24, 8, 0} {
+			restores = append(restores, time.Now())
+			c := &sharingCluster{}
+			c.RestorableCounter = distantCluster{restoredCluster{newCluster(), 17_000, restores}}
+			var all sync.WaitGroup
+			var lanes sync.Map
+			for range processes {
+				g := sessions(t, c)
+				all.Go(func() {
+					id, err := g.Next(t.Context(), 0, 1)
+					if _, taken := lanes.LoadOrStore(id.spin(), true); err != nil || taken {
+						t.Errorf("after %d restores: %s, %v", len(restores), id, err)
+					}
+				})
+			}
+			all.Wait()
+			if _, err := sessions(t, c).Next(t.Context(), 0, 1); !errors.Is(err, ErrUsedUp) || !strings.Contains(err.Error(), "just restored") {
+				t.Fatalf("one process too many after %d restores: %v", len(restores), err)
+			}
+		}
+	})
 }

@@ -164,7 +164,7 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 		workers.opens = l.time(m.from).Add(-claimLead)
 		claimed, err := l.takeLane(ctx, workers)
 		if errors.Is(err, ErrUsedUp) {
-			return fmt.Errorf("all %d are %w: have fewer processes start in a minute, or share a generator", workers.size, err)
+			return workers.workersUsedUp(ctx)
 		}
 		if err != nil {
 			return err
