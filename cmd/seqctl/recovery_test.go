@@ -80,6 +80,7 @@ func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
 	expectRun(t, server, "", "advance 3 --to 500000000", 0)
 	file := awaitBackup(" 3 keys")
 	lost.Kill()
+	expectRun(t, server, "", "verify "+file, 0, ", as of 2", "peak rate 3")
 
 	server = start(true).Endpoints().RPC
 	expectRun(t, server, "", "reopen --age 1h --yes", 1, "has no data")

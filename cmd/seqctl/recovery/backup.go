@@ -30,7 +30,8 @@ type backupJSON struct {
 	Checksum string `json:"checksum"`
 	Bytes    int64  `json:"bytes,omitempty"`
 	// Made: everything that was issued until then is in it.
-	Made string `json:"made,omitempty"`
+	Made     string `json:"made,omitempty"`
+	PeakRate uint64 `json:"peak_rate,omitempty"`
 }
 
 func BackupCommand(a *app.App) *cobra.Command {
@@ -124,7 +125,7 @@ func readBackup(path string) (j backupJSON, s backup.Summary, err error) {
 	if err != nil {
 		return j, s, err
 	}
-	return backupJSON{File: path, Set: s.Set, Keys: s.Keys, Checksum: s.Checksum, Bytes: st.Size(), Made: s.Made.Format(time.RFC3339)}, s, nil
+	return backupJSON{File: path, Set: s.Set, Keys: s.Keys, Checksum: s.Checksum, Bytes: st.Size(), Made: s.Made.Format(time.RFC3339), PeakRate: s.PeakRate()}, s, nil
 }
 
 func VerifyCommand(a *app.App) *cobra.Command {
@@ -146,7 +147,11 @@ func VerifyCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			if !a.AsJSON(j) {
-				fmt.Fprintf(&a.Out, "%s  good: set %s, %d keys, checksum %s\n", j.File, j.Set, j.Keys, j.Checksum)
+				fmt.Fprintf(&a.Out, "%s  good: set %s, %d keys, checksum %s", j.File, j.Set, j.Keys, j.Checksum)
+				if j.Made != "" {
+					fmt.Fprintf(&a.Out, ", as of %s, peak rate %d per second", j.Made, j.PeakRate)
+				}
+				fmt.Fprintln(&a.Out)
 			}
 			return nil
 		},

@@ -86,6 +86,8 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		assumed = estimate(peakRate(list), age)
 	}
 	assumed.announce(a, "the stores' data was current")
+	fmt.Fprintln(a.Err, "assuming no restore or reopen since then; otherwise numbers and IDs can repeat: "+
+		"before writers return, take a backup and restore it with --close, once for each")
 	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap", strings.Join(names, ", "), assumed.margin)); err != nil {
 		return err
 	}

@@ -51,6 +51,11 @@ type restoring struct {
 	replacement bool
 	// sameCluster: the backup was taken from this cluster.
 	sameCluster bool
+	clusterID   string
+	journal     journal
+	// earlier are the restores that the backups missed, and carried is the sum of their margins.
+	earlier []journalEntry
+	carried int64
 	restoreJSON
 }
 
@@ -68,6 +73,9 @@ Take a new backup afterwards: the old one does not cover the advanced counters.
 A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
 the backup then also start above the margin. In an open Set only the keys in the backup
 are advanced; --close closes all Sets first.
+
+Each restore is recorded in .seqsvr-restores.json next to the backup, so that restoring
+it again continues above the first time. Copy that file along with the backup.
 
 Missing spaces are added. A cluster started with found_closed also gets the backup's
 users and its running cutover.
@@ -103,13 +111,18 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	}
 	var spaces []terms.Space
 	if err := r.withClient(ctx, func(cl *client.Client) (err error) {
-		r.sameCluster = cl.Routes().ClusterID == r.settings().Genesis.ClusterID
+		r.clusterID = cl.Routes().ClusterID
+		r.sameCluster = r.clusterID == r.settings().Genesis.ClusterID
 		spaces, err = r.missingSpaces(cl.Routes())
 		return err
 	}); err != nil {
 		return err
 	}
+	if err := r.carryEarlier(paths); err != nil {
+		return err
+	}
 	r.assumed.announce(r.App, "the backup of "+r.made.Format(time.RFC3339))
+	r.announceEarlier()
 	if err := r.Confirm(c, r.yes, r.says()); err != nil {
 		return err
 	}
@@ -252,14 +265,9 @@ func (r *restoring) closeAll(ctx context.Context) error {
 
 // openAll opens the closed Sets. The directory Set is last, because its users turn authentication on.
 func (r *restoring) openAll(ctx context.Context) error {
-	restores := []int64{latestClock(r.sets).UnixMilli()}
-	for i := range r.files {
-		f := &r.files[i]
-		restores = append(restores, f.Meta.Recovery.Restores...)
-		if f.Untouched > f.Meta.Recovery.Floor { // restored at an unknown time before the backup
-			restores = append(restores, f.Made.UnixMilli())
-		}
-	}
+	now := latestClock(r.sets)
+	r.record(now) // before any number can be issued
+	restores := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}
 	for i := range r.sets {
@@ -267,7 +275,7 @@ func (r *restoring) openAll(ctx context.Context) error {
 		if !r.closed[s.Name] {
 			continue
 		}
-		if q.Margin += uint64(r.untouched); s.Said.Directory {
+		if q.Margin += uint64(r.untouched) + uint64(r.carried); s.Said.Directory {
 			q.Details.Users, q.Details.UsersClusterId = saved.EncodedUsers(), saved.Genesis.ClusterID
 		}
 		rep, err := reopenSet(ctx, r.App, s, q)
@@ -281,7 +289,11 @@ func (r *restoring) openAll(ctx context.Context) error {
 		if c := saved.Users.Cutover; c != nil && rep.UsersRestored && r.sameCluster {
 			r.Cutover = c.Addr
 		}
-		r.Margin, r.Reopened = max(r.Margin, int64(rep.Margin)), append(r.Reopened, s.Name)
+		if int64(rep.Margin) > r.Margin {
+			r.Margin = int64(rep.Margin)
+			r.record(now)
+		}
+		r.Reopened = append(r.Reopened, s.Name)
 	}
 	slices.Sort(r.Reopened)
 	return nil

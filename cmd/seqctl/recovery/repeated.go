@@ -1,0 +1,77 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
+)
+
+// reopens reports whether this restore will open a closed Set.
+func (r *restoring) reopens() bool {
+	return r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
+}
+
+// carryEarlier adds the margins of the restores that the backups missed, so that
+// this one starts above what was issued after them.
+func (r *restoring) carryEarlier(paths []string) (err error) {
+	if r.journal, err = readJournal(paths); err != nil {
+		return err
+	}
+	for _, e := range r.journal.missedBy(r.files) {
+		if e.TargetID == r.clusterID && !r.reopens() {
+			continue // the cluster still has that restore's counters
+		}
+		if e.Margin > int64(terms.MaxSeq)-r.Margin {
+			return errors.New("the margins in the restore journal and this one exceed the largest number: nothing was advanced: pass a smaller --margin")
+		}
+		r.earlier, r.carried, r.Margin = append(r.earlier, e), r.carried+e.Margin, r.Margin+e.Margin
+	}
+	return nil
+}
+
+func (r *restoring) announceEarlier() {
+	for _, e := range r.earlier {
+		fmt.Fprintf(r.Err, "the backup predates the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
+	}
+	fmt.Fprintf(r.Err, "assuming that %s lists every restore since the backup; after an unlisted restore or reopen, numbers and IDs "+
+		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.paths, ", "))
+	if !r.sameCluster && !r.reopens() {
+		fmt.Fprintln(r.Err, "warning: this cluster is open, so keys and ID claims that are missing from the backup are not advanced: "+
+			"unless it has been restored already, pass --close")
+	}
+}
+
+// record journals this restore. A read-only directory must not prevent a recovery.
+func (r *restoring) record(at time.Time) {
+	r.journal.put(journalEntry{
+		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
+		Margin: r.Margin - r.carried, Reopened: r.reopens(),
+	})
+	if err := r.journal.write(); err != nil {
+		fmt.Fprintf(r.Err, "warning: the restore journal was not written, so restoring this backup again can repeat numbers and IDs: %v\n", app.OneLine(err))
+	}
+}
+
+// restoreTimes lists this restore and all before it, for the ID generators.
+func (r *restoring) restoreTimes(now time.Time) []int64 {
+	times := []int64{now.UnixMilli()}
+	for i := range r.files {
+		f := &r.files[i]
+		times = append(times, f.Meta.Recovery.Restores...)
+		if f.Untouched > f.Meta.Recovery.Floor { // restored at an unknown time before the backup
+			times = append(times, f.Made.UnixMilli())
+		}
+	}
+	for _, e := range r.earlier {
+		if e.Reopened {
+			times = append(times, e.TimeMS)
+		}
+	}
+	return times
+}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir, seen := t.TempDir(), map[string]bool{}
+	file, message := filepath.Join(dir, "b"), time.Now().UTC().Format(time.RFC3339)
+	issue := func(server string) {
+		for _, command := range []string{"alloc 1", "alloc 2", "id new segment", "id new timeslot --time " + message} {
+			out := expectRun(t, server, "", command+" --timeout 1m -o json", 0)
+			number, _, _ := strings.Cut(out, `"last"`)
+			if seen[number] {
+				t.Errorf("%s repeated %s", command, out)
+			}
+			seen[number] = true
+		}
+	}
+	c := cluster.StartFor(t, cluster.Options{Stores: 1})
+	server := c.Endpoints().RPC
+	expectRun(t, server, "", "alloc 1", 0)
+	expectRun(t, server, "", "backup "+file, 0)
+	issue(server)
+	restore := "restore --timeout 1m --yes --margin 5000000 " + file
+	for _, want := range []struct{ margin, snowflake, session string }{
+		{"margin 5000000", `"worker":512`, `"worker":8`},
+		{"margin 10000000", `"worker":768`, `"worker":12`},
+	} {
+		c.Kill()
+		var err error
+		if c, err = cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }}); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Kill)
+		server = c.Endpoints().RPC
+		expectRun(t, server, "", restore, 0, want.margin, "lists every restore")
+		issue(server)
+		expectRun(t, server, "", "id new snowflake -o json", 0, want.snowflake)
+		expectRun(t, server, "", "id new session --conversation c -o json", 0, want.session)
+	}
+	expectRun(t, server, "", restore, 0, "0 counters advanced", "pass --close")
+
+	if err := os.WriteFile(filepath.Join(dir, ".seqsvr-restores.json"), []byte("[{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expectRun(t, server, "", restore, 1, "restore journal", "nothing was advanced")
+}
