@@ -32,7 +32,7 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 			g.ClusterID = uuid.NewString()
 		}
 		todo = append(todo, g.OwningAll())
-		if cfg.InitialAdmin != "" && !cfg.FoundClosed { // A restore brings its own users.
+		if cfg.InitialAdmin != "" {
 			todo = append(todo, state.PutUser{User: access.User{Name: cfg.InitialAdmin, Role: access.Admin}, Key: access.NewToken()})
 		}
 	} else {

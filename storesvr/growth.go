@@ -26,10 +26,13 @@ func (n *Node) recordGrowth(ctx context.Context, _ *zap.Logger) {
 
 // flushGrowth ignores failures: every replica measures growth, and the next leader records it.
 func (n *Node) flushGrowth(ctx context.Context) {
-	note, due := state.NoteRecovery{Growth: n.group.Growth(), NowMS: time.Now().UnixMilli()}, false
+	now := time.Now()
+	note, due := state.NoteRecovery{Growth: n.group.Growth(), NowMS: now.UnixMilli()}, false
 	_ = n.group.Read(func(st *state.State) {
+		// A backup of a stopped store's directory knows only the recorded peak.
+		faster := note.Growth.PeakAt(now) > st.Recovery.Growth.PeakAt(now)*5/4
 		due = st.ClusterVersion() >= state.RecoveryVersion &&
-			(note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)
+			(faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)
 	})
 	if due {
 		_, _ = n.leader.Decree(ctx, note)

@@ -87,8 +87,11 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}, group, n.leader)
 	n.backups = backup.NewKeeper(backup.KeeperConfig{
 		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
-	}, group)
-	n.admin = admin.New(n.ctx, admin.Config{Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout, Backups: n.backups, Certs: cfg.Certs}, group, n.leader, n.moves)
+	}, backupSource{group, n})
+	n.admin = admin.New(n.ctx, admin.Config{
+		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
+		Backups: n.backups, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
+	}, group, n.leader, n.moves)
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.
 		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {

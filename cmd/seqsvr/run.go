@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
@@ -83,5 +84,5 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 
 func hasBackups(c *config.StoreSvr) bool {
 	entries, _ := os.ReadDir(c.BackupDir)
-	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), c.Set+"-"+c.Node+"-") })
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), backup.FilePrefix(c.Set, c.Node)) })
 }

@@ -38,6 +38,8 @@ type Config struct {
 	Backups *backup.Keeper
 	// Certs are reported in the status; nil without TLS.
 	Certs *certs.Own
+	// InitialAdmin is the user created at bootstrap, whom a backup's users replace.
+	InitialAdmin string
 }
 
 // Conn is what a store asks of another one's Admin service.

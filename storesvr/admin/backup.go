@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bufio"
+	"context"
 	"time"
 
 	"go.uber.org/zap"
@@ -59,6 +60,11 @@ func (o overview) BackupCoverage() (covers bool, outdated string) {
 	}
 	outdated = newest.Outdated(now)
 	return outdated == "", outdated
+}
+
+// LeaderApplied asks the leader for the index of the last command that it has applied.
+func (o overview) LeaderApplied(ctx context.Context) (uint64, error) {
+	return o.cfg.appliedBy(ctx, o.leader.Address(), o.group.Status().Leader)
 }
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }

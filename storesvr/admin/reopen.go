@@ -59,6 +59,11 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 		return false, err
 	}
 	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
+	if status.AwaitsRestore(m.Closed) && len(saved.List) > 0 &&
+		slices.Equal(m.Users.List, []access.User{{Name: t.cfg.InitialAdmin, Role: access.Admin}}) {
+		// The lost cluster may have removed that user, or given it a token.
+		m.Users.List, m.Users.Version = nil, 0
+	}
 	switch {
 	case sameCluster && saved.Version > m.Users.Version:
 	case !sameCluster && (status.AwaitsRestore(m.Closed) || len(m.Users.List) == 0):

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,6 +33,8 @@ type KeeperConfig struct {
 type Keeper struct {
 	cfg  KeeperConfig
 	from Source
+	// postponed is when Run last logged that the store is behind.
+	postponed time.Time
 
 	mu       sync.Mutex
 	newest   time.Time
@@ -133,11 +136,27 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	began := time.Now()
 	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
 		now, open := coverageOf(k.from, false)
-		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && k.Covers().Outdated(now) != "") {
+		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && k.Covers().Outdated(now) != "") && k.current(ctx) {
 			return true
 		}
 	}
 	return false
+}
+
+// current reports whether the store has caught up and is still open. A store that is
+// behind would write old counters under a new date.
+func (k *Keeper) current(ctx context.Context) bool {
+	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
+	if !ok {
+		return true
+	}
+	err := replica.AwaitCurrent(ctx)
+	if err != nil && ctx.Err() == nil && time.Since(k.postponed) >= retryAfter {
+		k.postponed = time.Now()
+		k.cfg.Logger.Warn("backup postponed until this store has caught up", zap.Error(err))
+	}
+	_, open := coverageOf(k.from, false)
+	return err == nil && open
 }
 
 func (k *Keeper) note(h Heading, err error) {
@@ -156,12 +175,21 @@ const (
 	fileTime   = "20060102T150405Z"
 )
 
-func (k *Keeper) prefix() string { return fmt.Sprintf("%s-%s-", k.cfg.Set, k.cfg.Node) }
+// FilePrefix begins the name of every backup that a store's Keeper writes.
+func FilePrefix(set, node string) string { return set + "-" + node + "-" }
+
+func (k *Keeper) prefix() string { return FilePrefix(k.cfg.Set, k.cfg.Node) }
 
 // files are this store's backups, the oldest first. The name of another one may begin like this one's.
 func (k *Keeper) files() []string {
-	files, _ := filepath.Glob(filepath.Join(k.cfg.Dir, k.prefix()+"????????T??????Z"+fileSuffix))
-	slices.Sort(files)
+	var files []string
+	entries, _ := os.ReadDir(k.cfg.Dir)
+	for _, e := range entries {
+		rest, own := strings.CutPrefix(e.Name(), k.prefix())
+		if _, err := time.Parse(fileTime+fileSuffix, rest); own && err == nil {
+			files = append(files, filepath.Join(k.cfg.Dir, e.Name()))
+		}
+	}
 	return files
 }
 

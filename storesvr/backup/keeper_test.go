@@ -27,7 +27,7 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 }
 
 func TestAKeeperKeepsTheNewestAndSaysWhatFails(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "made", "by", "itself")
+	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")
 	synctest.Test(t, func(t *testing.T) {
 		from := &source{}
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)

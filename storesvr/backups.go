@@ -1,0 +1,50 @@
+package storesvr
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+)
+
+const (
+	// catchUpTimeout bounds how far behind the leader a store's backup may be.
+	catchUpTimeout = 2 * time.Second
+	catchUpPoll    = 20 * time.Millisecond
+)
+
+// backupSource is a store as its backup.Keeper sees it.
+type backupSource struct {
+	*raftnode.Group
+	node *Node
+}
+
+// AwaitCurrent waits until this store has applied what the leader had at the time of the call.
+// A follower must ask: it gets heartbeats however far behind it is.
+func (s backupSource) AwaitCurrent(ctx context.Context) error {
+	n := s.node
+	if err := n.Ready(); err != nil {
+		return err
+	}
+	if s.Joining() {
+		return errors.New("it is being refilled")
+	}
+	if n.leader.Leading() != nil || n.cfg.DialAdmin == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	target, err := n.admin.LeaderApplied(ctx)
+	if err != nil {
+		return fmt.Errorf("ask the leader for its progress: %w", err)
+	}
+	for s.Status().Applied < target {
+		if !notify.Pause(ctx, catchUpPoll) {
+			return fmt.Errorf("it has applied %d of %d log entries", s.Status().Applied, target)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,73 @@
+package storesvr
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+)
+
+// laggingWire delivers heartbeats to one store, but no entries after an index.
+type laggingWire struct {
+	*raft.InmemTransport
+	lag *atomic.Pointer[lag]
+}
+
+type lag struct {
+	id    string
+	after uint64
+}
+
+func (laggingWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+func (w laggingWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if l := w.lag.Load(); l != nil && l.id == string(id) && len(q.Entries) > 0 && q.PrevLogEntry >= l.after {
+		return errors.New("dropped")
+	}
+	return w.InmemTransport.AppendEntries(id, to, q, r)
+}
+
+func TestAStoreWritesNoBackupWhileItIsBehind(t *testing.T) {
+	for name, fault := range map[string]func(g *group, id string){
+		"lagging":   func(*group, string) {},
+		"cut off":   func(g *group, id string) { g.setCut(id, true) },
+		"restarted": func(g *group, id string) { g.kill(id); g.start(id) },
+		"refilling": func(g *group, id string) { g.kill(id); g.disks[id] = durable.MemoryStorage(); g.start(id) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			var lagging atomic.Pointer[lag]
+			tune := func(c *Config) { c.BackupDir, c.BackupEvery, c.BackupKeep = t.TempDir(), 10*time.Second, 2 }
+			simulateOver(t, 3, tune, func(tr *raft.InmemTransport) raft.Transport { return laggingWire{tr, &lagging} }, func(t *testing.T, g *group) {
+				w, id := newWriter(t, g.leader()), g.follower().cfg.ID
+				time.Sleep(time.Second)
+				lagging.Store(&lag{id, w.n.group.Status().Applied + 1})
+				for i := range uint64(1100) { // more than one batch of entries
+					w.extend(i, i+1, 100)
+				}
+				fault(g, id)
+				keeper := g.nodes[id].backups
+				before := keeper.Covers()
+				time.Sleep(25 * time.Second)
+				if keeper.Covers() != before {
+					t.Fatalf("a backup at entry %d of %d", g.nodes[id].group.Status().Applied, w.n.group.Status().Applied)
+				}
+				lagging.Store(nil)
+				g.setCut(id, false)
+				eventually(t, time.Minute, "a backup after catching up", func() bool { return keeper.Covers() != before })
+			})
+		})
+	}
+}
+
+func TestThePeakRateIsStoredAfterLittleGrowth(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		g.owner("a1").extend(uid(1), 50_000)
+		eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
+	})
+}
