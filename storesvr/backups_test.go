@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
@@ -28,12 +29,19 @@ func (laggingWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 
 func (w laggingWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if l := w.lag.Load(); l != nil && l.id == string(id) && len(q.Entries) > 0 && q.PrevLogEntry >= l.after {
+		// Rejections get through, so that the leader finds the end of the store's log.
+		probe := *q
+		probe.Entries = nil
+		if err := w.InmemTransport.AppendEntries(id, to, &probe, r); err != nil || !r.Success {
+			return err
+		}
 		return errors.New("dropped")
 	}
 	return w.InmemTransport.AppendEntries(id, to, q, r)
 }
 
 func TestAStoreWritesNoBackupWhileItIsBehind(t *testing.T) {
+	testenv.Slow(t)
 	for name, fault := range map[string]func(g *group, id string){
 		"lagging":   func(*group, string) {},
 		"cut off":   func(g *group, id string) { g.setCut(id, true) },
