@@ -188,15 +188,18 @@ func (w *writer) extend(from, to uint64, step uint64) {
 // sameState waits until the node has applied all that the leader had, and compares everything.
 func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	t.Helper()
-	want, applied, err := stateOf(lead)
-	if err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, 20*time.Second, "the node catches up", func() bool { return n.group.Status().Applied >= applied })
-	got, _, err := stateOf(n)
-	if err != nil {
-		t.Fatal(err)
-	}
+	// The leader commits entries of its own, such as an expired lease, so compare at one index.
+	var got, want state.Meta
+	eventually(t, 20*time.Second, "the node catches up", func() bool {
+		var gotAt, wantAt uint64
+		var gotErr, wantErr error
+		want, wantAt, wantErr = stateOf(lead)
+		got, gotAt, gotErr = stateOf(n)
+		if err := errors.Join(gotErr, wantErr); err != nil {
+			t.Fatal(err)
+		}
+		return gotAt == wantAt
+	})
 	if string(codec.EncodeMeta(nil, &got)) != string(codec.EncodeMeta(nil, &want)) {
 		t.Fatalf("meta state differs:\n%+v\n%+v", got, want)
 	}

@@ -3,6 +3,7 @@ package storesvr
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -37,6 +38,7 @@ func TestAnArenaThatKnowsLessThanWasHeardIsNotResumed(t *testing.T) {
 				a.extend(uid(1), 100)
 				a.extend(uid(1), 200)
 				time.Sleep(time.Second)
+				synctest.Wait() // the leader has heard a heartbeat sent at this instant
 				a.crash()
 				h := a.again()
 				older(h)
