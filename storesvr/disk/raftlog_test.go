@@ -120,3 +120,22 @@ func TestAReplacedEntryIsNotServed(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeCompactionRemovesExactlyItsRange(t *testing.T) {
+	dir := t.TempDir()
+	log := openLog(t, dir)
+	storeEntries(t, log, 1, 5000)
+	noError(t, log.DeleteRange(1, 4500))
+	noError(t, log.Close())
+	next := uint64(4501)
+	noError(t, raftlog.EachEntry(dir, func(l *raft.Log) error {
+		if l.Index != next {
+			t.Fatalf("entry %d, want %d", l.Index, next)
+		}
+		next++
+		return nil
+	}))
+	if next != 5001 {
+		t.Fatalf("the log ends at %d, want 5000", next-1)
+	}
+}

@@ -44,6 +44,10 @@ type fsm struct {
 	leaving <-chan struct{}
 	// taken counts the snapshots of this node's own.
 	taken atomic.Uint64
+	// persisted, if set, is told how many keys each of them has.
+	persisted func(keys uint64)
+	// applying is the entry being applied, or nil.
+	applying atomic.Pointer[raft.Log]
 	// meter measures the counters. appendedAt is the time of the entry being applied.
 	meter      growth.Meter
 	appendedAt time.Time
@@ -125,10 +129,12 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
 	visible := false
+	defer f.applying.Store(nil)
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue
 		}
+		f.applying.Store(l)
 		rep, seen, err := f.apply(l)
 		if err != nil {
 			out[i] = err
@@ -145,6 +151,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 
 func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	defer f.recovered(&err)
+	if l.Index <= f.appliedIndex() {
+		return rep, false, f.stopped() // a replay; skipping it undecoded keeps Raft's queue short
+	}
 	c, derr := codec.DecodeCommand(l.Data)
 	if derr != nil {
 		return rep, false, f.failed(fmt.Errorf("log entry %d of term %d: %w: it was written by a newer binary, or is "+
@@ -158,8 +167,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		}
 	}
 	f.appendedAt = l.AppendedAt
-	rep, done, err := f.change(l.Index, c)
-	if err != nil || done {
+	if rep, err = f.change(l.Index, c); err != nil {
 		return rep, false, err
 	}
 	if founds && rep.Refusal == state.OK {
@@ -175,19 +183,16 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	return rep, metaMayChange(c), nil
 }
 
-// change carries a command out; done says that it was, before a restart.
-func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, done bool, err error) {
+// change carries a command out.
+func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err != nil {
-		return rep, false, f.err
-	}
-	if index <= f.st.Applied {
-		return rep, true, nil
+		return rep, f.err
 	}
 	rep = f.st.Apply(index, c)
 	f.followGrowth(c)
-	return rep, false, nil
+	return rep, nil
 }
 
 // metaMayChange: all commands but comparisons, and batches without a release or a vacation.
@@ -252,6 +257,9 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 		return errors.Join(err, sink.Cancel())
 	}
 	s.fsm.taken.Add(1)
+	if s.fsm.persisted != nil {
+		s.fsm.persisted(sum.Records)
+	}
 	s.fsm.log.Info("snapshot taken", zap.Uint64("applied", sum.Applied), zap.Uint64("keys", sum.Records), zap.Uint64("bytes", sum.Bytes))
 	return nil
 }

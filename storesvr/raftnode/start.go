@@ -52,7 +52,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs = &guard.Log{LogStore: g.st.Log, Fail: g.fail, Applied: g.fsm.appliedIndex}
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
-	g.fsm.fit = g.logs.Fit
+	g.fsm.fit, g.fsm.persisted = g.logs.Fit, g.spaceSnapshots
 	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving}
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
@@ -62,7 +62,7 @@ func (g *Group) start(tr raft.Transport) error {
 	}
 	stable := &guard.Stable{StableStore: g.st.Stable, Fail: g.fail}
 	var err error
-	if g.raft, err = newRaft(g.raftConfig(), g.fsm, g.logs, stable, snaps, g.newcomer); err != nil {
+	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.logs, g}, stable, snaps, g.newcomer); err != nil {
 		// Raft's text has lost the type of what the log said.
 		if cause := g.failure.Err(); cause != nil {
 			err = fmt.Errorf("start raft: %w", cause)

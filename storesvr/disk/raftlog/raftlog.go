@@ -45,6 +45,14 @@ type Log struct {
 	committed atomic.Uint64
 }
 
+const (
+	// Entries above largeEntryBytes are cached only while among the newest recentLarge.
+	largeEntryBytes = 16 << 10
+	recentLarge     = 8
+	// compactEntries are removed per transaction, so that appends do not wait long.
+	compactEntries = 2048
+)
+
 var (
 	_ raft.LogStore    = (*Log)(nil)
 	_ raft.StableStore = (*Log)(nil)
@@ -195,6 +203,9 @@ func (r *Log) StoreLogs(logs []*raft.Log) error {
 		maps.Copy(r.sums, sums)
 		for _, l := range logs {
 			r.recent[l.Index%uint64(len(r.recent))] = *l
+			if old := &r.recent[(l.Index-recentLarge)%uint64(len(r.recent))]; len(old.Data) > largeEntryBytes {
+				*old = raft.Log{}
+			}
 		}
 	})
 }
@@ -216,6 +227,20 @@ func (r *Log) Committed() uint64 { return r.committed.Load() }
 // DeleteRange deletes entries, both ends included. It cuts off no end of the log that has
 // committed entries (*CommittedError). The whole log may go: a snapshot takes its place.
 func (r *Log) DeleteRange(from, to uint64) error {
+	for {
+		r.mu.RLock()
+		first, last := r.head.First, r.head.Last
+		r.mu.RUnlock()
+		if from > first || to >= last || to < first+compactEntries {
+			return r.deleteRange(from, to)
+		}
+		if err := r.deleteRange(from, first+compactEntries-1); err != nil {
+			return err
+		}
+	}
+}
+
+func (r *Log) deleteRange(from, to uint64) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	if h, committed := &r.head, r.Committed(); from > h.First && from <= min(h.Last, committed) && to >= h.Last {
