@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
@@ -31,6 +32,7 @@ type StoreSvr struct {
 	BackupDir                          string
 	BackupEvery                        time.Duration
 	BackupKeep                         int
+	StoreMemoryMB                      int
 	MaxMessageBytes                    int
 	Pprof                              bool
 	HTTPAllowedHosts                   []string
@@ -72,8 +74,9 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
 	fs.DurationVar(&c.RaftTimeout, "raft-timeout", raftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time limit for a graceful shutdown")
-	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", 8192, "log entries before a snapshot is taken")
+	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", 8192, "log entries between snapshots; at least one per 256 keys")
 	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", 8192, "log entries kept after a snapshot, for followers that lag")
+	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", budget.DefaultMB, "memory budget of the store in MB, without the page cache; writes slow down to stay within it")
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", time.Hour, "how often a backup is made")
@@ -127,6 +130,9 @@ func (c *StoreSvr) Check(k *Keys) error {
 	add(atLeast(k, "backup-every", c.BackupEvery, backupEveryMin)...)
 	if c.BackupKeep < 1 {
 		add(k.Problem("backup-keep", "must be at least 1"))
+	}
+	if mb := c.StoreMemoryMB; mb != 0 && (mb < budget.MinMB || mb > budget.MaxMB) {
+		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, budget.MinMB, budget.MaxMB))
 	}
 	if c.SnapshotThreshold < 1 {
 		add(k.Problem("snapshot-threshold", "must be at least 1"))

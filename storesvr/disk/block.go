@@ -1,9 +1,9 @@
 package disk
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
+	"math"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -11,16 +11,24 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// The keys of 128 neighbouring positions are one entry of the file: a tree
-// of blocks is shallow and small, and a flush of scattered keys finds several of
-// them in each (docs/develop/decisions.md#block-storage). Several fit in a page. Names, whose positions are
-// hashes, have no neighbours; each has a block of its own.
+// A block is one bbolt entry with a run of keys from one space, in order
+// (docs/develop/decisions.md#block-storage). Positions are divided into groups of 128,
+// and a group never spans blocks. A block is stored under a group number, and
+// covers everything up to the next block. Each key is encoded as
 //
-// A block has its keys in order, each as
+//	lowest byte of the position
+//	0, then the distance to the key's group (uvarint), if the group changes
+//	twice the length of the value, plus 1 if there is a fingerprint (uvarint)
+//	fingerprint (8 bytes), if any
+//	value: the record and its gaps
 //
-//	lowest byte of the position (1) · twice the length of record and ledger, 1 more if there is a fingerprint · fingerprint (8) · record and ledger
-
-const blockShift = 7
+// State format 4 is the special case of one group per block.
+const (
+	blockShift = 7
+	// blockBytes is the size above which a block splits. bbolt keeps up to
+	// four entries together, so four must fit a page.
+	blockBytes = 800
+)
 
 // KeyRecord is a key with what is known of it.
 type KeyRecord struct {
@@ -48,94 +56,189 @@ func readBlockID(key []byte) blockID {
 
 var errBlock = errors.New("a block that ends early")
 
-// readItem is what a block has at an offset, and where the next one begins.
-func readItem(block []byte, at int) (low byte, fingerprint uint64, kept []byte, end int, err error) {
-	n, w := binary.Uvarint(block[at+1:])
-	from := at + 1 + w
-	if n&1 != 0 && w > 0 && len(block)-from >= 8 {
-		fingerprint = binary.LittleEndian.Uint64(block[from:])
-		from += 8
-	}
-	if w <= 0 || n&1 != 0 && fingerprint == 0 || n/2 > uint64(len(block)-from) {
-		return 0, 0, nil, 0, errBlock
-	}
-	end = from + int(n/2)
-	return block[at], fingerprint, block[from:end], end, nil
+// item is a key with its encoded value.
+type item struct {
+	key   terms.Key
+	value []byte
 }
 
-// find is where a block has a key, from at to end; if it has none kept is nil, and the key belongs at that place.
-func find(block []byte, k terms.Key) (kept []byte, at, end int, err error) {
-	for at < len(block) {
-		low, fingerprint, kept, end, err := readItem(block, at)
-		if err != nil {
-			return nil, 0, 0, err
-		}
-		switch d := cmp.Or(cmp.Compare(low, byte(k.Hi)), cmp.Compare(fingerprint, k.Lo)); {
-		case d == 0:
-			return kept, at, end, nil
-		case d > 0:
-			return nil, at, at, nil
-		}
-		at = end
-	}
-	return nil, at, at, nil
+// blockReader iterates over a block.
+type blockReader struct {
+	group blockID
+	rest  []byte
 }
 
-// records are all of a block.
-func (id blockID) records(block []byte) (out []KeyRecord, err error) {
-	for at := 0; at < len(block); {
-		var kr KeyRecord
-		var low byte
-		var kept []byte
-		if low, kr.Key.Lo, kept, at, err = readItem(block, at); err != nil {
-			return nil, err
-		}
-		kr.Key.Space, kr.Key.Hi = id.space, id.no<<blockShift|uint64(low)
-		if kr.Record, kr.Gaps, err = codec.DecodeRecord(kept); err != nil {
-			return nil, err
-		}
-		out = append(out, kr)
+// openBlock reads a chain entry. It is empty unless the entry belongs to the space.
+func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
+	if len(entry.Key) != files.BlockKeyBytes || readBlockID(entry.Key).space != space {
+		return blockReader{}
 	}
-	if len(out) == 0 {
+	return blockReader{readBlockID(entry.Key), entry.Value}
+}
+
+func (r *blockReader) more() bool { return len(r.rest) > 0 }
+
+func (r *blockReader) next(it *item) error {
+	low, b := r.rest[0], r.rest[1:]
+	if len(b) > 0 && b[0] == 0 {
+		distance, w := binary.Uvarint(b[1:])
+		if w <= 0 {
+			return errBlock
+		}
+		r.group.no, b = r.group.no+distance, b[1+w:]
+	}
+	n, w := binary.Uvarint(b)
+	if w <= 0 || n/2+n%2*8 > uint64(len(b)-w) {
+		return errBlock
+	}
+	b = b[w:]
+	it.key = terms.Key{Space: r.group.space, Hi: r.group.no<<blockShift | uint64(low)}
+	if n%2 != 0 {
+		if it.key.Lo, b = binary.LittleEndian.Uint64(b), b[8:]; it.key.Lo == 0 {
+			return errBlock
+		}
+	}
+	it.value, r.rest = b[:n/2], b[n/2:]
+	return nil
+}
+
+// find skips the keys below k, and returns k's value or nil.
+func (r *blockReader) find(k terms.Key) ([]byte, error) {
+	var it item
+	for r.more() {
+		before := *r
+		if err := r.next(&it); err != nil {
+			return nil, err
+		}
+		if it.key.Hi < k.Hi || it.key.Hi == k.Hi && it.key.Lo < k.Lo {
+			continue
+		}
+		if *r = before; it.key == k {
+			return it.value, nil
+		}
+		break
+	}
+	return nil, nil
+}
+
+// records appends all records of a block to out.
+func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
+	if len(block) == 0 {
 		return nil, errBlock
+	}
+	var it item
+	for r := (blockReader{id, block}); r.more(); {
+		if err := r.next(&it); err != nil {
+			return nil, err
+		}
+		record, gaps, err := codec.DecodeRecord(it.value)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, KeyRecord{it.key, record, gaps})
 	}
 	return out, nil
 }
 
-// appendItem appends a key to a block in which all others are lower.
-func appendItem(block []byte, kr *KeyRecord) []byte {
-	kept := codec.EncodeRecord(make([]byte, 0, 64), kr.Record, kr.Gaps)
-	block = append(block, byte(kr.Key.Hi))
-	if kr.Key.Lo == 0 {
-		block = binary.AppendUvarint(block, uint64(len(kept))*2)
-	} else {
-		block = binary.LittleEndian.AppendUint64(binary.AppendUvarint(block, uint64(len(kept))*2+1), kr.Key.Lo)
+// appendItem appends a key to a block whose previous key is in the given group.
+func appendItem(block []byte, group blockID, it *item) []byte {
+	block = append(block, byte(it.key.Hi))
+	if distance := blockOf(it.key).no - group.no; distance != 0 {
+		block = binary.AppendUvarint(append(block, 0), distance)
 	}
-	return append(block, kept...)
+	if n := uint64(len(it.value)) * 2; it.key.Lo == 0 {
+		block = binary.AppendUvarint(block, n)
+	} else {
+		block = binary.LittleEndian.AppendUint64(binary.AppendUvarint(block, n+1), it.key.Lo)
+	}
+	return append(block, it.value...)
 }
 
-// rewrite appends a block to dst as it is after those of the next changes that are of it.
-func (id blockID) rewrite(dst, block []byte, next *changes) (_ []byte, changed int, err error) {
-	for {
-		c, more := next.peek()
-		if !more || blockOf(c.key) != id {
-			return append(dst, block...), changed, nil
+// packer collects ascending keys of one space, and writes them as blocks.
+type packer struct {
+	items         []item
+	values, block []byte
+}
+
+func (p *packer) add(kr *KeyRecord) {
+	at := len(p.values)
+	p.values = codec.EncodeRecord(p.values, kr.Record, kr.Gaps)
+	p.items = append(p.items, item{kr.Key, p.values[at:]})
+}
+
+// merge collects the keys of a block, with ascending changes applied to them.
+func (p *packer) merge(old blockReader, changed []keyed) (err error) {
+	var it item
+	for old.more() {
+		if err := old.next(&it); err != nil {
+			return err
 		}
-		kept, at, end, err := find(block, c.key)
-		if err != nil {
-			return nil, 0, err
+		for len(changed) > 0 && changed[0].key.Hi <= it.key.Hi && changed[0].key.Compare(it.key) < 0 {
+			p.insert(&changed[0])
+			changed = changed[1:]
 		}
-		kr := KeyRecord{Key: c.key}
-		if kept != nil {
-			if kr.Record, kr.Gaps, err = codec.DecodeRecord(kept); err != nil {
-				return nil, 0, err
-			}
+		if len(changed) == 0 || changed[0].key != it.key {
+			p.items = append(p.items, it)
+			continue
 		}
-		dst, block = append(dst, block[:at]...), block[end:]
-		if c.on(&kr, kept != nil) {
-			dst = appendItem(dst, &kr)
+		kr := KeyRecord{Key: it.key}
+		if kr.Record, kr.Gaps, err = codec.DecodeRecord(it.value); err != nil {
+			return err
 		}
-		next.pop(c.key)
-		changed++
+		if changed[0].on(&kr, true) {
+			p.add(&kr)
+		}
+		changed = changed[1:]
 	}
+	for i := range changed {
+		p.insert(&changed[i])
+	}
+	return nil
+}
+
+func (p *packer) insert(c *keyed) {
+	if kr := (KeyRecord{Key: c.key}); c.on(&kr, false) {
+		p.add(&kr)
+	}
+}
+
+// pack passes the collected keys to put in blocks of about equal size, the first
+// under id. Without keys, that block is empty. put must not retain a block.
+func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
+	items := p.items
+	p.items, p.values = p.items[:0], p.values[:0]
+	p.encode(id, items, math.MaxInt)
+	if len(p.block) <= blockBytes {
+		return put(id, p.block)
+	}
+	size := len(p.block) / (len(p.block)/blockBytes + 1)
+	for {
+		items = p.encode(id, items, size)
+		if err := put(id, p.block); err != nil || len(items) == 0 {
+			return err
+		}
+		id = blockOf(items[0].key)
+	}
+}
+
+// encode fills p.block up to the first group boundary at or after size, and returns the remaining items.
+func (p *packer) encode(group blockID, items []item, size int) []item {
+	p.block = p.block[:0]
+	for i := range items {
+		next := blockOf(items[i].key)
+		if len(p.block) >= size && next != group {
+			return items[i:]
+		}
+		p.block, group = appendItem(p.block, group, &items[i]), next
+	}
+	return nil
+}
+
+// putBlock stores a block, or removes it if it is empty.
+func putBlock(w *files.ChainWriter, id blockID, block []byte) error {
+	key := id.key()
+	if _, _, err := w.Find(key); err != nil {
+		return err
+	}
+	return w.Put(key, block)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -40,7 +41,7 @@ func TestABlockIsWhatItsChangesMakeOfIt(t *testing.T) {
 		for range rapid.IntRange(1, 6).Draw(rt, "flushes") {
 			g := newGeneration()
 			for range rapid.IntRange(1, 40).Draw(rt, "changes") {
-				k := terms.Key{Space: id.space, Hi: id.no<<blockShift | rapid.Uint64Max(127).Draw(rt, "slot"), Lo: rapid.SampledFrom([]uint64{0, 0, 1, 1 << 60}).Draw(rt, "fingerprint")}
+				k := terms.Key{Space: id.space, Hi: id.no<<blockShift + rapid.Uint64Max(1<<40).Draw(rt, "slot"), Lo: rapid.SampledFrom([]uint64{0, 0, 1, 1 << 60}).Draw(rt, "fingerprint")}
 				kr := want[k]
 				switch rapid.IntRange(0, 3).Draw(rt, "what") {
 				case 0:
@@ -55,23 +56,25 @@ func TestABlockIsWhatItsChangesMakeOfIt(t *testing.T) {
 				g.put(k, kr.Record)
 				want[k] = kr
 			}
-			var err error
-			if block, _, err = id.rewrite(nil, block, changesFrom([]*generation{g}, terms.Key{})); err != nil {
+			var p packer
+			if err := p.merge(blockReader{id, block}, g.inOrder()); err != nil {
 				rt.Fatal(err)
 			}
+			p.encode(id, p.items, math.MaxInt)
+			block = p.block
 			if len(want) == 0 {
 				if len(block) != 0 {
 					rt.Fatalf("%d bytes of nothing", len(block))
 				}
 				continue
 			}
-			got, err := id.records(block)
+			got, err := id.records(nil, block)
 			exp := slices.SortedFunc(maps.Values(want), func(a, b KeyRecord) int { return a.Key.Compare(b.Key) })
 			if err != nil || !reflect.DeepEqual(got, exp) {
 				rt.Fatalf("got %v, %v; want %v", got, err, exp)
 			}
 			for _, kr := range exp {
-				if kept, _, _, err := find(block, kr.Key); err != nil || kept == nil {
+				if kept, err := (&blockReader{id, block}).find(kr.Key); err != nil || kept == nil {
 					rt.Fatalf("key %v is not found: %v", kr.Key, err)
 				}
 			}
@@ -81,23 +84,29 @@ func TestABlockIsWhatItsChangesMakeOfIt(t *testing.T) {
 
 // FuzzBlock: whatever carries the right checksum is refused or is records.
 func FuzzBlock(f *testing.F) {
-	good := appendItem(nil, &KeyRecord{Key: uid(3*128 + 4), Record: rec(5), Gaps: []state.Gap{{From: 1, To: 1, Cause: state.CauseAdvance}}})
-	f.Add(appendItem(good, &KeyRecord{Key: terms.Key{Space: 1, Hi: 3*128 + 5, Lo: 9}, Record: state.Record{Floor: 1, Bound: 1, Moved: true}}))
 	id := blockID{space: 1, no: 3}
+	encode := func(all ...KeyRecord) []byte {
+		var p packer
+		for i := range all {
+			p.add(&all[i])
+		}
+		p.encode(id, p.items, math.MaxInt)
+		return p.block
+	}
+	f.Add(encode(KeyRecord{Key: uid(3*128 + 4), Record: rec(5), Gaps: []state.Gap{{From: 1, To: 1, Cause: state.CauseAdvance}}},
+		KeyRecord{Key: terms.Key{Space: 1, Hi: 900*128 + 5, Lo: 9}, Record: state.Record{Floor: 1, Bound: 1, Moved: true}}))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		_, _, _, _ = find(in, uid(3*128+50))
-		all, err := id.records(in)
+		_, _ = (&blockReader{id, in}).find(uid(3*128 + 50))
+		all, err := id.records(nil, in)
 		if err != nil {
 			return
 		}
-		var again []byte
 		for i := range all {
 			if r := &all[i].Record; r.Floor > r.Bound || r.Bound > terms.MaxSeq || r.Epoch == 0 && r.Floor != r.Bound {
 				t.Fatalf("%+v", all[i])
 			}
-			again = appendItem(again, &all[i])
 		}
-		if got, err := id.records(again); err != nil || !reflect.DeepEqual(got, all) {
+		if got, err := id.records(nil, encode(all...)); err != nil || !reflect.DeepEqual(got, all) {
 			t.Fatalf("written again it differs: %v", err)
 		}
 	})
@@ -174,7 +183,7 @@ func TestAStateFileOfAnotherFormatIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	var re *files.RefusedError
-	if _, err := OpenDir(dir, me, Options{}); !errors.As(err, &re) || re.Found != "1" || re.Want != "4" {
+	if _, err := OpenDir(dir, me, Options{}); !errors.As(err, &re) || re.Found != "1" || re.Want != "5" {
 		t.Fatalf("opened: %v", err)
 	}
 	if _, err := Verify(dir); !errors.As(err, &re) {

@@ -2,9 +2,9 @@
 // of the replies.
 //
 // Guarantees:
-//   - state.db is always the exact state after some applied Raft entry: dirty
-//     keys, the meta state and that entry's index are written in ONE bbolt
-//     transaction, so a replay skips what is in the file and redoes the rest.
+//   - state.db is always the exact state after some applied Raft entry: one bbolt
+//     transaction writes that entry's index, the meta state and every dirty key, into
+//     its block or into the journal. A replay skips what is in the file and redoes the rest.
 //   - A damaged byte never reads as "unused", which would mean "start at 1". Each entry
 //     of state.db has a checksum of itself, its key and the key after it, so that what is
 //     there and what is not are both proven whenever they are read. It counts only in a page
@@ -23,15 +23,12 @@
 // Invariants: reads look at the active generation, then the frozen ones from
 // new to old, then the file. Only the apply goroutine writes to the active
 // generation. One that was frozen for a reader may end within an entry, and is written together
-// with the next that does not. Dirty keys are bounded: past FlushKeys (to twice as many) a flush starts, later and larger if the
-// last one took long, and past HardKeys applying waits for it.
+// with the next that does not. Dirty keys are bounded: past FlushKeys (to twice as many) a flush starts,
+// and applying slows to its pace so that they stay within HardKeys.
 //
-// Flushes run beside replies, which wait for the same cores and the same disk, so
-// they are small, the replicas of a group make them at different times, and each
-// rests between slices of its work. None of that touches the first guarantee: what is
-// flushed is one transaction however long its changes are collected in memory,
-// and the applied index is in it. (Splitting a generation over transactions would
-// not do: keys from after the index that the file names would be applied to again.)
+// A flush of scattered keys rewrites much of the file. To bound its memory and its
+// effect on replies, it merges the journal into the blocks in small transactions, and
+// the replicas of a group flush at different times.
 //
 // What damages a branch page of state.db while the store runs, such that the page leads to
 // itself, ends the process, as bbolt follows it for ever; the next start then refuses the file.

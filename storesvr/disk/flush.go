@@ -32,15 +32,160 @@ func (s *Store) flush() bool {
 	// A restore drops all generations while it holds dbMu: they must not reach the new file.
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
-	s.mu.RLock()
+	s.mu.Lock()
 	gens := slices.Clone(s.complete())
 	failed := s.err != nil
-	s.mu.RUnlock()
+	s.flushing = len(gens)
+	s.mu.Unlock()
 	if len(gens) == 0 || failed {
 		return false
 	}
 	began := time.Now()
-	err := files.BoltError(s.path, "flush", files.Guard(s.path, "flush", func() error {
+	f := newFlush(s, gens)
+	for !f.done {
+		if s.open.Err() != nil {
+			return false // the journal or the Raft log has the rest
+		}
+		if err := f.step(); err != nil {
+			s.fail(err)
+			return false
+		}
+	}
+	s.flushes.Add(1)
+	s.flushNanos.Add(int64(time.Since(began)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.frozen, s.flushing, s.progress = slices.Clone(s.frozen[len(gens):]), 0, 0
+	s.signal()
+	return true
+}
+
+// bbolt holds every page that a transaction changes in memory, and the Raft log
+// waits for the disk while they are synced. So transactions are small, with a
+// pause after each, unless the flush must catch up or somebody waits for it.
+const (
+	calmBlocks   = 256
+	urgentBlocks = 4096
+	// keysPerBlock converts these limits to one on changed keys.
+	keysPerBlock = 32
+	// freePerBlock scales a transaction with the free list, which each one rewrites.
+	freePerBlock = 32
+	flushRestMax = 20 * time.Millisecond
+)
+
+// flush merges generations into the blocks, one transaction at a time.
+type flush struct {
+	s     *Store
+	next  *changes
+	total int
+	// head is nil once it is in the file.
+	head []byte
+	done bool
+
+	keys    packer
+	changed []keyed
+}
+
+func newFlush(s *Store, gens []*generation) *flush {
+	next := changesFrom(gens, terms.Key{})
+	return &flush{s: s, next: next, total: max(next.remaining(), 1), head: gens[len(gens)-1].head}
+}
+
+// step commits the next transaction.
+func (f *flush) step() error {
+	s, began := f.s, time.Now()
+	s.mu.RLock()
+	calm := s.awaited == 0 && s.backlog() < 0.5
+	s.mu.RUnlock()
+	blocks := urgentBlocks
+	if calm {
+		blocks = min(blocks, max(calmBlocks, s.db.Stats().FreePageN/freePerBlock))
+	}
+	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
+		return err
+	}
+	// Taking both locks lets a reader that is in begin finish before the next commit.
+	s.last.forget(false)
+	s.mu.Lock()
+	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
+	s.signal()
+	s.mu.Unlock()
+	if calm && !f.done {
+		notify.Pause(s.open, min(2*time.Since(began), flushRestMax))
+	}
+	return nil
+}
+
+// write is one transaction. The first makes the whole flush durable by
+// journaling what it does not merge, and the last empties the journal.
+func (f *flush) write(tx *files.Tx, blocks int) error {
+	if err := f.merge(tx, blocks); err != nil {
+		return err
+	}
+	head := f.head
+	f.head, f.done = nil, f.next.remaining() == 0
+	switch {
+	case head != nil:
+		return putHead(tx.Tx, head, &changes{slices.Clone(f.next.lists)})
+	case f.done:
+		return writeJournal(tx.Tx, f.next)
+	}
+	return nil
+}
+
+// merge rewrites at most the given number of blocks.
+func (f *flush) merge(tx *files.Tx, blocks int) error {
+	// Blocks are read as of the last commit, because a bbolt cursor cannot step
+	// back over a page that its own transaction has emptied.
+	before, err := f.s.begin()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = before.Rollback() }()
+	r, w := files.ReadChain(before), files.ChangeChain(tx)
+	// A block that reaches the key limit ends the transaction, so none is read twice.
+	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
+		first, more := f.next.peek()
+		if !more {
+			break
+		}
+		if err := f.mergeBlock(r, w, blockOf(first.key), keys); err != nil {
+			return f.s.corrupt(first.key, err)
+		}
+	}
+	return w.Settle()
+}
+
+// mergeBlock applies up to limit changes to the block that covers a group.
+func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, limit int) error {
+	if err := r.SeekFloor(id.key()); err != nil {
+		return err
+	}
+	old := openBlock(&r.At, id.space)
+	if old.more() {
+		id = old.group
+	}
+	if err := r.Next(); err != nil {
+		return err
+	}
+	following := openBlock(&r.At, id.space)
+	for f.changed = f.changed[:0]; len(f.changed) < limit; {
+		c, more := f.next.peek()
+		if !more || c.key.Space != id.space || following.more() && blockOf(c.key).no >= following.group.no {
+			break
+		}
+		f.changed = append(f.changed, c)
+		f.next.pop(c.key)
+	}
+	if err := f.keys.merge(old, f.changed); err != nil {
+		return err
+	}
+	return f.keys.pack(id, func(id blockID, block []byte) error { return putBlock(w, id, block) })
+}
+
+// update runs one synced write transaction. dbMu is held for reading.
+func (s *Store) update(write func(*files.Tx) error) error {
+	return files.BoltError(s.path, "flush", files.Guard(s.path, "flush", func() error {
 		err := s.db.Update(func(tx *bbolt.Tx) error {
 			free := s.free.Load()
 			if tx.ID() != free.Tx+1 {
@@ -49,7 +194,7 @@ func (s *Store) flush() bool {
 			if tx.Size() > s.mapped/2 { // no flush adds as much again
 				s.last.forget(true)
 			}
-			return s.write(files.NewTx(tx, free), gens)
+			return write(files.NewTx(tx, free))
 		})
 		var free *files.FreePages
 		if err == nil {
@@ -60,93 +205,4 @@ func (s *Store) flush() bool {
 		}
 		return err
 	}))
-	if err != nil {
-		s.fail(err)
-		return false
-	}
-	took := time.Since(began)
-	s.flushes.Add(1)
-	s.flushNanos.Add(int64(took))
-	s.last.forget(false)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if took >= flushLong {
-		s.restUntil = began.Add(2 * took)
-	}
-	s.frozen = slices.Clone(s.frozen[len(gens):])
-	s.signal()
-	return true
-}
-
-// A flush works for a slice of flushSlice keys and then rests as long as that took,
-// so that a reply never waits for a core longer than for one slice. It does not
-// rest when it must catch up, when somebody waits for it, or when the store closes.
-// The pages are changed in memory meanwhile, and only the commit at the end writes
-// them: resting splits no transaction, and the file is never between two entries.
-const (
-	flushSlice   = 256
-	flushRestMax = 5 * time.Millisecond
-)
-
-// A flush of scattered keys writes a page of the file for each, and the fewer
-// pages, the more keys it has of each: so after one that took flushLong, the next
-// begins only after as long a rest, with what has come in meanwhile, or with
-// 1/growPart of HardKeys. With 1/hurryPart of them dirty, flushes do not rest.
-const (
-	flushLong = 100 * time.Millisecond
-	growPart  = 4
-	hurryPart = 2
-)
-
-// pacer rests between the slices of a flush.
-type pacer struct {
-	s     *Store
-	keys  int
-	began time.Time
-}
-
-func (p *pacer) wrote(keys int) {
-	if p.keys += keys; p.keys < flushSlice {
-		return
-	}
-	took := min(time.Since(p.began), flushRestMax)
-	p.s.mu.RLock()
-	calm := p.s.awaited == 0 && p.s.dirtyLocked() < p.s.opts.HardKeys/hurryPart
-	p.s.mu.RUnlock()
-	if calm {
-		notify.Pause(p.s.open, took)
-	}
-	p.keys, p.began = 0, time.Now()
-}
-
-// write brings the changes of generations into the file, in the order of their keys.
-func (s *Store) write(tx *files.Tx, gens []*generation) error {
-	p := &pacer{s: s, began: time.Now()}
-	w := files.ChangeChain(tx)
-	next := changesFrom(gens, terms.Key{})
-	var block []byte
-	for {
-		c, more := next.peek()
-		if !more {
-			break
-		}
-		id := blockOf(c.key)
-		key := id.key()
-		old, _, err := w.Find(key)
-		n := 0
-		if err == nil {
-			block, n, err = id.rewrite(block[:0], old, next)
-		}
-		if err == nil {
-			err = w.Put(key, block)
-		}
-		if err != nil {
-			return s.corrupt(c.key, err)
-		}
-		p.wrote(n)
-	}
-	if err := w.Settle(); err != nil {
-		return err
-	}
-	return tx.Bucket(files.BucketMeta).Put(files.KeyState, files.Seal(files.KeyState, gens[len(gens)-1].head))
 }

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"slices"
 	"sync"
 
@@ -59,13 +60,16 @@ type cursor struct {
 	changes *changes
 	blocks  *files.Chain
 	// records are what is left of the file's last block that was read.
-	records []KeyRecord
+	records, buffer []KeyRecord
 }
 
 // from goes to the first record at or after a key.
 func (m *moment) from(first terms.Key) (*cursor, error) {
 	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
-	err := c.blocks.Seek(blockOf(first).key())
+	err := c.blocks.SeekFloor(blockOf(first).key())
+	if err == nil && bytes.Equal(c.blocks.At.Key, files.ChainStart) {
+		err = c.blocks.Next()
+	}
 	if err == nil {
 		err = c.fill()
 	}
@@ -84,9 +88,10 @@ func (c *cursor) fill() (err error) {
 	if len(c.records) > 0 || at.Key == nil {
 		return nil
 	}
-	if c.records, err = readBlockID(at.Key).records(at.Value); err != nil {
+	if c.buffer, err = readBlockID(at.Key).records(c.buffer[:0], at.Value); err != nil {
 		return err
 	}
+	c.records = c.buffer
 	return c.blocks.Next()
 }
 

@@ -1,9 +1,9 @@
 package disk
 
 import (
+	"cmp"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -18,14 +18,15 @@ type overlay struct {
 	active *generation
 	// flushAt is the number of changed keys with which a flush starts.
 	flushAt int
-	// restUntil is when the flushes may go on, unless much is dirty.
-	restUntil time.Time
+	// flushing is how many of the frozen generations are being flushed, and progress how far, from 0 to 1.
+	flushing int
+	progress float64
 	// frozen, oldest first, waits for the flusher. The flusher alone removes from it.
 	frozen []*generation
 	// awaited is how many wait for a flush.
 	awaited int
 	err     error
-	// moved is closed and replaced whenever frozen shrinks or err is set.
+	// moved is closed and replaced whenever a flush progresses or err is set.
 	moved chan struct{}
 
 	// wake has room for one: a generation was frozen.
@@ -94,6 +95,26 @@ func (o *overlay) dirtyLocked() int {
 		n += len(g.records)
 	}
 	return n
+}
+
+// weight measures memory in keys. A changed list of gaps counts as another key.
+func weight(gens ...*generation) (n int) {
+	for _, g := range gens {
+		n += len(g.records) + len(g.gaps)
+	}
+	return n
+}
+
+// backlog is how much of their allowance the changes behind the running flush
+// use; at 1, applying waits. The allowance grows to half of HardKeys as the flush
+// progresses, so that a slow disk causes many short waits, not one long one. o.mu is held.
+func (o *overlay) backlog() float64 {
+	complete := len(o.complete())
+	if complete == 0 {
+		return 0
+	}
+	waiting := weight(o.frozen[cmp.Or(o.flushing, complete):]...) + weight(o.active)
+	return float64(waiting) / (float64(o.opts.HardKeys) / 2 * (1 + 3*o.progress) / 4)
 }
 
 // freeze ends the active generation. One with a head goes to the flusher. o.mu is held.
@@ -245,6 +266,14 @@ func changesFrom(gens []*generation, first terms.Key) *changes {
 		c.lists = append(c.lists, list[at:])
 	}
 	return c
+}
+
+// remaining counts a key once for each generation that changes it.
+func (c *changes) remaining() (n int) {
+	for _, l := range c.lists {
+		n += len(l)
+	}
+	return n
 }
 
 // peek is what has happened to the first key that is left; false: none is.

@@ -18,8 +18,8 @@ import (
 
 const (
 	restoreSuffix = ".restore"
-	// restoreBatch is how many blocks a restore writes in one transaction.
-	restoreBatch = 4 << 10
+	// restoreBatch is about how many keys a restore writes in one transaction.
+	restoreBatch = 32 << 10
 )
 
 // Restore replaces the state by the snapshot: Stage, and then the swap.
@@ -97,7 +97,6 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 	if err = initState(db); err == nil {
 		sum, err = snapshots.Read(r, b)
 	}
-	b.abort()
 	if err == nil {
 		err = db.Sync()
 	}
@@ -117,13 +116,7 @@ type builder struct {
 	db    *bbolt.DB
 	check func(uint64, *state.Meta) error
 	head  []byte
-	tx    *bbolt.Tx
-	w     *files.ChainWriter
-	// n is how many blocks the transaction has.
-	n int
-	// id is the block that is being read, and block what it has so far.
-	id    blockID
-	block []byte
+	keys  packer
 }
 
 func (b *builder) Head(applied uint64, meta *state.Meta) error {
@@ -133,70 +126,38 @@ func (b *builder) Head(applied uint64, meta *state.Meta) error {
 		}
 	}
 	b.head = files.EncodeHead(applied, meta)
-	return b.begin()
-}
-
-func (b *builder) begin() error {
-	tx, err := b.db.Begin(true)
-	if err != nil {
-		return files.BoltError(b.path, "restore", err)
-	}
-	b.tx, b.n, b.w = tx, 0, files.ChangeChain(files.NewTx(tx, nil))
 	return nil
-}
-
-func (b *builder) commit() error {
-	if err := b.w.Settle(); err != nil {
-		return err
-	}
-	tx := b.tx
-	b.tx = nil
-	return files.BoltError(b.path, "restore", tx.Commit())
-}
-
-func (b *builder) abort() {
-	if b.tx != nil {
-		_ = b.tx.Rollback()
-	}
 }
 
 func (b *builder) Record(k terms.Key, r state.Record, gaps []state.Gap) error {
-	if id := blockOf(k); id != b.id {
-		if err := b.endBlock(); err != nil {
-			return err
+	if n := len(b.keys.items); n > 0 {
+		if last := blockOf(b.keys.items[n-1].key); last.space != k.Space || n >= restoreBatch && last != blockOf(k) {
+			if err := b.commit(); err != nil {
+				return err
+			}
 		}
-		b.id = id
 	}
-	b.block = appendItem(b.block, &KeyRecord{Key: k, Record: r, Gaps: gaps})
+	b.keys.add(&KeyRecord{Key: k, Record: r, Gaps: gaps})
 	return nil
 }
 
-// endBlock writes the block that was being read.
-func (b *builder) endBlock() error {
-	if len(b.block) == 0 {
+// commit writes the collected keys.
+func (b *builder) commit() error {
+	if len(b.keys.items) == 0 {
 		return nil
 	}
-	key := b.id.key()
-	_, _, err := b.w.Find(key)
-	if err == nil {
-		err = b.w.Put(key, b.block)
-	}
-	b.block = b.block[:0]
-	if b.n++; err != nil || b.n < restoreBatch {
-		return err
-	}
-	if err := b.commit(); err != nil {
-		return err
-	}
-	return b.begin()
+	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
+		w := files.ChangeChain(files.NewTx(tx, nil))
+		if err := b.keys.pack(blockOf(b.keys.items[0].key), func(id blockID, block []byte) error { return putBlock(w, id, block) }); err != nil {
+			return err
+		}
+		return w.Settle()
+	}))
 }
 
 func (b *builder) Finish() error {
-	if err := b.endBlock(); err != nil {
+	if err := b.commit(); err != nil {
 		return err
 	}
-	if err := b.tx.Bucket(files.BucketMeta).Put(files.KeyState, files.Seal(files.KeyState, b.head)); err != nil {
-		return err
-	}
-	return b.commit()
+	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error { return putMeta(tx, files.KeyState, b.head) }))
 }

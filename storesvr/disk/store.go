@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
@@ -14,6 +15,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/seqsvr/seqsvr/internal/budget"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -34,13 +37,8 @@ type Options struct {
 	Failed func(error)
 }
 
-const (
-	// defaultFlushKeys keeps a flush short, as replies wait beside it for the same
-	// cores and the same disk. What comes in while one is under way is the next
-	// one, so where keys are scattered and flushes slow, they grow by themselves.
-	defaultFlushKeys = 16 << 10
-	defaultHardKeys  = 1 << 20
-)
+// defaultHardKeys suits the default memory budget.
+var defaultHardKeys = budget.DirtyKeys(budget.DefaultMB)
 
 // Store is state.Keys over state.db. Put, PutGaps, Delete, Commit, Snapshot and
 // Restore are for the one goroutine that applies; Get, Gaps and Cut for anyone. When the
@@ -111,23 +109,34 @@ func initState(db *bbolt.DB) error {
 		if err != nil {
 			return err
 		}
-		if err := m.Put(files.KeyState, files.Seal(files.KeyState, nil)); err != nil {
-			return err
-		}
-		return m.Put(files.KeyFormat, files.Seal(files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)))
+		return putHead(tx, nil, &changes{})
 	})
+}
+
+func putMeta(tx *bbolt.Tx, key, value []byte) error {
+	return tx.Bucket(files.BucketMeta).Put(key, files.Seal(key, slices.Clip(value)))
+}
+
+// putHead writes the applied index and the meta state, and journals the changes
+// up to that index that are not in the blocks.
+func putHead(tx *bbolt.Tx, head []byte, unmerged *changes) error {
+	return errors.Join(
+		putMeta(tx, files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)),
+		putMeta(tx, files.KeyState, head),
+		writeJournal(tx, unmerged))
 }
 
 // Open opens dir's state.db, which must exist.
 func Open(dir string, o Options) (*Store, error) {
-	if o.FlushKeys <= 0 {
-		o.FlushKeys = defaultFlushKeys
-	}
 	if o.Spread == nil {
 		o.Spread = rand.Float64
 	}
 	if o.HardKeys <= 0 {
 		o.HardKeys = max(defaultHardKeys, 2*o.FlushKeys)
+	}
+	if o.FlushKeys <= 0 {
+		// Names are scattered, so a small flush rewrites almost as many pages as a large one.
+		o.FlushKeys = max(o.HardKeys/4, 1)
 	}
 	path := filepath.Join(dir, files.StateFile)
 	if err := checkStateFile(path); err != nil {
@@ -144,6 +153,17 @@ func Open(dir string, o Options) (*Store, error) {
 		readers: &sync.WaitGroup{},
 		mapped:  files.BoltMmapBytes,
 	}
+	err = files.Guard(path, "read", func() error {
+		return db.View(func(tx *bbolt.Tx) (err error) {
+			s.frozen, err = readJournal(path, files.NewTx(tx, free))
+			return err
+		})
+	})
+	if err != nil {
+		_ = db.Close()
+		return nil, files.BoltError(path, "read", err)
+	}
+	notify.Ring(s.wake) // resume an interrupted flush
 	s.open, s.close = context.WithCancel(context.Background())
 	s.free.Store(free)
 	s.wg.Go(s.flusher)
@@ -180,6 +200,7 @@ func checkStateFile(path string) error {
 			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
 				err = before.Follows(key)
 			}
+		case string(bucketJournal): // readJournal verifies it
 		default:
 			err = files.ErrChain
 		}
@@ -191,7 +212,7 @@ func checkStateFile(path string) error {
 	switch {
 	case err != nil:
 		return err
-	case format >= 0 && format != files.StateFormat:
+	case format >= 0 && format != files.StateFormat && format != formatWithoutJournal:
 		return files.WrongFormat(path, format, files.StateFormat)
 	case bad != nil:
 		return bad
@@ -242,10 +263,11 @@ type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// block is empty if the file has none. What is before from is lower than key, the last one asked for.
-	block []byte
-	key   terms.Key
-	from  int
+	// block is a copy of the one that covers id, empty if there is none. start is
+	// at its beginning, and at has skipped what is below key, the last one asked for.
+	block     []byte
+	start, at blockReader
+	key       terms.Key
 	// tx stays open from one lookup to the next, as opening one costs as much as a lookup. records are its.
 	tx      *files.Tx
 	records *files.Chain
@@ -319,16 +341,19 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 			if l.records == nil {
 				l.records = files.ReadChain(tx)
 			}
-			block, _, err := l.records.Find(id.key())
-			l.known, l.id, l.block, l.from = err == nil, id, append(l.block[:0], block...), 0
+			err := l.records.SeekFloor(id.key())
+			l.known, l.id, l.start = err == nil, id, openBlock(&l.records.At, k.Space)
+			l.block = append(l.block[:0], l.start.rest...)
+			l.start.rest = l.block
 			return s.corrupt(k, err)
 		})
 		s.must(err)
+		l.at = l.start
 	} else if k.Compare(l.key) < 0 {
-		l.from = 0
+		l.at = l.start
 	}
-	kept, at, _, err := find(l.block[l.from:], k)
-	l.key, l.from = k, l.from+at
+	l.key = k
+	kept, err := l.at.find(k)
 	if kept != nil {
 		kr.Record, kr.Gaps, err = codec.DecodeRecord(kept)
 	}
@@ -368,18 +393,15 @@ func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mustLocked()
-	if len(s.complete()) == 0 {
-		dirty := s.dirtyLocked()
-		if dirty >= s.flushAt && (dirty >= s.opts.HardKeys/growPart || !time.Now().Before(s.restUntil)) || len(s.frozen) >= frozenMax {
-			s.freeze(files.EncodeHead(index, meta))
-		}
-	}
-	for s.dirtyLocked() >= s.opts.HardKeys && len(s.complete()) > 0 {
+	for s.backlog() >= 1 {
 		moved := s.moved
 		s.mu.Unlock()
 		<-moved
 		s.mu.Lock()
 		s.mustLocked()
+	}
+	if len(s.complete()) == 0 && (weight(s.frozen...)+weight(s.active) >= s.flushAt || len(s.frozen) >= frozenMax) {
+		s.freeze(files.EncodeHead(index, meta))
 	}
 }
 

@@ -100,6 +100,9 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 	}
 	h := sha256.New()
 	m := moment{path: path, tx: tx}
+	if m.gens, err = readJournal(path, tx); err != nil {
+		return err
+	}
 	records, err := m.from(terms.Key{})
 	for err == nil {
 		var kr KeyRecord

@@ -8,10 +8,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -25,7 +27,8 @@ func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Li
 			Directory: c.Directory, FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys,
 			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
 			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
-			Certs: own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
+			StateFile: disk.Options{HardKeys: budget.DirtyKeys(c.StoreMemoryMB)},
+			Certs:     own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		},
 		Dir: c.Data, RaftListen: c.RaftListen, RPC: rpc, HTTP: http,
 		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,

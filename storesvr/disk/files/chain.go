@@ -135,6 +135,16 @@ func (c *Chain) Seek(key []byte) error {
 	return c.take(found, sealed)
 }
 
+// SeekFloor goes to the last entry at or before a key. That may be ChainStart.
+func (c *Chain) SeekFloor(key []byte) (err error) {
+	found, sealed := c.cursor.Seek(key)
+	if bytes.Equal(found, key) {
+		return c.take(found, sealed)
+	}
+	c.At, err = c.cursor.before(key, found)
+	return err
+}
+
 // Next goes to the entry after the present one.
 func (c *Chain) Next() error {
 	last := c.At

@@ -20,7 +20,7 @@ const (
 )
 
 // StateFormat is of state.db.
-const StateFormat = 4
+const StateFormat = 5
 
 // Buckets of state.db, and the keys of the meta bucket.
 var (

@@ -1,0 +1,22 @@
+// Package budget turns a StoreSvr's memory budget into a limit on unflushed keys.
+package budget
+
+import "cmp"
+
+const (
+	// DefaultMB is the default budget for anonymous memory.
+	DefaultMB = 400
+	// MinMB is the smallest budget that leaves room for useful flushes.
+	MinMB = 200
+	// MaxMB bounds the size of one flush, and the log that a restart replays.
+	MaxMB = 16 << 10
+
+	// fixedMB covers the runtime, Raft's buffers and one bbolt transaction.
+	fixedMB = 160
+	// keyBytes covers an unflushed key's map slot, sorted copy and journal
+	// entry, doubled for the garbage collector's headroom.
+	keyBytes = 560
+)
+
+// DirtyKeys is how many changed keys may wait for a flush. A budget of 0 is the default.
+func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }

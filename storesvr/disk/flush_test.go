@@ -1,0 +1,170 @@
+package disk
+
+import (
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func nameKey(n uint64) terms.Key { return terms.Key{Space: 2, Hi: n * 0x9e3779b97f4a7c15, Lo: n + 1} }
+
+func everyKey(terms.Key) bool { return true }
+
+// scatter adds and changes names and uids, and deletes a run of keys long enough to empty pages.
+func scatter(rng *rand.Rand, s *Store, want *state.MapKeys) {
+	old := recordsOf(want, everyKey)
+	from := rng.IntN(len(old)/2 + 1)
+	for range 600 {
+		k, n := nameKey(rng.Uint64N(3000)), terms.Seq(10+rng.IntN(1000))
+		if rng.IntN(3) == 0 {
+			k = uid(rng.Uint64N(3000))
+		}
+		_, known := want.Get(k)
+		for _, keys := range []state.Keys{s, want} {
+			if !known || n%10 != 0 {
+				keys.Put(k, state.Record{Floor: 1000 + n, Bound: 1000 + n})
+			}
+			if n%5 == 0 {
+				keys.PutGaps(k, []state.Gap{{From: 1, To: n, Cause: state.CauseAdvance}})
+			}
+		}
+	}
+	for _, kr := range old[from:][:len(old)/2] {
+		s.Delete(kr.Key)
+		want.Delete(kr.Key)
+	}
+}
+
+func checkContents(t *testing.T, s *Store, want *state.MapKeys) {
+	t.Helper()
+	if got, want := readAll(s, Filter{}, 500), recordsOf(want, everyKey); !reflect.DeepEqual(got, want) {
+		t.Fatalf("the scan differs: %d records, want %d", len(got), len(want))
+	}
+	for n := range uint64(3000) {
+		for _, k := range []terms.Key{nameKey(n), uid(n)} {
+			got, known := s.Get(k)
+			if r, exists := want.Get(k); got != r || known != exists {
+				t.Fatalf("key %v: %+v, %v; want %+v, %v", k, got, known, r, exists)
+			}
+		}
+	}
+}
+
+// manualFlush returns a flush of all changes that the background flusher does not see.
+func manualFlush(s *Store, index uint64) *flush {
+	g := newGeneration()
+	g.records, g.gaps, g.head = s.active.records, s.active.gaps, files.EncodeHead(index, testMeta())
+	return newFlush(s, []*generation{g})
+}
+
+// crashAfterStep commits one small transaction, and returns a copy of the directory.
+func crashAfterStep(t *testing.T, f *flush) string {
+	t.Helper()
+	noError(t, f.s.update(func(tx *files.Tx) error { return f.write(tx, 6) }))
+	f.s.last.forget(false)
+	dir := t.TempDir()
+	noError(t, os.CopyFS(dir, os.DirFS(filepath.Dir(f.s.path))))
+	return dir
+}
+
+func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
+	rng, want, dir := rand.New(rand.NewPCG(1, 2)), state.NewMapKeys(), t.TempDir()
+	for index := uint64(1); index <= 4; index++ {
+		s := openTest(t, dir, Options{})
+		scatter(rng, s, want)
+		steps := 0
+		for f := manualFlush(s, index); !f.done; steps++ {
+			restarted := openTest(t, crashAfterStep(t, f), Options{})
+			checkContents(t, s, want)
+			if applied, _, err := restarted.Load(); err != nil || applied != index {
+				t.Fatalf("applied index %d, %v; want %d", applied, err, index)
+			}
+			checkContents(t, restarted, want)
+			noError(t, restarted.Flush(t.Context(), index, testMeta()))
+			checkContents(t, restarted, want)
+			mustClose(t, restarted)
+		}
+		if steps < 3 {
+			t.Fatalf("the flush took only %d transactions", steps)
+		}
+		mustClose(t, s)
+	}
+}
+
+func TestVerifyIncludesJournal(t *testing.T) {
+	dir := lived(t)
+	before, err := VerifyState(dir)
+	noError(t, err)
+	s := openTest(t, dir, Options{})
+	applied, meta, err := s.Load()
+	noError(t, err)
+	for n := range uint64(1000) {
+		s.Put(nameKey(n), state.Record{Floor: 5, Bound: 5})
+	}
+	f := manualFlush(s, applied)
+	f.head = files.EncodeHead(applied, meta)
+	if after, err := VerifyState(crashAfterStep(t, f)); err != nil || f.done || after.Keys != before.Keys+1000 {
+		t.Fatalf("%d keys, %v, flush done: %v; want %d", after.Keys, err, f.done, before.Keys+1000)
+	}
+}
+
+func TestDamagedJournalIsRefused(t *testing.T) {
+	second := []byte{0, 0, 0, 2}
+	for name, damage := range map[string]func(*bbolt.Tx) error{
+		"lost bucket": func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketJournal) },
+		"lost bucket and checksum": func(tx *bbolt.Tx) error {
+			return errors.Join(tx.DeleteBucket(bucketJournal), tx.Bucket(files.BucketMeta).Delete(keyJournal))
+		},
+		"lost chunk":  func(tx *bbolt.Tx) error { return tx.Bucket(bucketJournal).Delete(second) },
+		"short chunk": func(tx *bbolt.Tx) error { return tx.Bucket(bucketJournal).Put(second, []byte{1}) },
+		"flipped bit": func(tx *bbolt.Tx) error {
+			chunk := append([]byte(nil), tx.Bucket(bucketJournal).Get(second)...)
+			chunk[5] ^= 1
+			return tx.Bucket(bucketJournal).Put(second, chunk)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := openTest(t, t.TempDir(), Options{})
+			scatter(rand.New(rand.NewPCG(3, 4)), s, state.NewMapKeys())
+			dir := crashAfterStep(t, manualFlush(s, 1))
+			db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
+			noError(t, err)
+			noError(t, errors.Join(db.Update(damage), db.Close()))
+			if _, err := Open(dir, Options{}); !errors.As(err, new(*files.CorruptError)) {
+				t.Fatalf("Open: %v", err)
+			}
+		})
+	}
+}
+
+func TestBulkLoadOfNamesStaysSmall(t *testing.T) {
+	const keys, batch, limit = 100_000, 500, 20_000
+	s := openTest(t, t.TempDir(), Options{HardKeys: limit, Spread: func() float64 { return 0.99 }})
+	for n := uint64(1); n <= keys; n++ {
+		if s.Put(nameKey(n), rec(57)); n%batch == 0 {
+			s.Commit(n, testMeta())
+			if dirty := s.Dirty(); dirty > limit+2*batch {
+				t.Fatalf("%d dirty keys, the limit is %d", dirty, limit)
+			}
+		}
+	}
+	noError(t, s.Flush(t.Context(), keys, testMeta()))
+	noError(t, s.db.View(func(tx *bbolt.Tx) error {
+		if perKey := tx.Bucket(files.BucketRecords).Stats().LeafAlloc / keys; perKey > 40 {
+			t.Errorf("%d bytes of pages per name, want at most 40", perKey)
+		}
+		if tx.Bucket(bucketJournal) != nil {
+			t.Error("the journal outlived its flush")
+		}
+		return nil
+	}))
+}
