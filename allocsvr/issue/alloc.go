@@ -297,6 +297,12 @@ func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo
 		return false
 	}
 	defer s.leave(keys)
+	if most <= 0 {
+		for _, p := range look(expired, todo) {
+			fail(p.at, cmp.Or(p.wait.Late, errReserving))
+		}
+		return true
+	}
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	handOver := time.Now().Add(min(handOverWait, most/2))

@@ -140,3 +140,13 @@ var (
 
 // ErrWouldWait is for a key that only a call which may wait can answer. Nothing was issued for it.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key needs a call that may wait"}
+
+// errReserving answers a cold key whose caller does not wait. The SDK asks again at once.
+var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry"}
+
+// expired is the context of such a caller.
+var expired = func() context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), 0)
+	cancel()
+	return ctx
+}()

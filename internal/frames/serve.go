@@ -445,8 +445,20 @@ func (k *hotCall) detach() context.Context {
 		k.cancel()
 		c.waiting <- struct{}{}
 	}
-	c.wg.Go(c.read)
+	c.wg.Go(func() {
+		growStack(0)
+		c.read()
+	})
 	return k.waits
+}
+
+// growStack grows a new goroutine's stack once, while it is cheap to copy,
+// instead of several times in the middle of a request.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [6 << 10]byte
+	return frame[i]
 }
 
 // finish puts the reply on its way.
