@@ -95,7 +95,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	cold := b.toAwait(r, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
 	switch {
 	case len(cold) == 0:
-	case r.Timeout < hurried && len(cold) < len(asks):
+	case r.Timeout < hurried && (len(cold) < len(asks) || !r.Forwards()): // the SDK sends nothing else until this is answered
 		sv.issuer.AllocCold(context.Background(), asks, cold, 0)
 	default:
 		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r))

@@ -29,7 +29,8 @@
 //     the submitter's to answer; only hand-backs are always taken, since the
 //     number of keys held already bounds them.
 //
-// A cold caller's item goes as soon as no batch is in flight. Prefetches are
+// A cold caller's item goes as soon as no batch is in flight; under load it lingers
+// briefly for other callers. Prefetches are
 // collected for up to QueueConfig.PrefetchDelay or PrefetchKeys first, or until one of
 // them is in a Hurry: nobody waits for them yet, and 1000 keys in one Raft entry cost
 // little more than one. Sent as they come, 2000 a second took two thirds of the rate of

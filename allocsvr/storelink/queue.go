@@ -107,6 +107,11 @@ type Queue struct {
 	closed bool
 	flying int
 	stats  Stats
+	// After a batch with many callers, the next waits until lingerUntil for lingerFor of them.
+	lingerFor   int
+	lingerUntil time.Time
+	// callers is how many items of the batch in flight are urgent.
+	callers int
 
 	wake   chan struct{} // holds one token: something was submitted
 	cancel context.CancelFunc
@@ -153,7 +158,7 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 	q.lane[l] = append(q.lane[l], items...)
 	// The goroutine sleeps on a timer once it knows of a prefetch, so a later
 	// one needs to wake it only when it completes a batch.
-	wake := l != Prefetch || first || len(q.lane[l]) >= q.cfg.PrefetchKeys
+	wake := first || l == HandBack || l == Urgent && len(q.lane[l]) >= q.lingerFor || len(q.lane[l]) >= q.cfg.PrefetchKeys
 	q.mu.Unlock()
 	if wake {
 		notify.Ring(q.wake)
@@ -219,10 +224,30 @@ func (q *Queue) run(ctx context.Context) {
 	}
 }
 
+const (
+	// lingerCallers is the load from which batches linger, for half a commit or lingerMax.
+	lingerCallers = 16
+	lingerMax     = 2 * time.Millisecond
+)
+
+// lingerLocked lets most callers of the finished batch join the next one. Otherwise
+// busy callers settle into two groups, and each waits for the other's commit too.
+func (q *Queue) lingerLocked() {
+	q.lingerFor = 0
+	if callers := q.callers + len(q.lane[Urgent]); callers >= lingerCallers {
+		q.lingerFor = min(callers*3/4, q.cfg.PrefetchKeys, q.cfg.BatchOps)
+		q.lingerUntil = time.Now().Add(min(q.stats.Took/2, lingerMax))
+	}
+}
+
 // ready says whether there is work for a batch now, and else after how long (0: when woken).
 func (q *Queue) ready() (wait time.Duration, work bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if n := len(q.lane[Urgent]); n > 0 && n < q.lingerFor {
+		wait = time.Until(q.lingerUntil)
+		return wait, wait <= 0
+	}
 	n := len(q.lane[Prefetch])
 	if len(q.lane[Urgent]) > 0 || len(q.lane[HandBack]) > 0 || n >= q.cfg.PrefetchKeys {
 		return 0, true
@@ -262,6 +287,7 @@ func (q *Queue) round(ctx context.Context) {
 		}
 		if err == nil {
 			q.mu.Lock()
+			q.lingerLocked()
 			q.stats.Batches++
 			q.stats.Ops += uint64(len(ops))
 			if took := time.Since(begun); q.stats.Took == 0 {
@@ -318,6 +344,9 @@ func (q *Queue) take(n int) []Item {
 		more := min(left, len(q.lane[l])-share[l])
 		left -= more
 		k := share[l] + more
+		if Lane(l) == Urgent {
+			q.callers = k
+		}
 		items = append(items, q.lane[l][:k]...)
 		q.lane[l] = q.lane[l][k:]
 		if len(q.lane[l]) == 0 {

@@ -40,7 +40,7 @@ func bareRaft(b *testing.B) *raft.Raft {
 		c.LocalID, c.LogOutput, c.BatchApplyCh, c.SnapshotInterval = raft.ServerID(fmt.Sprint(i)), io.Discard, true, time.Hour
 		node, err := raft.NewRaft(c, idleFSM{}, log, db, raft.NewDiscardSnapshotStore(), tr)
 		check(err)
-		b.Cleanup(func() { check(node.Shutdown().Error()); check(db.Close()) })
+		b.Cleanup(func() { check(node.Shutdown().Error()); tr.CloseStreams(); check(db.Close()) })
 		nodes, members.Servers = append(nodes, node), append(members.Servers, raft.Server{ID: c.LocalID, Address: tr.LocalAddr()})
 	}
 	check(nodes[0].BootstrapCluster(members).Error())

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -112,6 +113,10 @@ const readyPoll = 5 * time.Millisecond
 // fifth of the time to the first number went to collecting what is not garbage.
 const startGCPercent = 800
 
+// ballastBytes is allocated but never touched, so that a server with a small heap does not
+// collect garbage many times a second. It is omitted if the collector is configured.
+const ballastBytes = 32 << 20
+
 // fullPause is between two tries to start again when the disk was full.
 const fullPause = 5 * time.Second
 
@@ -120,6 +125,9 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	defer release()
 	// It is no wish to stop: a terminal has closed, or somebody hopes for a new configuration.
 	signal.Ignore(syscall.SIGHUP)
+	if os.Getenv("GOGC")+os.Getenv("GOMEMLIMIT") == "" {
+		defer runtime.KeepAlive(make([]byte, ballastBytes))
+	}
 	calm := debug.SetGCPercent(startGCPercent)
 	r, err := startWhenThereIsRoom(first, log, nil, start)
 	if err != nil {
