@@ -78,9 +78,12 @@ func TestAColdKeyHoldsUpNoWarmOneInAHurry(t *testing.T) {
 		if rep = ask(2, 2); rep.First[0] != 1 || time.Since(begun) != 0 {
 			t.Errorf("got %v after %v, want 1 at once: its raise was begun", rep, time.Since(begun))
 		}
-		// Nobody is held up by a request of cold keys alone.
-		if rep = ask(2, 3); len(rep.Failures) != 1 || time.Since(begun) == 0 {
-			t.Errorf("got %v after %v, want busy after a wait", rep, time.Since(begun))
+		// A request of cold keys alone would hold up the client's next one.
+		if rep = ask(2, 3); len(rep.Failures) != 1 || time.Since(begun) != 0 {
+			t.Errorf("got %v after %v, want busy at once", rep, time.Since(begun))
+		}
+		if rep = ask(400, 3); rep.First[0] != 1 {
+			t.Errorf("got %v, want 1 for a caller that waits", rep)
 		}
 	})
 }
