@@ -43,7 +43,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 				zap.String("path", arenaPath), zap.Int64("limit_bytes", r.ArenaLimitBytes))
 		}
 		if r.ArenaDeleted && !before.GetArenaDeleted() {
-			s.log.Warn("the arena file was deleted, so a crash would leave gaps: run seqctl restart", zap.String("path", arenaPath))
+			s.log.Warn("the arena file was deleted, so a crash would leave gaps: restart this node as seqctl status advises", zap.String("path", arenaPath))
 		}
 	}
 }

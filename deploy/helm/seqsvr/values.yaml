@@ -26,7 +26,7 @@ persistence:
   backups: {size: 10Gi, storageClass: ""}
 
 # Memory for active counters and request IDs. It counts against the memory limit,
-# which must be at least 256 MiB higher; a store with millions of keys needs gigabytes.
+# which must be at least 256 MiB higher; add store_memory_mb (400) for a store with millions of keys.
 arenaMB: 1024
 # No CPU limit: throttling delays lease renewals.
 resources:
