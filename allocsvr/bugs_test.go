@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // issued counts what was issued more than once.
@@ -44,6 +45,7 @@ func (l *issued) one(k terms.Key, nodes ...*node) bool {
 // Each rule that can be switched off is needed: without it, its scenario issues
 // a number twice; with it, none.
 func TestEachRuleIsNeeded(t *testing.T) {
+	testenv.Slow(t)
 	scenarios := []struct {
 		name string
 		bugs Bugs

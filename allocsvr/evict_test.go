@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -107,6 +108,7 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 
 // More keys than the arena holds, by far: 20 000 at most here.
 func TestManyMoreKeysThanTheArenaHolds(t *testing.T) {
+	testenv.Slow(t)
 	keys, arenaBytes, perPage := uint64(100_000), int64(2<<20), uint64(80)
 	if os.Getenv("SEQ_LONG") != "" {
 		keys, arenaBytes, perPage = 10_000_000, 34<<20, 256 // 2.1 million keys

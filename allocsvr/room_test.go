@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -92,6 +93,7 @@ func count(most uint64) (watch func(a *node), stop func()) {
 
 // What a full arena costs is counted by the keys that are served, not by those that wait.
 func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
+	testenv.Long(t)
 	if raceEnabled {
 		t.Skip("it counts millions of looks, for minutes; the tests below race over the same room")
 	}
@@ -127,6 +129,7 @@ func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 
 // Keys in use are served while others wait for room, and so are small requests for new ones.
 func TestAFullArenaServesWarmAndSingleKeys(t *testing.T) {
+	testenv.Slow(t)
 	c := crowd{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}
 	watch, stop := count(20 * c.each)
 	defer stop()

@@ -8,6 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -121,6 +122,7 @@ func TestACallerGoesBeforeTheKeysOfTheList(t *testing.T) {
 
 // A next owner that is left behind has ever more cold keys, until nearly every caller waits.
 func TestAMoveWaitsForTheNextOwner(t *testing.T) {
+	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const keys = 5000
 		a, b := two(r)

@@ -48,6 +48,7 @@ func judge(t *testing.T, h *history.History, o check.Options) *check.Report {
 // Three storesvr and two allocsvr processes, eight clients on fifty keys: the
 // leader is killed, then one allocsvr, which does not come back.
 func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
+	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
 	keys := mixedKeys(50)
 	rec := history.NewRecorder()

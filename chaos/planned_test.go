@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -16,6 +17,7 @@ import (
 // Everything that operators do to a running cluster, one after the other under
 // load: no number is lost and no call fails.
 func TestPlannedOperationsCostNoNumberAndNoCall(t *testing.T) {
+	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {

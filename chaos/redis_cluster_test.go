@@ -6,11 +6,14 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Clients of a Redis cluster learn the nodes from one of them, use all, and go to
 // another when one dies: then every counter goes on.
 func TestClientsOfARedisClusterGoToAnotherNode(t *testing.T) {
+	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3, redis: true})
 	// Of itself this client asks once a minute who is there.
 	c := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{f.p.Allocs[0].RedisAddr}, ClusterStateReloadInterval: time.Second})

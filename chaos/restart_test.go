@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -90,6 +91,7 @@ func (s *stage) restartInPlace(p *cluster.Process, next string) {
 }
 
 func TestARestartInPlaceCostsNoNumberAndNoCall(t *testing.T) {
+	testenv.Long(t)
 	f, in := startUpgradable(t)
 	next := in.copyOf(program(t, "allocsvr"), "next")
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -221,6 +222,7 @@ func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 // Half of all keys go to another Set and back while they are allocated from: no
 // number is lost and no call fails. The long form moves a million and does it ten times.
 func TestHalfOfTheKeysGoToAnotherSetAndBackUnderLoad(t *testing.T) {
+	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
 	warm, rounds := 20_000, 1
 	if long() == 1 {
@@ -325,6 +327,7 @@ func leaderAt(ctx context.Context, addr string) string {
 // also takes no longer than before, which a machine that stands still may feign:
 // then it is measured again, with other Sets.
 func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
+	testenv.Long(t)
 	if long() == 0 {
 		destroySet(t, 500*time.Millisecond, 2*time.Second)
 		return

@@ -6,11 +6,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // What the SDK brings into a program is what its users carry: no RPC library, no
 // JSON compiler, no assembler.
 func TestAProgramWithTheSDKIsLight(t *testing.T) {
+	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("it builds a program")
 	}

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func must(t *testing.T, err error) {
@@ -47,6 +49,7 @@ func TestEveryAlertHasATestAndARunbook(t *testing.T) {
 }
 
 func TestRulesWithPromtool(t *testing.T) {
+	testenv.Slow(t)
 	need(t, "promtool")
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "prometheus/alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // maker is a process that makes one kind of ids. next gives an id as a dense number.
@@ -61,6 +63,7 @@ var makers = map[string]func(testing.TB, Counter) maker{
 // restarted, their clocks are set, and machines of the cluster are lost. With SEQ_LONG
 // there are 100 million ids of each kind.
 func TestNoIDComesTwice(t *testing.T) {
+	testenv.Slow(t)
 	total := 400_000
 	if os.Getenv("SEQ_LONG") != "" {
 		total = 100_000_000

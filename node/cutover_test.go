@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/marks"
 	"github.com/seqsvr/seqsvr/internal/redistest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // counters stands for the cluster: it counts, and never goes back.
@@ -99,6 +100,7 @@ func (c *crowd) onward(t *testing.T) {
 }
 
 func TestNumbersGoOnThereAndBack(t *testing.T) {
+	testenv.Slow(t)
 	old := redistest.Start(t)
 	ctx := t.Context()
 	at := access.Cutover{ID: "1", Addr: old.Addr, Pattern: "seq:*", Names: "conv"}

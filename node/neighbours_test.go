@@ -9,12 +9,14 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr"
 )
 
 // What a neighbour has ready does not go over the network; the rest still does.
 func TestTheRedisPortServesItsNeighboursWarmKeys(t *testing.T) {
+	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

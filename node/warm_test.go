@@ -16,12 +16,14 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // The whole node serves here, over real sockets, with metrics and a user who has a scope and a rate.
 func TestWarmRequestsDoNotAllocate(t *testing.T) {
+	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", LeaseTTL: 10 * time.Second})
 	guard := c.Alloc(0).Guard()
 	guard.Learn(access.Users{Version: 1 << 20, Key: "node", List: []access.User{

@@ -11,12 +11,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 func TestAStoreThatWasDownIsSoonUpToDate(t *testing.T) {
+	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for i, down := range []time.Duration{time.Second, 10 * time.Second, 5 * time.Minute} {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -89,6 +90,7 @@ func TestStoresOfWhichNoMajorityAgreesSaySo(t *testing.T) {
 }
 
 func TestAStoreThatWasWrongIsFilledAnewByItsNextStart(t *testing.T) {
+	testenv.Long(t)
 	g := newRealGroup(t, 3, nil)
 	w := newWriter(t, g.leader())
 	w.extend(0, 500, 100)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -214,6 +215,7 @@ func sameState(t *testing.T, lead, n *Node, keys uint64) {
 }
 
 func TestARestartContinuesAtExactlyTheSameState(t *testing.T) {
+	testenv.Slow(t)
 	for name, orderly := range map[string]bool{"stopped in order": true, "crashed without a flush": false} {
 		t.Run(name, func(t *testing.T) {
 			g := newRealGroup(t, 1, nil)
@@ -270,6 +272,7 @@ func TestARestartContinuesAtExactlyTheSameState(t *testing.T) {
 }
 
 func TestAWipedFollowerRejoinsFromASnapshot(t *testing.T) {
+	testenv.Slow(t)
 	g := newRealGroup(t, 3, func(c *Config) {
 		c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 20, 5, 50*time.Millisecond
 	})
@@ -316,6 +319,7 @@ func TestAWipedFollowerRejoinsFromASnapshot(t *testing.T) {
 }
 
 func TestAStoreWhoseSnapshotsAreGoneDoesNotStart(t *testing.T) {
+	testenv.Slow(t)
 	g := newRealGroup(t, 1, func(c *Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 1, 1, 20*time.Millisecond })
 	n := g.leader()
 	newWriter(t, n).extend(0, 10, 10)
@@ -330,6 +334,7 @@ func TestAStoreWhoseSnapshotsAreGoneDoesNotStart(t *testing.T) {
 }
 
 func TestACrashBetweenReceivingAndRestoringASnapshotIsMended(t *testing.T) {
+	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
 	w := newWriter(t, n)
@@ -372,6 +377,7 @@ func (f failingStore) StoreLogs(l []*raft.Log) error {
 }
 
 func TestALeaderWhoseDiskFailsStepsDownAndSaysSo(t *testing.T) {
+	testenv.Slow(t)
 	disks := map[string]*atomic.Pointer[error]{}
 	for i := range 3 {
 		disks[nodeID(i)] = &atomic.Pointer[error]{}
@@ -408,6 +414,7 @@ func TestALeaderWhoseDiskFailsStepsDownAndSaysSo(t *testing.T) {
 }
 
 func TestAnEntryThatCannotBeDecodedFailsTheNode(t *testing.T) {
+	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
 	if err := n.group.Raft().Apply([]byte("not a command"), time.Second).Error(); err != nil {
@@ -445,6 +452,7 @@ func listenFree(b testing.TB) string {
 }
 
 func TestANodeWhoseFileContradictsTheSetDoesNotStart(t *testing.T) {
+	testenv.Slow(t)
 	change := func(*Config) {}
 	g := newRealGroup(t, 1, func(c *Config) { change(c) })
 	newWriter(t, g.leader()).extend(1, 1, 100)

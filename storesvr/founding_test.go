@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
@@ -144,6 +145,7 @@ func TestASetIsFoundedOnlyWhenAllFoundersAreThere(t *testing.T) {
 
 // One of them is killed at any moment of the founding.
 func TestAFoundingSurvivesACrash(t *testing.T) {
+	testenv.Slow(t)
 	for after := 5 * time.Millisecond; after < 3*time.Second; after += after / 4 {
 		simulate(t, 3, nil, func(t *testing.T, g *group) {
 			time.Sleep(after)
@@ -196,6 +198,7 @@ func copyOf(t *testing.T, s durable.Storage) durable.Storage {
 // An old copy of one store's directory is put back, or none, and only a store that was not there
 // meanwhile is there with it. Both together are a majority, and lack what was committed.
 func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
 		running bool // the copy was taken while the store ran on

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -231,6 +232,7 @@ func TestAnAddedStoreCatchesUpAndVotes(t *testing.T) {
 
 // The others remember the directory that was there under its name before.
 func TestAStoreThatIsAddedUnderAnOldNameVotesAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead, back := g.leader(), g.follower().cfg.ID
 		w := newWriter(t, lead)

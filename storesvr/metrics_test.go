@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -79,6 +80,7 @@ func TestMetricsTellWhatANodeIsAndDoes(t *testing.T) {
 }
 
 func TestMetricsOfTheDisk(t *testing.T) {
+	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
 	w := newWriter(t, n)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -60,6 +61,7 @@ var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\
 // Each lookup may be a read of the disk, and nothing is applied and no lease
 // renewed meanwhile.
 func TestALongReadLetsOthersHaveTheirTurn(t *testing.T) {
+	testenv.Slow(t)
 	const atOnce = 64 // keys that a leader reads before it lets others in
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)

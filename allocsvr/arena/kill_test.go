@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 const killEnv = "SEQSVR_ARENA_KILL_TEST"
@@ -109,6 +110,7 @@ func takeUntilKilled(path string) {
 // right above what the last took: nothing twice, nothing left out but the one
 // number per key that was taken and could not be written down any more.
 func TestKilledProcessesLoseNoNumber(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	if st, err := os.Stat("/dev/shm"); err == nil && st.IsDir() {
 		var err error

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // The arena against a map, over all that changes which keys there are, with the
@@ -154,6 +155,7 @@ func TestNamesAreFoundWhileOthersComeAndGo(t *testing.T) {
 
 // 32 bytes a name, and little more to find it.
 func TestNamesTakeLittleMoreThanThirtyTwoBytes(t *testing.T) {
+	testenv.Slow(t)
 	if raceEnabled {
 		t.Skip("slow, and there is nothing to race with")
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // fill makes keys in all states.
@@ -290,6 +291,7 @@ func TestABadFileIsNotTrusted(t *testing.T) {
 // Every single flipped bit of every byte in use is noticed, or changes nothing of
 // what is known. Exhaustive over a small arena.
 func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
+	testenv.Slow(t)
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	for i := range uint64(8) {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestMalformedInputEndsTheConnectionWithAReason(t *testing.T) {
@@ -53,6 +55,7 @@ func TestInlineCommandsWork(t *testing.T) {
 }
 
 func TestEndlessInputIsNotBuffered(t *testing.T) {
+	testenv.Slow(t)
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		var before, after runtime.MemStats
@@ -85,6 +88,7 @@ func TestEndlessInputIsNotBuffered(t *testing.T) {
 }
 
 func TestASlowCommandIsCutOff(t *testing.T) {
+	testenv.Slow(t)
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		cfg.MaxWait = 100 * time.Millisecond
 		s, _ := start(t, cfg)
@@ -175,6 +179,7 @@ func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) 
 
 // Parts of commands, of clients who may do anything, have one bound for all of them.
 func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
+	testenv.Slow(t)
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		cfg.MaxWait = time.Minute // Nobody's part is given up meanwhile.
 		s, _ := start(t, cfg)

@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/crowd"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // byHand is a loop that moves only when it is told to, with one connection.
@@ -183,6 +184,7 @@ func TestWhatWaitsInAPipelineWaitsTogether(t *testing.T) {
 
 // Random pipelines, against a simple model of what each command answers.
 func TestRandomPipelinesAreAnsweredInOrder(t *testing.T) {
+	testenv.Slow(t)
 	s, _ := start(t, Config{})
 	var wg sync.WaitGroup
 	for client := range 4 {
@@ -356,6 +358,7 @@ func TestAPeerThatDoesNotReadIsCutOff(t *testing.T) {
 }
 
 func TestThousandsOfConnectionsComeAndGo(t *testing.T) {
+	testenv.Slow(t)
 	s, _ := start(t, Config{})
 	fds := func() int {
 		e, err := os.ReadDir("/proc/self/fd")

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Each number that was issued is told, also to peers that go on sending.
@@ -84,6 +85,7 @@ func TestAPeerThatSentMoreBeforeTheStopReadsItsReply(t *testing.T) {
 }
 
 func TestStopDoesNotWaitForPeersThatDoNotClose(t *testing.T) {
+	testenv.Slow(t)
 	for _, sent := range []string{"PING\r\n", "QUIT\r\n", "*1000000\r\n", "PING\r\nINCR"} {
 		s, _ := start(t, Config{MaxWait: time.Hour})
 		conn := raw(t, s)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // What EXEC answers, and how far the counters are after it.
@@ -90,6 +92,7 @@ func TestATransactionThatIsTooLongDoesNothing(t *testing.T) {
 
 // Its replies are sent together, however many they are, so that all of it is carried out for a peer that reads no more.
 func TestALargeTransactionIsCarriedOutInOneGo(t *testing.T) {
+	testenv.Slow(t)
 	l := newCounters()
 	h := loopByHand(t, l)
 	const n = 20_000

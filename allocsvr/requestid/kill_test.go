@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 const killEnv = "SEQSVR_DEDUPE_KILL_TEST"
@@ -93,6 +94,7 @@ func resumeOrStart(path string) (*arena.Arena, *Window, error) {
 // every number of every key is some request's, exactly once, so not one is lost to
 // a caller that did not hear its answer.
 func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	if st, err := os.Stat("/dev/shm"); err == nil && st.IsDir() {
 		if dir, err = os.MkdirTemp("/dev/shm", "seqsvr-test"); err != nil {

@@ -7,10 +7,12 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // All in: pages with their directory, index, and what Go keeps beside them.
 func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
+	testenv.Slow(t)
 	if raceEnabled {
 		t.Skip("the race detector has memory of its own")
 	}
@@ -49,6 +51,7 @@ func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
 // As it is in a cluster: a table that is full, over many sections and two spaces, so
 // that the page each of them writes to is half empty.
 func TestARecordTakesAtMostFortyEightBytesInAFullTableOfManySections(t *testing.T) {
+	testenv.Slow(t)
 	if raceEnabled || testing.Short() {
 		t.Skip("half a million records")
 	}

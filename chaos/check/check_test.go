@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // script reads a history of key k, one operation a line:
@@ -327,6 +328,7 @@ func TestReportCountsWhatTheContractAsksFor(t *testing.T) {
 
 // A million operations are checked in seconds, also with many calls in the air.
 func TestMillionOperationsInSeconds(t *testing.T) {
+	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("long")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -118,6 +119,7 @@ func TestEachTrapOfDisastersIsSurvived(t *testing.T)     { survive(t, disasterTr
 const defectSeeds = 8
 
 func TestEachDefenceAgainstDisastersIsNeeded(t *testing.T) {
+	testenv.Slow(t)
 	for _, d := range defects {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Ranges go to another Set and back while processes of both crash and leaders
 // change: no number is lost.
 func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
+	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
 	several(t, Options{
@@ -24,6 +26,7 @@ func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
 
 // Moves are planned operations, and so are those beside them: no call fails.
 func TestMovesBetweenSetsFailNoCall(t *testing.T) {
+	testenv.Slow(t)
 	several(t, Options{
 		Sets: 2, Faults: Faults{"migrate": 8, "drain": 1, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
 		GapMin: 500 * time.Millisecond, GapMax: 2 * time.Second, Duration: 30 * time.Second, Allocs: 2,

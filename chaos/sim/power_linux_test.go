@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -227,6 +228,7 @@ func onPower(t *testing.T, opt Options) Options {
 }
 
 func TestAPowerCutTakesNothingThatWasAcknowledged(t *testing.T) {
+	testenv.Slow(t)
 	rep := Run(t, onPower(t, Options{Seed: 1}))
 	judge(t, rep)
 	if rep.Faults["power-cut"] == 0 {
@@ -236,6 +238,7 @@ func TestAPowerCutTakesNothingThatWasAcknowledged(t *testing.T) {
 }
 
 func TestAStoreThatDoesNotSyncIsNoticed(t *testing.T) {
+	testenv.Long(t)
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
 		rep := Run(t, onPower(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
 		for _, v := range rep.Violations {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
@@ -64,6 +65,7 @@ func varied(t *testing.T, seed uint64) Options {
 }
 
 func TestSimulatedFailoversViolateNothing(t *testing.T) {
+	testenv.Slow(t)
 	if *seedFlag != 0 {
 		rep := Run(t, varied(t, *seedFlag))
 		judge(t, rep)
@@ -117,6 +119,7 @@ func several(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)
 }
 
 func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
+	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
 	several(t, Options{Faults: LosslessFaults(), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond}, 6, func(t *testing.T, rep Report) {
@@ -127,12 +130,14 @@ func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 }
 
 func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
+	testenv.Slow(t)
 	several(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
 // There is always somebody to whom a window can go: a node that is stopped while
 // all others are drained takes its own with it.
 func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
+	testenv.Long(t)
 	for name, faults := range map[string]Faults{
 		"drains":   {"drain": 1},
 		"restarts": {"scale-out": 3, "scale-in": 3, "restart-alloc": 4, "rolling-restart": 2},
@@ -147,6 +152,7 @@ func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 }
 
 func TestLostMachineIsReplacedWithinTheLease(t *testing.T) {
+	testenv.Slow(t)
 	ttl := 2 * time.Second
 	several(t, Options{
 		TTL: ttl, Faults: Faults{"lose-alloc": 1}, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 6 * time.Second, GapMax: 8 * time.Second,
@@ -155,6 +161,7 @@ func TestLostMachineIsReplacedWithinTheLease(t *testing.T) {
 }
 
 func TestCrashedProcessIsBackAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	// Down for up to 800 ms; then 300 ms.
 	several(t, Options{
 		Faults: Faults{"kill-alloc": 1}, Lossless: true, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 3 * time.Second, GapMax: 4 * time.Second,
@@ -163,6 +170,7 @@ func TestCrashedProcessIsBackAtOnce(t *testing.T) {
 }
 
 func TestRepeatedRequestsAreAnsweredAlikeAcrossCrashes(t *testing.T) {
+	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss = 0.01
 	several(t, Options{
@@ -194,6 +202,7 @@ func TestAKeyThatIsNotServedAtTheEndIsNoticed(t *testing.T) {
 
 // Old copies of all stores, which only AllocSvrs can find out, between elections.
 func TestOldCopiesOfAllStoresRepeatNoNumber(t *testing.T) {
+	testenv.Slow(t)
 	several(t, Options{
 		Faults: Faults{"old-stores": 3, "kill-alloc": 2, "lose-alloc": 1, "drain": 1, "kill-leader": 1}, IdleAfter: 200 * time.Millisecond,
 	}, 6, nil)
@@ -212,6 +221,7 @@ func onFiles(t *testing.T, opt Options) Options {
 }
 
 func TestDamagedFilesOfStoresRepeatNoNumber(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
 	}
@@ -225,6 +235,7 @@ func TestDamagedFilesOfStoresRepeatNoNumber(t *testing.T) {
 
 // Sections with so many keys are handed back in many batches, during which things happen.
 func TestSectionsOfManyKeysViolateNothing(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
 	}

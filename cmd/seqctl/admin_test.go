@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -85,6 +86,7 @@ func TestWhatIsWrongIsSaidFirst(t *testing.T) {
 }
 
 func TestADrainIsFollowedThroughLeaders(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	step := func(moved, remaining uint32, done bool) *seqpb.DrainProgress {
 		return &seqpb.DrainProgress{Node: "a1", Moved: moved, Remaining: remaining, Done: done, Ms: uint64(moved)}
@@ -101,6 +103,7 @@ func TestADrainIsFollowedThroughLeaders(t *testing.T) {
 }
 
 func TestALongDrainTellsProgressOnStderr(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, replies{"Drain": {[]*seqpb.DrainProgress{{Node: "a1", Moved: 3, Remaining: 5}, nil}}})
 	code, out, errs := timely(s.addr, 1500*time.Millisecond, "drain", "a1")
@@ -110,6 +113,7 @@ func TestALongDrainTellsProgressOnStderr(t *testing.T) {
 }
 
 func TestAnElectionIsWaitedFor(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	wait := &seqpb.UndrainReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_READY, Message: "no leader yet"}}
 	s := scripted(t, replies{
@@ -140,6 +144,7 @@ func TestARefusalIsNotRepeated(t *testing.T) {
 }
 
 func TestWhatMayHaveBeenDoneIsNotDoneAgain(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, replies{})
 	code, _, errs := ctl(s.addr+",127.0.0.1:1", "rebalance", "--timeout", "400ms")
@@ -182,6 +187,7 @@ func TestChangesOfNodesReachTheCluster(t *testing.T) {
 }
 
 func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
+	testenv.Slow(t)
 	c := clienttest.Listen(t, 2)
 	server := c.Addrs()[0]
 	ctx, cancel := context.WithCancel(context.Background())

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // What the command makes is all that a cluster and its users need.
 func TestCertificatesMadeHereSecureACluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "pki")
 	at := func(name string) string { return filepath.Join(dir, name) }

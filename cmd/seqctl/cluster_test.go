@@ -10,11 +10,13 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 func TestCommandsAgainstARealCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c := cluster.StartFor(t, cluster.Options{})
 	server := c.Endpoints().RPC

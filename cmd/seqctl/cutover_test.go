@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -94,6 +95,7 @@ func (r *cutoverRig) rollBack() {
 }
 
 func TestCutoverStartChecksFirst(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	r.fails("start", "no counter matches")
@@ -127,6 +129,7 @@ func TestCutoverStartChecksFirst(t *testing.T) {
 }
 
 func TestCutoverMovesEveryKindOfKey(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	keys := []string{"42", "7000000000", "text", "\xac\xed\x00", strings.Repeat("x", 132)}
@@ -149,6 +152,7 @@ func TestCutoverMovesEveryKindOfKey(t *testing.T) {
 }
 
 func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	r.replies(r.old, "SET seq:1 57", "OK")
@@ -176,6 +180,7 @@ func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
 }
 
 func TestCutoverRepeatsNoProxiedNumberSoonAfterBack(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	r.replies(r.old, "SET seq:1 57", "OK")
@@ -188,6 +193,7 @@ func TestCutoverRepeatsNoProxiedNumberSoonAfterBack(t *testing.T) {
 }
 
 func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	r.replies(r.old, "SET seq:1 57", "OK")
@@ -222,6 +228,7 @@ func (r *cutoverRig) awaitCutoverProblem(want bool) {
 }
 
 func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
 	host, port, _ := net.SplitHostPort(r.redis.Addr)

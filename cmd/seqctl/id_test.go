@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestIDsOfEachKind(t *testing.T) {
+	testenv.Slow(t)
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for _, kind := range idkinds.Names() {
 		code, out, errs := ctl(server, "id", "new", kind, "-n", "300", "--output", "json")

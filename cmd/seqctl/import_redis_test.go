@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -64,6 +65,7 @@ func unusedPort(t *testing.T) string {
 func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1) }
 
 func TestImportFromRedisMatchesTheRedisPort(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	old := redistest.Start(t).Addr
 	to := startImportTarget(t)
@@ -125,6 +127,7 @@ func TestImportFromRedisMatchesTheRedisPort(t *testing.T) {
 }
 
 func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir, port := t.TempDir()+"/pki", unusedPort(t)
 	to := startImportTarget(t)
@@ -143,6 +146,7 @@ func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
 }
 
 func TestImportFromRedisReplicaAndSentinel(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr
 	port := unusedPort(t)
@@ -169,6 +173,7 @@ func TestImportFromRedisReplicaAndSentinel(t *testing.T) {
 }
 
 func TestImportFromRedisCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	var nodes []*redistest.Server
 	for _, slots := range []string{"0 5000", "5001 11000", "11001 16383"} {

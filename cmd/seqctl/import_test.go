@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -27,6 +28,7 @@ func expectRun(t *testing.T, server, stdin, args string, status int, phrases ...
 }
 
 func TestImportOfFiles(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
 	expectCurrent := func(key string, want int) {
@@ -56,6 +58,7 @@ func TestImportOfFiles(t *testing.T) {
 }
 
 func TestExportedKeysContinueExactlyInANewCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	start := func(sets int) (string, *client.Client) {
 		spaces := terms.DefaultSpaces()

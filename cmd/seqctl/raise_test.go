@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -25,6 +26,7 @@ func write(t *testing.T, name, text string) string {
 }
 
 func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{}).Endpoints().RPC
 	golden(t, server, []struct{ args, want string }{

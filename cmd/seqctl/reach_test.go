@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -52,6 +53,7 @@ func mute(t *testing.T) string {
 }
 
 func TestAServerThatIsNoneOfOursOrNotReadyIsNamed(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	at := mute(t)
 	c, err := cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Allocs: 1, Alloc: func(a *node.AllocConfig) { a.Stores = []string{"127.0.0.1:1"} }})

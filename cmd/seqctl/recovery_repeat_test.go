@@ -13,7 +13,7 @@ import (
 )
 
 func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	dir, seen := t.TempDir(), map[string]bool{}
 	file, message := filepath.Join(dir, "b"), time.Now().UTC().Format(time.RFC3339)

@@ -93,6 +93,7 @@ func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
 }
 
 func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	c := cluster.StartFor(t, cluster.Options{Dir: dir, Stores: 1})
@@ -102,6 +103,7 @@ func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {
 }
 
 func TestImportReadsMigrationMarkers(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	old := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})
 	defer old.Close()

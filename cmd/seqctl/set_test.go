@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -58,6 +59,7 @@ s2              unreachable     0/2       0     0     0.0  3      uid:0-1000
 }
 
 func TestSetsOfARealCluster(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1}).Endpoints().RPC
 	for args, want := range map[string]string{
@@ -96,6 +98,7 @@ func TestChangesOfSetsReachTheCluster(t *testing.T) {
 }
 
 func TestAMoveIsFollowedToItsEnd(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, moving(moveAt("copying", 0), moveAt("frozen", 40), moveAt("committed", 80), moveAt("done", 100)))
 	code, out, errs := ctl(s.addr, strings.Fields("set move --from s1 --to s2 --all --yes --output json")...)
@@ -155,6 +158,7 @@ func TestStatusShowsAllSets(t *testing.T) {
 
 // What moves is seen at a glance, and what keeps it from ending is said with what to do.
 func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	stuck := moveAt("copying", 40)
 	stuck.Reason, stuck.EtaSeconds = "no store took the call", 0

@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // watching runs a watch-keys until the test interrupts it.
@@ -114,6 +115,7 @@ func TestWatchedKeysAreLinesOfJSON(t *testing.T) {
 }
 
 func TestWatchedKeysAreLinesForPeople(t *testing.T) {
+	testenv.Slow(t)
 	c := clienttest.Listen(t, 1)
 	cl, server := c.Client(t), c.Addrs()[0]
 	advance(t, cl, client.UID(42), 1)
@@ -138,6 +140,7 @@ func TestWatchedKeysAreLinesForPeople(t *testing.T) {
 // They go on being tried, so the watch does not end. A line is of as many keys as
 // were found to be so together.
 func TestKeysThatNoNodeTakesAreToldOnStderr(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	c := clienttest.Listen(t, 1)
 	for uid := range uint64(3) {

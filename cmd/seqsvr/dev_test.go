@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -88,6 +89,7 @@ func (d *dev) alloc(t *testing.T) int64 {
 }
 
 func TestDevServesAndLeavesNothingBehind(t *testing.T) {
+	testenv.Slow(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	shm := arenas()
 	d := startDev(t, "--step-policy", "adaptive", "--step-min", "7", "--step-max", "500")
@@ -151,6 +153,7 @@ func arenas() string {
 }
 
 func TestDevKeepsItsStateAndOthersOut(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	for want := int64(1); want <= 3; want++ {
 		d := startDev(t, "--data", dir)

@@ -64,6 +64,7 @@ func TestDevServesReleasedData(t *testing.T) {
 
 // Format 1 placed uids above 2^32 differently from later formats.
 func TestLargeUIDsOfReleasedDataContinue(t *testing.T) {
+	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*-wide") {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

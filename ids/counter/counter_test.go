@@ -9,11 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/ids/counter"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // Two clients stand for two processes with one configuration, each started three times.
 func TestProcessesOfARealClusterShareNoID(t *testing.T) {
+	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()
@@ -107,6 +109,7 @@ func ExampleOf() {
 }
 
 func TestFiftySessionGeneratorsStartAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	cl, err := client.Dial(t.Context(), cluster.StartFor(t, cluster.Options{}).Addrs())
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/raise"
 	"github.com/seqsvr/seqsvr/allocsvr/session"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -42,6 +43,7 @@ var (
 )
 
 func TestEmbeddedServers(t *testing.T) {
+	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, LeaseTTL: 10 * time.Second, Alloc: func(a *node.AllocConfig) {
 		a.Steps, a.Region = raise.Fixed(100), arena.NewHeap("test", 64<<20)
 	}})
@@ -79,6 +81,7 @@ func TestEmbeddedServers(t *testing.T) {
 }
 
 func TestStorageErrors(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	lock, err := disk.LockDir(dir)
 	if err != nil {

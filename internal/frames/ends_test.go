@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -235,6 +236,7 @@ func TestPromisedLeanFramesTakeLittleMemory(t *testing.T) {
 }
 
 func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
+	testenv.Slow(t)
 	s, _ := startServer(t, ServiceOptions{Slow: 200 * time.Millisecond})
 	if !closesOn(t, s.addr, func(c net.Conn) {
 		c.Write(append([]byte(Preface), frameAnnounced(Alloc, 1, 100)...))
@@ -255,6 +257,7 @@ func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
 
 // A peer that takes no answers is not read from either, and is given up.
 func TestAPeerThatTakesNoAnswersCostsItsConnection(t *testing.T) {
+	testenv.Slow(t)
 	s, seq := startServer(t, ServiceOptions{Slow: 500 * time.Millisecond})
 	c := rawDial(t, s.addr)
 	c.Write([]byte(Preface))
@@ -304,6 +307,7 @@ func silent(t *testing.T, then func(c net.Conn)) string {
 }
 
 func TestCallsEndInTimeAtAServerThatTakesNothing(t *testing.T) {
+	testenv.Slow(t)
 	release := make(chan struct{})
 	defer close(release)
 	addr := silent(t, func(net.Conn) { <-release })

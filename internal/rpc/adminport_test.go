@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Whoever knows the clients' port finds administration, and nobody has it there.
 func TestAdministrationIsFoundByTheClientsPort(t *testing.T) {
+	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	for name, o := range map[string]struct {
 		server Options

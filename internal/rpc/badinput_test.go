@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -43,6 +44,7 @@ func frameAnnounced(k frames.Kind, number uint64, size uint32) []byte {
 func be(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
 
 func TestBadInputCostsItsConnectionOnly(t *testing.T) {
+	testenv.Slow(t)
 	f := start(t, Options{HandshakeTimeout: 300 * time.Millisecond})
 	random := make([]byte, 4096)
 	for i := range random {
@@ -196,6 +198,7 @@ func grpcMessage(b []byte) []byte {
 }
 
 func TestBadGRPCCallsAreRefusedWithAReason(t *testing.T) {
+	testenv.Slow(t)
 	f := start(t, Options{})
 	const alloc = "/seqsvr.v1.Seq/Alloc"
 	var bomb bytes.Buffer

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/grpc"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -104,6 +105,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 // A server that stops closes connections that it has not begun to serve, or its
 // kernel does. The calls that opened them are surely not executed.
 func TestACallOnAConnectionThatIsNeverServedIsNotSent(t *testing.T) {
+	testenv.Slow(t)
 	preface := len(grpc.ClientPreface)
 	for name, end := range map[string]func(c *net.TCPConn){
 		"closed at once": func(*net.TCPConn) {},

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -120,6 +121,7 @@ func TestStopEndsStreamsAtOnce(t *testing.T) {
 }
 
 func TestStopGivesUpOnAStuckHandlerWhenItsContextEnds(t *testing.T) {
+	testenv.Slow(t)
 	overEach(t, testStopGivesUpOnAStuckHandlerWhenItsContextEnds)
 }
 
@@ -143,6 +145,7 @@ func testStopGivesUpOnAStuckHandlerWhenItsContextEnds(t *testing.T, dial func(*t
 }
 
 func TestAStreamKeepsLittleForAConsumerThatDoesNotTake(t *testing.T) {
+	testenv.Slow(t)
 	f := start(t, Options{})
 	w, err := dialSeq(t, f.addr).WatchKeys(context.Background(), &seqpb.WatchKeysRequest{})
 	if err != nil {

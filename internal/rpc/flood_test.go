@@ -13,10 +13,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestFloodsAreCutOff(t *testing.T) {
+	testenv.Slow(t)
 	// On a busy machine a flood may be slower than what is allowed in each second.
 	resets, idle, pause := resetsAllowed, idleAllowed, suspectPause
 	resetsAllowed.perSecond, idleAllowed.perSecond, suspectPause = 0, 0, 0
@@ -205,6 +207,7 @@ func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
 
 // A flood that is cut off does not go on over the next connection.
 func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
+	testenv.Slow(t)
 	pause := suspectPause
 	suspectPause = 300 * time.Millisecond
 	t.Cleanup(func() { suspectPause = pause })

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // askHealth calls grpc.health.v1 as a balancer does.
@@ -43,6 +45,7 @@ func statusOf(t *testing.T, rep *http.Response) string {
 }
 
 func TestHealthFollowsReadiness(t *testing.T) {
+	testenv.Slow(t)
 	var down atomic.Bool
 	s, err := Listen("127.0.0.1:0", Services{Seq: newFakeSeq()}, Options{Ready: func() error {
 		if down.Load() {

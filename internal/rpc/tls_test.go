@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -101,6 +102,7 @@ func TestCallersWithWrongCertificatesAreRefused(t *testing.T) {
 }
 
 func TestCallersRefuseServersWithWrongCertificates(t *testing.T) {
+	testenv.Slow(t)
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	node := ca.Own("a1").ToNodes()
 	for name, c := range map[string]struct {
@@ -166,6 +168,7 @@ func TestOnlyNodesCallWhatIsForNodes(t *testing.T) {
 // Kitex closes the connection when a client of it is garbage-collected, which it can be as
 // soon as its last stream is being opened.
 func TestASessionOpensWhileMemoryIsCollected(t *testing.T) {
+	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	ca := certstest.New(t, "prod")
 	for range 60 {

@@ -14,7 +14,7 @@ func Slow(t testing.TB) {
 	}
 }
 
-// Long skips a test that takes more than about ten seconds, unless SEQ_ALL is set, as it is in CI.
+// Long skips a test that takes more than about six seconds, unless SEQ_ALL is set, as it is in CI.
 // SEQ_LONG, which selects soak runs, implies SEQ_ALL.
 func Long(t testing.TB) {
 	t.Helper()

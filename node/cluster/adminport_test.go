@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 )
 
@@ -18,6 +19,7 @@ func (l wildcardListener) Addr() net.Addr {
 }
 
 func TestAdminRPCsOnTheClientPort(t *testing.T) {
+	testenv.Slow(t)
 	const ok, unimplemented = "0", "12"
 	for name, tc := range map[string]struct {
 		public  bool

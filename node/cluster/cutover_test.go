@@ -16,6 +16,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // application counts with INCR, at the address that it has at the time.
@@ -119,6 +120,7 @@ func holes(t *testing.T, apps []*application) (missing int64) {
 }
 
 func TestACutoverUnderLoadThereAndBack(t *testing.T) {
+	testenv.Long(t)
 	old := redistest.Start(t, "--appendonly", "yes")
 	// A node that is killed is back before its keys are given to another one, which would cost numbers.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -29,6 +30,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 
 // Redis clients know one address; the keys of the other node come through it.
 func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 	ctx := within(t, 30*time.Second)
 	r := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, MaxRetries: -1, Protocol: 2})
@@ -66,6 +68,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 
 // A gRPC client knows one address, and nothing of owners.
 func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, unhurried(3))
 	cl := dial(t, c)
 	ctx := within(t, 30*time.Second)
@@ -167,6 +170,7 @@ func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 
 // What a client of any language does about an error it knows from gRPC's own codes.
 func TestGRPCFailsACallForOneKeyWithAStatus(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, unhurried(1))
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
@@ -188,6 +192,7 @@ func TestGRPCFailsACallForOneKeyWithAStatus(t *testing.T) {
 }
 
 func TestAdminHTTP(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, Options{HTTP: "127.0.0.1:0"})
 	alloc(t, dial(t, c), 1)
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -208,6 +213,7 @@ func TestAdminHTTP(t *testing.T) {
 
 // An AllocSvr passes administration on to whoever leads, also when that changes.
 func TestAdministrationFollowsTheLeader(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, Options{})
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
 	if err != nil {
@@ -248,6 +254,7 @@ func unhurried(allocs int) Options {
 
 // Everything goes on while nodes are stopped in order, one after the other.
 func TestADrainUnderLoadFailsNoCall(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, unhurried(3))
 	cl := dial(t, c)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -283,6 +290,7 @@ func TestADrainUnderLoadFailsNoCall(t *testing.T) {
 // A message's UUID as request id gets the same number again, also when its key
 // moved under load between the two calls.
 func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, unhurried(3))
 	cl := dial(t, c)
 	type request struct {

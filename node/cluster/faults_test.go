@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // lose asks the console's port to end a node.
@@ -25,6 +26,7 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 }
 
 func TestAKilledNodeLosesNoNumberAndALostMachineDeclaresItsHole(t *testing.T) {
+	testenv.Long(t)
 	o := unhurried(2)
 	o.Faults, o.HTTP = true, "127.0.0.1:0"
 	c := start(t, o)
@@ -74,6 +76,7 @@ func (f *faults) count() int {
 
 // A cluster without Faults has nothing that could end a node.
 func TestOnlyAClusterToTryCanLoseNodesByRequest(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, Options{HTTP: "127.0.0.1:0"})
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, how := range []string{"kill", "unplug"} {

@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestSegmentFloorNeedsTheSameRoleAsAdvance(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(1)
 	o.Stores, o.HTTP = 1, "127.0.0.1:0"
 	c := start(t, o)

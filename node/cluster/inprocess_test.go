@@ -15,6 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
@@ -60,6 +61,7 @@ func alloc(t *testing.T, cl *client.Client, uid uint64) client.Result {
 }
 
 func TestARestartLosesNoNumber(t *testing.T) {
+	testenv.Slow(t)
 	for name, end := range map[string]func(*testing.T, *Cluster){
 		"after a stop": stop,
 		"after a kill": func(_ *testing.T, c *Cluster) { c.Kill() },
@@ -84,6 +86,7 @@ func TestARestartLosesNoNumber(t *testing.T) {
 }
 
 func TestAStoreIsCalledLikeItsSetOnlyInAnOldDirectory(t *testing.T) {
+	testenv.Slow(t)
 	for _, name := range []string{"n1", "s1"} {
 		dir := t.TempDir()
 		if name == "s1" {
@@ -102,6 +105,7 @@ func TestAStoreIsCalledLikeItsSetOnlyInAnOldDirectory(t *testing.T) {
 }
 
 func TestARestartOnOtherPortsContinues(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	c := start(t, Options{Dir: dir})
 	for want := int64(1); want <= 3; want++ {
@@ -131,6 +135,7 @@ func TestARestartOnOtherPortsContinues(t *testing.T) {
 }
 
 func TestADirectoryIsForOneClusterAtATime(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	c := start(t, Options{Dir: dir})
 	_, err := Start(Options{Dir: dir})

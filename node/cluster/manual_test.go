@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // manualPages have console blocks that run in this order on one cluster.
@@ -20,6 +22,7 @@ var manualPages = []string{
 
 // Every command must succeed and print the output shown below it, if any.
 func TestManualCommandsRun(t *testing.T) {
+	testenv.Slow(t)
 	bin, work := programs(t), t.TempDir()
 	o := unhurried(2)
 	o.Sets, o.Stores, o.HTTP, o.Redis = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
@@ -56,6 +59,7 @@ func TestManualCommandsRun(t *testing.T) {
 
 // Commands in sh blocks need other machines or files, so they are only parsed.
 func TestManualCommandsHaveValidFlags(t *testing.T) {
+	testenv.Slow(t)
 	seqctl := filepath.Join(programs(t), "seqctl")
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if len(pages) == 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // programs are built once for all tests of the package.
@@ -56,6 +57,7 @@ func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 }
 
 func TestProcesses(t *testing.T) {
+	testenv.Slow(t)
 	p := startProcesses(t, ProcessOptions{Redis: true})
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -124,6 +126,7 @@ func TestProcesses(t *testing.T) {
 }
 
 func TestAProcessThatCannotStartSaysWhy(t *testing.T) {
+	testenv.Slow(t)
 	_, err := StartProcesses(context.Background(), ProcessOptions{
 		Bin: programs(t), Dir: t.TempDir(), Stores: 1, Allocs: 1,
 		Settings: func(node string) map[string]string {
@@ -139,6 +142,7 @@ func TestAProcessThatCannotStartSaysWhy(t *testing.T) {
 }
 
 func TestADirectoryOfAnotherClusterIsRefused(t *testing.T) {
+	testenv.Slow(t)
 	name := "one"
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Settings: func(string) map[string]string {
 		return map[string]string{"cluster": name}

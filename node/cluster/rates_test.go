@@ -9,11 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Who is over the rate is so at every door, and with whatever costs the node something.
 func TestARateCountsAtEveryDoor(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(1)
 	o.Stores, o.Redis, o.HTTP = 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -43,6 +44,7 @@ func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.r
 
 // Every call, command and route against every role and nobody, on running processes.
 func TestEveryDoorKeepsTheRules(t *testing.T) {
+	testenv.Slow(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
 		Settings: func(string) map[string]string { return map[string]string{"pprof": "true"} }})
 	u := usersOf(t, p.Allocs[0].RPCAddr)

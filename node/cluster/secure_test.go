@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -40,6 +41,7 @@ func redisClient(addr string, secure *tls.Config) *goredis.Client {
 }
 
 func TestEveryPortIsSecuredByCertificates(t *testing.T) {
+	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	c := startSecure(t, ca)
 	at := c.Endpoints()
@@ -109,6 +111,7 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 // A new authority takes over: first it is trusted, then it signs, then the old one is not
 // trusted any more. Meanwhile numbers are asked for over connections old and new.
 func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
+	testenv.Slow(t)
 	ca, next := certstest.New(t, "prod"), certstest.New(t, "prod")
 	c := startSecure(t, ca)
 	renewed := next.Client(next.Of("alice", time.Hour))
@@ -186,6 +189,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 
 // With users, a certificate's name logs in as a token does; without a user of that name it is worth nothing.
 func TestACertificateLogsItsUserIn(t *testing.T) {
+	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	c := startSecure(t, ca)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)

@@ -8,11 +8,13 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Clients and nodes that have run since before learn of the space while they run.
 func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(2)
 	o.Sets, o.Stores = 2, 1
 	c := start(t, o)
@@ -65,6 +67,7 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 }
 
 func TestSnowflakesAreCountedLikeOtherUIDs(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(2)
 	o.Spaces = []terms.Space{{ID: 1, Name: terms.DefaultSpace, Kind: terms.KindUID, MaxUID: math.MaxUint64}}
 	c := start(t, o)

@@ -6,10 +6,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestFollowersForwardAdminRPCs(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t, unhurried(2))
 	n := 0
 	if leading, _ := c.Store(0).Leading(); leading {

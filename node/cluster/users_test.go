@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -78,6 +79,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 
 // Whoever adds the first users in a row is served by a node that has not heard of them yet.
 func TestANodeThatKnowsNoUsersYetPassesOnWhatItsCallerShows(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(1)
 	o.Stores = 1
 	c := start(t, o)
@@ -90,6 +92,7 @@ func TestANodeThatKnowsNoUsersYetPassesOnWhatItsCallerShows(t *testing.T) {
 }
 
 func TestOneLoginOpensEveryDoor(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(2)
 	o.Sets, o.Stores, o.Redis, o.HTTP = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
@@ -280,6 +283,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 
 // Whom a node let in, it lets in when it starts again while no store answers, and nobody else.
 func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	o := unhurried(1)
 	o.Dir, o.Stores = dir, 1
@@ -312,6 +316,7 @@ func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
 
 // What an operator does, and what happens to nodes, is in one log, whichever Set it is of.
 func TestTheLogSaysWhoDidWhatAndWhatHappened(t *testing.T) {
+	testenv.Slow(t)
 	o := unhurried(1)
 	o.Sets, o.Stores, o.HTTP, o.LeaseTTL, o.RaftTimeout = 2, 1, "127.0.0.1:0", 2*time.Second, 400*time.Millisecond
 	c := start(t, o)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 type checked interface {
@@ -61,6 +62,7 @@ func TestAFlagBeatsTheEnvironmentBeatsTheFileBeatsTheDefault(t *testing.T) {
 }
 
 func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
+	testenv.Slow(t)
 	const goodStore = "node: s1\ndata: /d\n"
 	three := "peers: [s1=h:1/h:2, s2=h:3/h:4, s3=h:5/h:6]\n"
 	for name, c := range map[string]struct {

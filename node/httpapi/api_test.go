@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -63,6 +64,7 @@ func call(t *testing.T, method, url, body string, header ...string) answer {
 }
 
 func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
+	testenv.Slow(t)
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
 	for _, c := range []struct {
@@ -126,6 +128,7 @@ func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
 }
 
 func TestAWatchTellsOfNewNumbers(t *testing.T) {
+	testenv.Slow(t)
 	_, at := start(t)
 	resp, err := http.Get(at + "/v1/watch?space=conv&key=a&key=b")
 	if err != nil {
@@ -154,6 +157,7 @@ func TestAWatchTellsOfNewNumbers(t *testing.T) {
 }
 
 func TestStatusAnswersWithoutAQuorum(t *testing.T) {
+	testenv.Slow(t)
 	c, at := start(t)
 	call(t, "GET", at+"/v1/status", "")
 	c.Store(1).Kill()

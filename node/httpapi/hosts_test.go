@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 func TestHostNamesFromTheSettingAndTheCertificate(t *testing.T) {
+	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	c := cluster.StartFor(t, cluster.Options{
 		Name: ca.Cluster(), Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0",

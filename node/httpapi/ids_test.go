@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestIDsAreMadeAndReadOverHTTP(t *testing.T) {
+	testenv.Slow(t)
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
 	described := func(method, path string) map[string]any {
@@ -57,6 +60,7 @@ func TestIDsAreMadeAndReadOverHTTP(t *testing.T) {
 }
 
 func TestNamedGeneratorsAndSegmentFloors(t *testing.T) {
+	testenv.Slow(t)
 	_, at := start(t)
 	next := func(kind, body string) any {
 		made := call(t, "POST", at+"/v1/ids/"+kind, body)

@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestALinterFindsNoFaultWithTheDescription(t *testing.T) {
+	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("fetches a linter")
 	}

@@ -6,9 +6,12 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestNumbersAsStrings(t *testing.T) {
+	testenv.Slow(t)
 	_, at := start(t)
 	// The key looks like a field, and must stay as it is.
 	expand := strings.NewReplacer("KEY", `"key":"\"first\":1"`, "BIG", "154181560360603648").Replace

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -54,6 +55,7 @@ func call(h http.RoundTripper, addr, method string, q, reply message) error {
 }
 
 func TestConcurrentCallersOfSeveralNodesShareNoID(t *testing.T) {
+	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{RaftTimeout: 200 * time.Millisecond})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -114,6 +115,7 @@ func FuzzBlock(f *testing.F) {
 
 // Uids and names lie between each other, should a space have both.
 func TestRecordsComeInTheOrderOfTheirKeys(t *testing.T) {
+	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
 		if err != nil {

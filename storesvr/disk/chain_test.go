@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -68,6 +69,7 @@ func TestADigestCoversAllOfARecord(t *testing.T) {
 
 // Runs of neighbours come and go in one flush, so that whole pages become empty under it.
 func TestEveryFlushLeavesTheChainsWhole(t *testing.T) {
+	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "chain")
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/fixtures"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
@@ -111,6 +112,7 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 // Replicas convert at different applied indexes. They agree only if today's state
 // machine computes from the converted log what the release computed from its own.
 func TestConvertedLogReproducesConvertedState(t *testing.T) {
+	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*") {
 		t.Run(name, func(t *testing.T) {
 			for _, dir := range storeDirs(t, name) {
@@ -139,6 +141,7 @@ func TestConvertedLogReproducesConvertedState(t *testing.T) {
 }
 
 func TestConversionResumesAfterEveryStep(t *testing.T) {
+	testenv.Slow(t)
 	move := func(name string) func(string, Identity) error {
 		return func(dir string, _ Identity) error {
 			return os.Rename(filepath.Join(dir, "upgrade", name), filepath.Join(dir, name))
@@ -192,6 +195,7 @@ func TestConversionResumesAfterEveryStep(t *testing.T) {
 }
 
 func TestDamagedOldDataIsRefusedAndKept(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct{ fixture, file, text string }{
 		{"format1-wide", files.RaftFile, "conv"},
 		{"format1-wide", "snapshots/*/state.bin", "conv"},

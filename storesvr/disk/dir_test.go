@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -71,6 +72,7 @@ func lived(t *testing.T) string {
 }
 
 func TestALivedDirectoryOpensAgainAndVerifies(t *testing.T) {
+	testenv.Slow(t)
 	dir := lived(t)
 	rep, err := Verify(dir)
 	if err != nil {
@@ -126,6 +128,7 @@ func TestWhatACrashLeftHalfWrittenIsRemoved(t *testing.T) {
 }
 
 func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
+	testenv.Slow(t)
 	edit := func(name string, f func([]byte) []byte) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
 			p := filepath.Join(dir, name)

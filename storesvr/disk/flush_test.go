@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -77,6 +78,7 @@ func crashAfterStep(t *testing.T, f *flush) string {
 }
 
 func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
+	testenv.Slow(t)
 	rng, want, dir := rand.New(rand.NewPCG(1, 2)), state.NewMapKeys(), t.TempDir()
 	for index := uint64(1); index <= 4; index++ {
 		s := openTest(t, dir, Options{})
@@ -147,6 +149,7 @@ func TestDamagedJournalIsRefused(t *testing.T) {
 }
 
 func TestBulkLoadOfNamesStaysSmall(t *testing.T) {
+	testenv.Slow(t)
 	const keys, batch, limit = 100_000, 500, 20_000
 	s := openTest(t, t.TempDir(), Options{HardKeys: limit, Spread: func() float64 { return 0.99 }})
 	for n := uint64(1); n <= keys; n++ {

@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -336,6 +337,7 @@ func flipsWanted(t *testing.T) int {
 // Whatever byte of whatever file changes while a node is stopped, the node refuses to
 // start, or has lost nothing: also after it has written again.
 func TestRotIsFoundNotServed(t *testing.T) {
+	testenv.Slow(t)
 	s := newSound(t)
 	names := slices.Sorted(maps.Keys(s.files))
 	names = slices.DeleteFunc(names, func(n string) bool { return len(s.files[n]) == 0 })
@@ -384,6 +386,7 @@ func TestRotIsFoundNotServed(t *testing.T) {
 
 // What rots under a running node is found when it is read, at the latest.
 func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
+	testenv.Slow(t)
 	s := newSound(t)
 	found, harmless := map[string]int{}, map[string]int{}
 	r := rand.New(rand.NewPCG(5, 6))
@@ -422,6 +425,7 @@ func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
 
 // Damage can make a page lead to any other one: to what was there before, or to another bucket's.
 func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
+	testenv.Slow(t)
 	s := newSound(t)
 	dir := t.TempDir()
 	s.write(t, dir, "", nil)

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -114,6 +115,7 @@ func churn(rt *rapid.T, s *Store, want *state.MapKeys, index *uint64) {
 }
 
 func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
+	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
 		if err != nil {
@@ -423,6 +425,7 @@ func TestAFlushThatOutgrowsTheMappingDoesNotWaitForAReader(t *testing.T) {
 }
 
 func TestABadSnapshotLeavesTheOldState(t *testing.T) {
+	testenv.Slow(t)
 	src := &mapSource{applied: 5, meta: testMeta(), keys: state.NewMapKeys()}
 	for i := range uint64(20) {
 		src.keys.Put(uid(i), rec(1))

@@ -53,7 +53,7 @@ func bareRaft(b *testing.B) *raft.Raft {
 func BenchmarkBareRaft(b *testing.B) {
 	const callers, bytesPerKey = 64, 24
 	lead := bareRaft(b)
-	for _, allocs := range []int{1, 3} {
+	for _, allocs := range []int{1, 2, 3} {
 		b.Run(fmt.Sprint("allocs=", allocs), func(b *testing.B) {
 			keys, took := callers/allocs, make([]time.Duration, allocs*b.N)
 			var wg sync.WaitGroup

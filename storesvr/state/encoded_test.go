@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/pack"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -15,6 +16,7 @@ import (
 // Whatever becomes of a Set, its state reads back as it was written, and is refused when
 // any of it is missing.
 func TestEveryStateReadsBack(t *testing.T) {
+	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {
 		b := codec.EncodeMeta(nil, &m)
 		got, err := codec.DecodeMeta(b)

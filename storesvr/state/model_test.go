@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -12,6 +13,7 @@ func seeded(seed uint64, bugs Bugs) *world {
 }
 
 func TestManySeededClustersKeepTheGuarantees(t *testing.T) {
+	testenv.Slow(t)
 	issued := 0
 	for seed := range uint64(1500) {
 		w := seeded(seed, Bugs{})
@@ -37,6 +39,7 @@ func TestManySeededClustersKeepTheGuarantees(t *testing.T) {
 
 // Each mechanism, switched off, breaks a guarantee in some of the same clusters.
 func TestEachMechanismIsMissedWhenSwitchedOff(t *testing.T) {
+	testenv.Slow(t)
 	for name, bugs := range map[string]Bugs{
 		"epoch fence":       {SkipEpochFence: true},
 		"incarnation fence": {SkipIncarnationFence: true},

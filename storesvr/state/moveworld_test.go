@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -403,6 +404,7 @@ func movesOf(seed uint64, bugs Bugs) *moveWorld {
 }
 
 func TestMovesThereAndBackKeepTheGuarantees(t *testing.T) {
+	testenv.Slow(t)
 	issued, moved, givenUp, forgotten := 0, 0, 0, 0
 	for seed := range uint64(150) {
 		w := movesOf(seed, Bugs{})
@@ -427,6 +429,7 @@ func TestMovesThereAndBackKeepTheGuarantees(t *testing.T) {
 }
 
 func TestEachMechanismOfMovesIsMissedWhenSwitchedOff(t *testing.T) {
+	testenv.Long(t)
 	for name, bugs := range map[string]Bugs{
 		"fence of ranges":      {ExtendOutsideRanges: true},
 		"seal binds":           {ThawAfterSeal: true},

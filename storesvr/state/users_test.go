@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -48,6 +49,7 @@ func TestOnlyTheDirectoryChangesUsers(t *testing.T) {
 }
 
 func TestTheLogOfEventsIsBoundedAndReadsBack(t *testing.T) {
+	testenv.Slow(t)
 	s := directorySet()
 	const events = 5000
 	for i := range events {

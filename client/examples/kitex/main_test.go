@@ -17,6 +17,7 @@ import (
 	"github.com/cloudwego/kitex/client"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
@@ -44,6 +45,7 @@ func checkOutput(t *testing.T, out string, number int) {
 }
 
 func TestShippedClients(t *testing.T) {
+	testenv.Slow(t)
 	c := startCluster(t)
 	addr := c.Endpoints().RPC
 	var out strings.Builder
@@ -81,6 +83,7 @@ func TestShippedClients(t *testing.T) {
 }
 
 func TestClientsGeneratedInAnotherModule(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("builds the generator and a program")
 	}

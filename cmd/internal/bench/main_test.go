@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -48,6 +49,7 @@ func TestWrongUsageIsExitTwo(t *testing.T) {
 }
 
 func TestNoServerIsExitOneWithARemedy(t *testing.T) {
+	testenv.Slow(t)
 	for _, target := range []string{"native", "grpc", "redis"} {
 		code, out, errs := seqbench("--target", target, "--server", "127.0.0.1:1", "--timeout", "300ms")
 		if code != 1 || out != "" || !strings.Contains(errs, "answered at 127.0.0.1:1") || strings.Count(errs, "\n") != 1 {
@@ -60,6 +62,7 @@ func TestNoServerIsExitOneWithARemedy(t *testing.T) {
 }
 
 func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
+	testenv.Long(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 	rpc, redis, web := c.Endpoints().RPC, c.Endpoints().Redis, c.Endpoints().HTTP
 	const common = "--callers 4 --keys 300 --timeout 30s --duration 200ms --warmup 0s --output json --first-key"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/relay"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -43,6 +44,7 @@ func (s *shell) mapPort(addr string) string {
 
 // The advertised loopback addresses answer here, but behind a real mapping they could be another cluster's.
 func TestPortMappingReachesAllSets(t *testing.T) {
+	testenv.Long(t)
 	s := newShell(t)
 	dev := s.start("seqsvr dev --sets 2 --stores 1 --data dev" + freePorts)
 	defer stop(dev)
@@ -62,6 +64,7 @@ func TestPortMappingReachesAllSets(t *testing.T) {
 }
 
 func TestRelayGivesNoExtraAccess(t *testing.T) {
+	testenv.Slow(t)
 	s := newShell(t)
 	p := s.start("seqsvr run --data data --arena-dir shm" + freePorts)
 	addr := p.addr("listen")

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // counters checks that every key continues exactly where it was.
@@ -98,6 +99,7 @@ func TestStoppingTiersInAnyOrderSkipsNothing(t *testing.T) {
 }
 
 func TestSingleNodeSkipsNothing(t *testing.T) {
+	testenv.Slow(t)
 	s := newShell(t)
 	p := s.start("seqsvr run --data data --arena-dir shm" + freePorts)
 	k := counters{s: s}

@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -129,6 +130,7 @@ func each(t *testing.T, keys int, test func(*testing.T, protocol, operation)) {
 }
 
 func TestConformance(t *testing.T) {
+	testenv.Slow(t)
 	f := start(t)
 	for _, at := range places {
 		t.Run(string(at)+"/one uid", func(t *testing.T) { f.testRoles(t, at, "uid", 1) })

@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestClientLibrariesGetTheSameResults(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct{ probe, run []string }{
 		"django-redis": {[]string{"/usr/bin/python3", "-c", "import django_redis"}, []string{"/usr/bin/python3", "testdata/django_counters.py"}},
 		"phpredis":     {[]string{"php", "--ri", "redis"}, []string{"php", "testdata/counters.php"}},

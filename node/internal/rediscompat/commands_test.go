@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/redistest"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -52,6 +53,7 @@ var templates = []string{
 }
 
 func TestRandomCommandsMatchRedis(t *testing.T) {
+	testenv.Slow(t)
 	theirs := connect(t, redis.Options{Addr: redistest.Start(t).Addr, DB: 3})
 	ours := connect(t, redis.Options{Addr: start(t).Endpoints().Redis, DB: 3})
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -93,12 +95,14 @@ func expect(t *testing.T, c *redis.Client, steps ...string) {
 }
 
 func TestRefusedCommandsChangeNothing(t *testing.T) {
+	testenv.Slow(t)
 	addr := start(t).Endpoints().Redis
 	expect(t, connect(t, redis.Options{Addr: addr}), "INCRBY b 9 -> 9", "MSET a 5 b 5 -> ERR", "EXISTS a -> 0", "GETSET b 0 -> ERR", "INCR b -> 10")
 	expect(t, connect(t, redis.Options{Addr: addr, DB: 4}), "INCR a -> ERR invalid key:", "HINCRBY 1 2 3 -> ERR invalid key:", "MSET 1 5 a 5 -> ERR", "INCR 1 -> 1")
 }
 
 func TestAllocateRoleSeedsOnce(t *testing.T) {
+	testenv.Slow(t)
 	c := start(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs())
 	if err != nil {

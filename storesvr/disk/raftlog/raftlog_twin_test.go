@@ -11,6 +11,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 type raftStore interface {
@@ -20,6 +22,7 @@ type raftStore interface {
 
 // RaftLog answers whatever Raft does as raft-boltdb, the store that Raft is made for.
 func TestTheRaftLogIsOneLikeRaftBoltdb(t *testing.T) {
+	testenv.Slow(t)
 	dirs := t.TempDir
 	rapid.Check(t, func(t *rapid.T) {
 		dir := dirs()

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // testHost is a host that only says who it is.
@@ -150,6 +151,7 @@ func TestGarbageOnTheRaftPortIsRefusedInBoundedMemory(t *testing.T) {
 }
 
 func TestASlowSenderDoesNotHoldASlotForLong(t *testing.T) {
+	testenv.Slow(t)
 	l := testLayer(t, "n1", "c", "s1")
 	var conns []net.Conn
 	for range handshakesMax {
