@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Slow skips a test that takes more than about a second when -short is set, unless SEQ_ALL is too.
+// Slow skips a test that takes more than about 300 ms when -short is set, unless SEQ_ALL is too.
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() && os.Getenv("SEQ_ALL") == "" {

@@ -276,6 +276,7 @@ func TestPlanSettlesAnyCluster(t *testing.T) {
 		}
 
 		c.finish()
+		c.in.Now += c.in.Limits.CoolDown
 		for i := range c.in.Sections { // owners that do not exist cannot stay
 			if s := &c.in.Sections[i]; s.Owner > terms.SessionID(n) {
 				s.Owner = 0
