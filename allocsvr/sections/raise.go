@@ -101,10 +101,14 @@ func (sec *Section) raiseAhead(k terms.Key, most terms.Seq) *Raise {
 	return e
 }
 
+// smallMap is the capacity of the smallest Go map.
+const smallMap = 8
+
 // raised ends a raise. The map of a storm is let go with its last. It needs mu.
 func (sec *Section) raised(r *Raise) {
-	if delete(sec.raises, r.key); len(sec.raises) == 0 {
-		sec.raises = map[terms.Key]*Raise{}
+	sec.raisesGrew = sec.raisesGrew || len(sec.raises) > smallMap
+	if delete(sec.raises, r.key); len(sec.raises) == 0 && sec.raisesGrew {
+		sec.raises, sec.raisesGrew = map[terms.Key]*Raise{}, false
 	}
 }
 

@@ -42,7 +42,8 @@ type Section struct {
 	phase State
 	epoch terms.Epoch // of the phase; of the last one when absent
 	// raises has those queued or under way, at most one a key.
-	raises map[terms.Key]*Raise
+	raises     map[terms.Key]*Raise
+	raisesGrew bool
 	// holes has the keys that were acquired with a hole which no caller was told
 	// of yet. They have nothing in the arena, so the hot path does not find them.
 	holes map[terms.Key]Hole
