@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -34,6 +35,7 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
+	budget.LimitRuntime(c.StoreMemoryMB)
 	cfg := tiers.Store(c, own, log, lns[0], lns[1])
 	n, err := node.StartStore(cfg)
 	if err != nil {

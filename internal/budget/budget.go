@@ -1,7 +1,11 @@
-// Package budget turns a StoreSvr's memory budget into a limit on unflushed keys.
+// Package budget turns a StoreSvr's memory budget into limits.
 package budget
 
-import "cmp"
+import (
+	"cmp"
+	"os"
+	"runtime/debug"
+)
 
 const (
 	// DefaultMB is the default budget for anonymous memory.
@@ -20,3 +24,11 @@ const (
 
 // DirtyKeys is how many changed keys may wait for a flush. A budget of 0 is the default.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
+
+// LimitRuntime makes the garbage collector work harder near the budget, unless
+// GOMEMLIMIT is set. It is for a process that runs nothing but one store.
+func LimitRuntime(mb int) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(cmp.Or(mb, DefaultMB)) << 20)
+	}
+}

@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -108,11 +107,6 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 // readyPoll is how often readiness, which nobody announces, is looked at.
 const readyPoll = 5 * time.Millisecond
 
-// startGCPercent is the garbage collector's target until a server is ready. The
-// heap of a program that starts is small and grows at once, so that by default a
-// fifth of the time to the first number went to collecting what is not garbage.
-const startGCPercent = 800
-
 // ballastBytes is allocated but never touched, so that a server with a small heap does not
 // collect garbage many times a second. It is omitted if the collector is configured.
 const ballastBytes = 32 << 20
@@ -128,14 +122,12 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	if os.Getenv("GOGC")+os.Getenv("GOMEMLIMIT") == "" {
 		defer runtime.KeepAlive(make([]byte, ballastBytes))
 	}
-	calm := debug.SetGCPercent(startGCPercent)
 	r, err := startWhenThereIsRoom(first, log, nil, start)
 	if err != nil {
 		return fmt.Errorf("not started: %w", err)
 	}
 	for {
 		restarts, handsBack, failure := waitForEnd(first, r, func() {
-			debug.SetGCPercent(calm)
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\n", r.ReadyLine)
 			if os.Getenv(stopVariable) != "" {
 				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
