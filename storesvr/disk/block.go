@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -202,11 +203,28 @@ func (p *packer) insert(c *keyed) {
 	}
 }
 
-// pack passes the collected keys to put in blocks of about equal size, the first
-// under id. Without keys, that block is empty. put must not retain a block.
+// pack passes the collected keys to put in blocks. The first is under id, and may be
+// empty. Each group of unhashed uids starts a block. put must not retain a block.
 func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	items := p.items
 	p.items, p.values = p.items[:0], p.values[:0]
+	for {
+		n := slices.IndexFunc(items, func(it item) bool { return it.key.Lo == 0 && blockOf(it.key) != id })
+		if n < 0 {
+			return p.split(id, items, put)
+		}
+		for n > 0 && blockOf(items[n-1].key) == blockOf(items[n].key) {
+			n-- // hashed keys of the same group go with it
+		}
+		if err := p.split(id, items[:n], put); err != nil {
+			return err
+		}
+		id, items = blockOf(items[n].key), items[n:]
+	}
+}
+
+// split passes items to put in blocks of about equal size.
+func (p *packer) split(id blockID, items []item, put func(blockID, []byte) error) error {
 	p.encode(id, items, math.MaxInt)
 	if len(p.block) <= blockBytes {
 		return put(id, p.block)

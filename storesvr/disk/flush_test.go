@@ -171,3 +171,17 @@ func TestBulkLoadOfNamesStaysSmall(t *testing.T) {
 		return nil
 	}))
 }
+
+func TestHashedKeysAmongUIDsAreFound(t *testing.T) {
+	s := openTest(t, t.TempDir(), Options{})
+	keys := []terms.Key{uid(1), {Space: 1, Hi: 200, Lo: 9}, uid(201), {Space: 1, Hi: 202, Lo: 9}, {Space: 1, Hi: 900, Lo: 9}}
+	for _, k := range keys {
+		s.Put(k, rec(terms.Seq(k.Hi)))
+	}
+	noError(t, s.Flush(t.Context(), 1, testMeta()))
+	for _, k := range keys {
+		if got, _ := s.Get(k); got != rec(terms.Seq(k.Hi)) {
+			t.Errorf("key %v: %+v", k, got)
+		}
+	}
+}
