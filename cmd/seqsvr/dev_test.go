@@ -91,12 +91,15 @@ func (d *dev) alloc(t *testing.T) int64 {
 func TestDevServesAndLeavesNothingBehind(t *testing.T) {
 	testenv.Slow(t)
 	t.Setenv("TMPDIR", t.TempDir())
-	shm := arenas()
 	d := startDev(t, "--step-policy", "adaptive", "--step-min", "7", "--step-max", "500")
 	if n := d.alloc(t); n != 1 {
 		t.Errorf("got %d", n)
 	}
 	d.wantSteps(t, "uid", 7, 500)
+	dirs, err := filepath.Glob(filepath.Join(os.TempDir(), "seqsvr-dev-*"))
+	if err != nil || len(dirs) != 1 {
+		t.Fatalf("temporary directories: %v %v", dirs, err)
+	}
 	d.end(t)
 	if !strings.Contains(d.stderr.String(), "go run ./cmd/seqctl alloc 42") {
 		t.Errorf("no commands to paste: %s", d.stderr.String())
@@ -105,8 +108,11 @@ func TestDevServesAndLeavesNothingBehind(t *testing.T) {
 	if err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v %v", left, err)
 	}
-	if now := arenas(); now != shm {
-		t.Errorf("shared memory: %s before, %s after", shm, now)
+	// Other packages' tests use shared memory at the same time.
+	if own := newShm(shmDir, dirs[0]); own != nil {
+		if left, err := filepath.Glob(own.base + "*"); err != nil || len(left) != 0 {
+			t.Errorf("left in shared memory: %v %v", left, err)
+		}
 	}
 }
 
@@ -145,11 +151,6 @@ func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-}
-
-func arenas() string {
-	files, _ := filepath.Glob("/dev/shm/seqsvr-dev-*")
-	return strings.Join(files, " ")
 }
 
 func TestDevKeepsItsStateAndOthersOut(t *testing.T) {
