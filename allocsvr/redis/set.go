@@ -78,7 +78,7 @@ func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
 	for i := range values {
 		to, ok := rediskey.Decimal(a[2*i+1])
 		if !ok || to > uint64(terms.MaxSeq) {
-			return c.refuse(notInteger + ": a counter cannot be negative")
+			return c.refuse(notInteger + ": a counter cannot be negative, or have a sign or leading zeros")
 		}
 		values[i] = terms.Seq(to)
 	}

@@ -103,6 +103,7 @@ func TestCutoverStartChecksFirst(t *testing.T) {
 	r.fails("start", "--ignore-ttl")
 	r.replies(r.old, "HSET seq:hash f 1", "1")
 	r.fails("start", `"seq:hash" (WRONGTYPE`)
+	r.fails("start --redis redis://"+r.redis.Addr, "not a URL")
 	r.fails("start --db 3", "3=uid+conv")
 	r.fails("start --db 1 --pattern 10*", "1=uid+conv")
 	r.fails("start --redis "+redistest.Start(t, "--replicaof", "127.0.0.1", strings.Split(r.redis.Addr, ":")[1]).Addr, "replica")
@@ -117,6 +118,8 @@ func TestCutoverStartChecksFirst(t *testing.T) {
 	}
 	r.replies(r.port, "HINCRBY seq:hash f 1", "only string keys")
 	r.fails("here", "--skip-unusable")
+	r.replies(r.old, "GET seq:1", "57")
+	r.succeeds("here --skip-unusable")
 	r.fails("end", "--skip-unusable")
 	r.succeeds("back")
 	if ttl := r.old.TTL(t.Context(), "seq:1").Val(); ttl <= 0 {
@@ -177,6 +180,41 @@ func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
 	r.succeeds("here --lost")
 	r.awaitServed("seq:1")
 	r.replies(r.port, "INCR seq:1", "160")
+}
+
+func TestCutoverKeepsTheValuesThatStartSaw(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start")
+	expectRun(t, r.server, "seq:2,9", "import -", 0, `a cutover of "seq:*" is running`)
+	expectRun(t, r.server, "9001,9", "--space conv import -", 0, `would restart "9001", because they count it in space uid`)
+	r.replies(r.old, "FLUSHALL", "OK")
+	r.fails("here", "import the counters")
+	r.succeeds("here --lost")
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "58")
+}
+
+func TestCutoverBackWarnsOfKeysThatRedisLost(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	if errs := r.succeeds("start", "here", "back"); strings.Contains(errs, "restarted") {
+		t.Errorf("a warning without a restart: %q", errs)
+	}
+	r.succeeds("here")
+	r.replies(r.old, "SAVE", "OK")
+	r.replies(r.port, "INCRBY seq:new 5", "5")
+	r.rollBack()
+	r.awaitServed("seq:1")
+	if errs := r.succeeds("back"); !strings.Contains(errs, "INCRBY KEY 0") {
+		t.Errorf("no warning after a restart: %q", errs)
+	}
+	r.replies(r.port, "INCRBY seq:new 0", "5")
+	r.replies(r.old, "INCR seq:new", "6")
 }
 
 func TestCutoverRepeatsNoProxiedNumberSoonAfterBack(t *testing.T) {

@@ -36,8 +36,6 @@ const (
 	Seed  Op = "seed"
 	// Follow hands the key to the side whose turn it is.
 	Follow Op = "follow"
-	// Copy is Follow, and raises this cluster's counter in Redis' turn too.
-	Copy Op = "copy"
 )
 
 // Key is one Redis key of an exchange.
@@ -89,7 +87,7 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	}
 	var behind []*dispatch.Item
 	for i, k := range valid {
-		if it := ours[i]; k.Op != Read && (k.Op != Follow || turn.Here()) && k.Exists && (k.After > it.Value || !it.Exists()) {
+		if it := ours[i]; k.Op != Read && k.Exists && (k.After > it.Value || !it.Exists()) {
 			it.To, it.Issued = k.After, true
 			behind = append(behind, it)
 		}

@@ -95,7 +95,8 @@ func (m *Marks) batch(n int) (keys []string, args []any) {
 
 var (
 	// ErrLost: the server's state of the cutover is missing, or older than the fence.
-	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: seqctl cutover here --lost continues them in seqsvr")
+	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: " +
+		"import the counters from your database, then run seqctl cutover here --lost")
 	// ErrStarting: some nodes may not know of the cutover yet, and still allocate its keys themselves.
 	ErrStarting = errors.New("the cutover has not finished starting: run seqctl cutover start again")
 )

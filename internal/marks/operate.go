@@ -68,6 +68,8 @@ type State struct {
 	Here bool
 	// Starting: see ErrStarting.
 	Starting bool
+	// Restarted: the server's replication ID has changed during this cluster's turn, so it may have lost keys.
+	Restarted bool
 	// Nodes have joined.
 	Nodes map[string]bool
 }
@@ -87,6 +89,9 @@ func (m *Marks) State(ctx context.Context) (State, error) {
 		return State{}, m.failed(ErrLost, false)
 	}
 	s := State{Here: Turn(turn).Here(), Starting: all["starting"] != "", Nodes: map[string]bool{}}
+	if s.Here && all["history"] != "" {
+		s.Restarted = !strings.Contains(m.c.Info(ctx, "replication").Val(), "master_replid:"+all["history"])
+	}
 	for field := range all {
 		if node, ok := strings.CutPrefix(field, "node:"); ok {
 			s.Nodes[node] = true
@@ -136,12 +141,12 @@ func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error 
 	}
 }
 
-// ExchangeAll applies Follow or Copy to every matching key, and reports each page.
-func (m *Marks) ExchangeAll(ctx context.Context, op Op, report func(page []Key)) error {
+// ExchangeAll applies Follow to every matching key, and reports each page.
+func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error {
 	return m.scan(ctx, func(names []string) error {
 		page := make([]Key, len(names))
 		for i, name := range names {
-			page[i] = Key{Name: name, Op: op}
+			page[i] = Key{Name: name, Op: Follow}
 		}
 		turn, err := m.Exchange(ctx, page)
 		if err != nil {

@@ -21,7 +21,7 @@ func (m *Marks) CheckServer(ctx context.Context) error {
 		return nil
 	case says(err, "CROSSSLOT", "CLUSTERDOWN", "MOVED", "cluster mode"):
 		return m.failed(errors.New("it is part of a Redis Cluster, and a cutover needs a single server: pause the writers and use seqctl import"), false)
-	case says(err, "READONLY"):
+	case says(err, "READONLY", "LOADING"):
 		return m.failed(err, false)
 	}
 	return fmt.Errorf("%w: check --redis, --db, --user and REDIS_PASSWORD; it needs Redis 6 or later, and permission for scripts and for the keys %s",

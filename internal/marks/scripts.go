@@ -29,6 +29,15 @@ local here = turn % 2 == 1
 local function put(key, value) redis.call('SET', key, value, 'KEEPTTL') end
 -- For a few seconds after a key has returned to Redis, this key holds the number at which it did.
 local function returned(key) return KEYS[1] .. ':back:' .. key end
+-- The replication ID changes with a restart or a promotion, which may lose writes.
+local replid
+local function history()
+  if replid == nil then
+    local info = redis.pcall('INFO', 'replication')
+    replid = type(info) == 'string' and string.match(info, 'master_replid:(%x+)') or ''
+  end
+  return replid
+end
 `
 
 // exchangeScript takes the fence, then for each key: the operation, its argument, this cluster's
@@ -39,15 +48,6 @@ if at[3] then return redis.error_reply('STARTING') end
 -- Changes nothing, but fails on a replica, before any number is consumed.
 redis.call('HSETNX', KEYS[1], 'id', ARGV[1])
 
--- The replication ID changes with a restart or a promotion, which may lose writes.
-local replid
-local function history()
-  if replid == nil then
-    local info = redis.pcall('INFO', 'replication')
-    replid = type(info) == 'string' and string.match(info, 'master_replid:(%x+)') or ''
-  end
-  return replid
-end
 local function returned_in(key) return KEYS[1] .. ':history:' .. key end
 
 local function exchange(key, op, arg, ours, ours_exists)
@@ -60,7 +60,7 @@ local function exchange(key, op, arg, ours, ours_exists)
     and history() ~= '' and redis.call('GET', returned_in(key)) == history()
   if above(ours, value) and not unconfirmed then value = ours end
   local before = exists and value or ''
-  if op == 'read' or not exists and (op == 'follow' or op == 'copy') then return before, before end
+  if op == 'read' or not exists and op == 'follow' then return before, before end
 
   local raised = (op == 'raise' or op == 'seed' and not exists) and above(arg, value)
   if raised then value = arg end
@@ -117,7 +117,10 @@ return out
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
-if here ~= (ARGV[3] == '1') then redis.call('HINCRBY', KEYS[1], 'turn', 1) end
+if here ~= (ARGV[3] == '1') then
+  redis.call('HINCRBY', KEYS[1], 'turn', 1)
+  redis.call('HSET', KEYS[1], 'history', history())
+end
 return 1
 `)
 

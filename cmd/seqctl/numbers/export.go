@@ -54,7 +54,7 @@ stored as fingerprints, so they need --keys: one key per line, or a table with
 Keys that were never used are reported and left out.`,
 		Example: `  seqctl export > uids.csv
   seqctl --space conv export --keys conversations.txt > conversations.csv
-  seqctl export --db 0 --keys hash-fields.csv --key-column key > hashes.csv`,
+  seqctl export --db 0 --keys hash-fields.csv > hashes.csv`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return ex.run(c) },
 	}

@@ -147,6 +147,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
 	}
 	im.warnOfOldNodes(ctx)
+	im.warnOfCutover(ctx)
 	if !im.dry && !slices.Contains(args, "-") && app.IsTerminalReader(c.InOrStdin()) {
 		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.count)); err != nil {
 			return err
@@ -251,6 +252,14 @@ func (im *importing) warnOfOldNodes(ctx context.Context) {
 		if s.Sections > 0 && s.ClusterVersion < issuedSince {
 			warn(im.App, "Set %s is not fully upgraded, so it records imported numbers as gaps", s.Name)
 		}
+	}
+}
+
+// warnOfCutover is best effort too.
+func (im *importing) warnOfCutover(ctx context.Context) {
+	rep, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
+	if c := rep.GetCutover(); c != nil {
+		warn(im.App, "a cutover of %q is running: direct clients of %s see imported values only after its next step", c.Pattern, c.Addr)
 	}
 }
 

@@ -52,6 +52,10 @@ func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *
 	if byDB {
 		return m.selectDatabase(ctx, a, fs, t)
 	}
+	if usual, err := (rediskey.Databases{}).Select(0, t.Spaces); err == nil && m.spaceGiven && m.db == 0 &&
+		m.target.Names == usual.Names && redisport.Addrs(t) != nil {
+		m.served = &usual // which counts decimal keys as uids
+	}
 	for i, s := range t.Spaces {
 		if !m.spaceGiven && s.Kind == terms.KindUID && m.target.UIDs != nil && s.MaxUID > m.target.UIDs.MaxUID {
 			m.larger = &t.Spaces[i]

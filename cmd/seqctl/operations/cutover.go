@@ -95,7 +95,7 @@ func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cuto
 		return err
 	}
 	if at == nil {
-		return errors.New("there is no cutover: begin one with seqctl cutover start")
+		return errors.New("there is no cutover: either it has ended, or seqctl cutover start has not been run")
 	}
 	cl, err := dialCounters(c.Context(), a)
 	if err != nil {

@@ -57,14 +57,14 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 		err = x.confirm(c, fmt.Sprintf("leave the keys %s to seqsvr permanently; Redis would count new keys from 1, and has %s direct clients", x.Pattern, j.directClients()))
 	case abandon:
 		x.skipUnusable = true
-		if err = x.confirm(c, fmt.Sprintf("leave the keys %s to Redis; an application that still uses seqsvr for them will get duplicates", x.Pattern)); err == nil {
+		if err = x.confirm(c, fmt.Sprintf("leave the keys %s to Redis; an application that still uses seqsvr for them will get duplicates, and %s", x.Pattern, missingKeysWarning)); err == nil {
 			err = x.marks.Turn(ctx, false) // also after a start that did not complete
 		}
 	default:
 		return errors.New("allocation has not been switched to seqsvr: run seqctl cutover here first, or pass --abandon to leave the keys to Redis")
 	}
 	if err == nil {
-		err = x.follow(ctx, marks.Copy)
+		err = x.follow(ctx)
 	}
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func (x *cutover) endLost(c *cobra.Command) error {
 		err = x.marks.Recover(ctx)
 	}
 	if x.skipUnusable = true; err == nil {
-		err = x.follow(ctx, marks.Copy)
+		err = x.follow(ctx)
 	}
 	if ctx.Err() != nil || err != nil && !errors.As(err, new(*marks.Error)) {
 		return errors.Join(err, ctx.Err())

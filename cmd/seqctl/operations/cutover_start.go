@@ -40,6 +40,9 @@ After a Redis failover or a password change, run it again with the new address o
 			if s.at.Addr == "" || s.at.Pattern == "" {
 				return cli.Usagef("want --redis HOST:PORT and --pattern")
 			}
+			if strings.Contains(s.at.Addr, "://") {
+				return cli.Usagef("--redis takes HOST:PORT here, not a URL: pass its other parts as --db, --user, --redis-tls and REDIS_PASSWORD")
+			}
 			return s.run(a, c)
 		},
 	}
@@ -147,21 +150,27 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 	return nil
 }
 
-func (s *cutoverStart) checkKeys(ctx context.Context, x *cutover) error {
-	var counters int
-	var expiring, unusable keyList
-	if err := x.marks.Inspect(ctx, func(key string, expires bool, why error) {
+// inspect counts the matching counters, and refuses other matching keys unless they are to be skipped.
+func (x *cutover) inspect(ctx context.Context) (counters int, expiring keyList, err error) {
+	var unusable keyList
+	err = x.marks.Inspect(ctx, func(key string, expires bool, why error) {
 		if why != nil {
 			unusable.add(key, why)
 		} else if counters++; expires {
 			expiring.add(key, nil)
 		}
-	}); err != nil {
-		return err
+	})
+	if err == nil && unusable.count > 0 && !x.skipUnusable {
+		err = unusable.notCounters()
 	}
+	return counters, expiring, err
+}
+
+func (s *cutoverStart) checkKeys(ctx context.Context, x *cutover) error {
+	counters, expiring, err := x.inspect(ctx)
 	switch {
-	case unusable.count > 0 && !s.skipUnusable:
-		return unusable.notCounters()
+	case err != nil:
+		return err
 	case expiring.count > 0 && !s.ignoreTTL:
 		return fmt.Errorf("matching keys have a TTL, and would never expire in seqsvr: %v: exclude locks and caches from the pattern, or pass --ignore-ttl", expiring)
 	case counters == 0 && !s.allowEmpty:
@@ -197,5 +206,5 @@ func (l keyList) String() string {
 }
 
 func (l keyList) notCounters() error {
-	return fmt.Errorf("matching keys are not string counters: %v: use a narrower pattern, move hashes with seqctl import, or pass --skip-unusable to leave them in Redis", l)
+	return fmt.Errorf("matching keys are not string counters: %v: pass --skip-unusable to leave them in Redis, or start with a narrower pattern; hashes move with seqctl import", l)
 }

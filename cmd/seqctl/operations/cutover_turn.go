@@ -35,7 +35,7 @@ notice nothing; those that still use the old server get errors instead of number
 	return c
 }
 
-const lostWarning = "numbers that only Redis knew may be issued again"
+const lostWarning = "numbers that only Redis knew may be issued again, unless you first import the counters from your database"
 
 func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
 	if lost {
@@ -45,8 +45,16 @@ func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
 		return x.marks.Recover(c.Context())
 	}
 	j, err := x.now(c.Context())
-	if err != nil || len(j.Direct) == 0 || j.Counts == "here" {
+	if err != nil || j.Counts == "here" {
 		return err
+	}
+	if !x.skipUnusable {
+		if _, _, err := x.inspect(c.Context()); err != nil {
+			return fmt.Errorf("%w; nothing was changed", err)
+		}
+	}
+	if len(j.Direct) == 0 {
+		return nil
 	}
 	return x.confirm(c, fmt.Sprintf("refuse numbers to the %d clients that are connected to Redis directly (seqctl cutover lists them)", len(j.Direct)))
 }
@@ -56,15 +64,26 @@ func cutoverBackCommand(a *app.App) *cobra.Command {
 		Use:   "back",
 		Short: "Switch allocation back to Redis without gaps",
 		Long: `Switch allocation back to Redis without gaps. Both addresses work afterwards, so
-applications can be switched back one by one.`,
+applications can be switched back one by one. Only the keys that Redis has are written
+back: any other continues on the Redis port, but starts at 1 for a direct client.`,
 		Example: `  seqctl cutover back`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			// Keys that are not counters never left Redis.
-			return withCutover(a, c, cutoverFlags{skipUnusable: true}, func(x *cutover) error { return x.turn(c.Context(), false) })
+			return withCutover(a, c, cutoverFlags{skipUnusable: true}, func(x *cutover) error { return x.back(c.Context()) })
 		},
 	}
 }
+
+func (x *cutover) back(ctx context.Context) error {
+	if state, err := x.marks.State(ctx); err == nil && state.Restarted {
+		fmt.Fprintf(x.Err, "warning: Redis may have restarted or failed over since seqctl cutover here; %s\n", missingKeysWarning)
+	}
+	return x.turn(ctx, false)
+}
+
+const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
+	"read every key of your database with INCRBY KEY 0 on a Redis port before applications use Redis directly"
 
 // turn has the keys count here, or there, and all values follow.
 func (x *cutover) turn(ctx context.Context, here bool) error {
@@ -74,14 +93,14 @@ func (x *cutover) turn(ctx context.Context, here bool) error {
 	if err := x.marks.Turn(ctx, here); err != nil {
 		return err
 	}
-	if err := x.follow(ctx, marks.Follow); err != nil {
+	if err := x.follow(ctx); err != nil {
 		return fmt.Errorf("the new phase has begun, but not all keys have followed: %w", err)
 	}
 	return x.report(ctx)
 }
 
-// follow applies op to every matching key. Until then, the next use of a key hands it over.
-func (x *cutover) follow(ctx context.Context, op marks.Op) error {
+// follow hands every matching key over, and records its value in the cluster. Until then, the next use of a key does so.
+func (x *cutover) follow(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {
 		total = x.marks.Total(ctx)
@@ -90,7 +109,7 @@ func (x *cutover) follow(ctx context.Context, op marks.Op) error {
 	defer bar.End()
 	var done uint64
 	var unusable keyList
-	err := x.marks.ExchangeAll(ctx, op, func(page []marks.Key) {
+	err := x.marks.ExchangeAll(ctx, func(page []marks.Key) {
 		for _, k := range page {
 			if k.Err != nil {
 				unusable.add(k.Name, k.Err)

@@ -38,7 +38,7 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	switch {
 	case exact && formula.MatchString(key):
 		return strings.TrimPrefix(key, "'"), nil
-	case exact:
+	case exact, key == "" && c.quoted && r.keysOnly:
 		return key, nil
 	case key == "":
 		return "", errors.New("the key is empty")

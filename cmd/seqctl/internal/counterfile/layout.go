@@ -35,11 +35,11 @@ func (r *Reader) chooseDialect(head []line) error {
 	} else if len(head) > 0 && isExportHeader(head[0].text) {
 		candidates = []string{","}
 	}
-	aligned := slices.ContainsFunc(head, func(l line) bool { return ruleLine.MatchString(l.text) })
+	r.aligned = slices.ContainsFunc(head, func(l line) bool { return ruleLine.MatchString(l.text) })
 	var tie error
 	best := -1
 	for _, delimiter := range candidates {
-		d := dialect{delimiter, r.quotes && !(aligned && delimiter == "|")}
+		d := dialect{delimiter, r.quotes && !(r.aligned && delimiter == "|"), r.keysOnly}
 		rows := slices.DeleteFunc(d.all(head), func(rec record) bool {
 			return rec.width() < 2 || !r.options.KeysOnly && !rec.looksLikeData() && !r.isHeader(rec)
 		})
@@ -129,7 +129,7 @@ func (r *Reader) findLayout(head []line) error {
 // isTitle reports whether a record above the table cannot be a data row, not even a damaged one.
 func (r *Reader) isTitle(rec, lastAbove record) bool {
 	for _, d := range delimiters {
-		split := dialect{d, r.quotes}.split(rec.line, &lines{})
+		split := dialect{delimiter: d, quotes: r.quotes}.split(rec.line, &lines{})
 		if split.looksLikeData() && (r.header.cells == nil || !isProse(split.at(0).text)) {
 			return false
 		}

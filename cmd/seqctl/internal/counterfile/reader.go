@@ -7,10 +7,12 @@ package counterfile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/text/encoding/htmlindex"
@@ -68,6 +70,8 @@ type Reader struct {
 	key, field, value int
 	// wide: there are more than two columns. exported: the header is Writer's.
 	wide, exported, quotesUnusual bool
+	// aligned: the table has horizontal rules, as printed by psql.
+	aligned bool
 
 	padded bool
 	sum    int64
@@ -80,13 +84,16 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 		return nil, err
 	}
 	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding), field: -1, value: -1}
-	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys}
+	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys, o.KeysOnly}
 	for range o.SkipLines {
 		if _, ok := r.lines.next(); !ok {
 			break
 		}
 	}
 	head := r.lines.peek()
+	if r.isList() && len(head) > 0 && strings.TrimSpace(strings.TrimPrefix(head[0].text, byteOrderMark)) == keyHeader+","+fieldHeader {
+		r.options.KeyColumn = keyHeader
+	}
 	if r.lines.err != nil || r.isList() {
 		return r, r.lines.err
 	}
@@ -100,13 +107,24 @@ func (r *Reader) HasFields() bool { return r.field >= 0 }
 
 // Each calls visit for every row, valid or not. Input without rows is an error.
 func (r *Reader) Each(visit func(Row) error) error {
-	empty := errNoRows
+	empty, rows := errNoRows, 0
 	for rec, ok := r.next(r.lines); ok; rec, ok = r.next(r.lines) {
 		repeatsHeader := !r.options.KeysOnly && slices.Equal(rec.cells, r.header.cells)
-		if rec.number == r.header.number || repeatsHeader || slices.Contains(r.titles, rec.line) {
+		var row Row
+		var err error
+		switch {
+		case rec.stated == strconv.Itoa(rows):
+			rows = 0
 			continue
+		case rec.stated != "":
+			err = fmt.Errorf("the footer counts %s rows, but the table has %d: export it again, or remove the footer", rec.stated, rows)
+			rows = 0
+		case rec.number == r.header.number || repeatsHeader || slices.Contains(r.titles, rec.line):
+			continue
+		default:
+			row, err = r.parse(rec)
+			rows++
 		}
-		row, err := r.parse(rec)
 		row.Line, row.Err, empty = rec.number, err, nil
 		if err := visit(row); err != nil {
 			return err
@@ -121,9 +139,12 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	switch {
 	case rec.err != nil:
 		return row, rec.err
+	case r.aligned && !strings.ContainsAny(rec.text[len(rec.text)-1:], "|\r\n"):
+		return row, errors.New("the table ends in the middle of a line, so it may be truncated: export it again, or add the line break")
 	case r.isList(), r.options.KeysOnly && r.HasFields() && len(rec.cells) == 1:
 	case rec.number < r.shape.number:
-		return row, fmt.Errorf("%.60q may be a title, a header or a data row: correct it, or pass --skip-lines %d", strings.TrimSpace(rec.text), r.shape.number-1)
+		return row, fmt.Errorf("%.60q may be a title, a header or a data row: correct it, pass --skip-lines %d, or name the columns with --key-column and --value-column",
+			strings.TrimSpace(rec.text), r.shape.number-1)
 	case len(rec.cells) != len(r.shape.cells) && (r.wide || rec.width() != r.shape.width()), !r.wide && r.hasStrayCell(rec):
 		return row, fmt.Errorf("%.60q does not have the columns of line %d: quote text that contains a %s, or check --delimiter",
 			strings.TrimSpace(rec.text), r.shape.number, delimiterNames[r.delimiter])
@@ -134,7 +155,7 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if row.Key, err = r.parseKey(key, exported && key.quoted); err != nil {
 		return row, err
 	}
-	if row.IsField = field.text != "" || exported && field.quoted; row.IsField {
+	if row.IsField = field.text != "" || (exported || r.keysOnly) && field.quoted; row.IsField {
 		if row.Field, err = r.parseKey(field, exported && field.quoted); err != nil {
 			return row, err
 		}

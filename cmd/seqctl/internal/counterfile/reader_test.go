@@ -165,6 +165,22 @@ func TestInvalidInputIsNeverDropped(t *testing.T) {
 	}
 }
 
+func TestDamagedTablesAreRefused(t *testing.T) {
+	const table = " id | seq\n----+-----\n a  |   5\n b  | 1200\n(2 rows)\n\n"
+	expectRows(t, table+table, Options{}, "a=5 b=1200 a=5 b=1200")
+	expectRows(t, strings.TrimSpace(table), Options{}, "a=5 b=1200")
+	for text, want := range map[string]string{
+		table[:strings.Index(table, "200")]:                    "line 4: the table ends in the middle of a line",
+		strings.Replace(table, " a  |   5\n", "", 1):           "line 4: the footer counts 2 rows, but the table has 1",
+		"id|seq\na|5\n(3 rows)\n":                              "counts 3 rows",
+		"+---+---+\n| a | 5 |\n+---+---+\n2 rows in set (0 s)": "counts 2 rows",
+	} {
+		if rows, err := readAll(strings.NewReader(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, %v; want %q", text, rows, err, want)
+		}
+	}
+}
+
 func TestOversizedRowIsRefusedWithoutReadingIt(t *testing.T) {
 	for _, filler := range []string{"x", strings.Repeat("x", 999) + "\n"} {
 		in := strings.NewReader("a,1\n\"" + strings.Repeat(filler, 4*MaxRowBytes/len(filler)))
@@ -178,6 +194,11 @@ func TestKeyLists(t *testing.T) {
 	expectRows(t, "\ufeffkey\r\na,b\n\n\" c\nd\"\n42.0\n", Options{KeysOnly: true}, "key=0 a,b=0  c\nd=0 42.0=0")
 	expectRows(t, "n\tid\n1\ta\n2\tid\n", Options{KeysOnly: true, KeyColumn: "id"}, "a=0 id=0")
 	expectRows(t, "a,1\nb,2\n", Options{KeysOnly: true, KeyColumn: "1"}, "a=0 b=0")
+	expectRows(t, "\"\"\na\n", Options{KeysOnly: true}, "=0 a=0")
+	rows, err := readAll(strings.NewReader("key,field\nh,f\nh,\"\"\n\"\",\n"), Options{KeysOnly: true})
+	if want := []Row{{Key: "h", Field: "f", IsField: true}, {Key: "h", IsField: true}, {}}; err != nil || !slices.Equal(rows, want) {
+		t.Errorf("hash fields: got %+v, %v; want %+v", rows, err, want)
+	}
 }
 
 func expectRoundTrip(t *testing.T, rows []Row) string {

@@ -21,6 +21,8 @@ type record struct {
 	line
 	cells []cell
 	err   error
+	// stated is the row count if the line is a footer, which has no cells.
+	stated string
 }
 
 // at returns an empty cell for a column that the record lacks.
@@ -49,8 +51,10 @@ func (r record) looksLikeData() bool { return r.err == nil && r.width() >= 2 && 
 var (
 	// ruleLine is a horizontal line in the tables of psql, mysql and Markdown.
 	ruleLine = regexp.MustCompile(`^[-+|: ]*-[: ]*[+|][: ]*-[-+|: ]*\s*$`)
-	// frameLine is a row count, a code fence, or Excel's declaration of the delimiter.
-	frameLine = regexp.MustCompile("^(\\(\\d+ (rows?|行记录)\\)|\\d+ rows? in set \\(.*\\)|```\\w*|sep=.)\\s*$")
+	// footerLine is the row count below a table of psql or mysql.
+	footerLine = regexp.MustCompile(`^(?:\((\d+) (?:rows?|行记录)\)|(\d+) rows? in set \(.*\))\s*$`)
+	// frameLine is a code fence, or Excel's declaration of the delimiter.
+	frameLine = regexp.MustCompile("^(```\\w*|sep=.)\\s*$")
 )
 
 // dialect splits lines into records.
@@ -58,9 +62,11 @@ type dialect struct {
 	// delimiter is "\n" for a list with a single column.
 	delimiter string
 	quotes    bool
+	// keysOnly makes a lone pair of quotes the empty key, instead of a blank row.
+	keysOnly bool
 }
 
-// next returns the next record that has content.
+// next returns the next footer, or record that has content.
 func (d dialect) next(l *lines) (record, bool) {
 	for {
 		ln, ok := l.next()
@@ -71,7 +77,10 @@ func (d dialect) next(l *lines) (record, bool) {
 		if d.delimiter != "\n" && (ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text)) {
 			continue
 		}
-		if r := d.split(ln, l); r.err != nil || r.width() > 0 {
+		if count := footerLine.FindStringSubmatch(ln.text); count != nil && d.delimiter != "\n" {
+			return record{line: ln, stated: count[1] + count[2]}, true
+		}
+		if r := d.split(ln, l); r.err != nil || r.width() > 0 || d.keysOnly && r.at(0).quoted {
 			return r, l.err == nil
 		}
 	}
@@ -80,7 +89,9 @@ func (d dialect) next(l *lines) (record, bool) {
 func (d dialect) all(head []line) (records []record) {
 	l := &lines{pending: head}
 	for r, ok := d.next(l); ok; r, ok = d.next(l) {
-		records = append(records, r)
+		if r.stated == "" {
+			records = append(records, r)
+		}
 	}
 	return records
 }
