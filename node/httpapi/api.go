@@ -4,8 +4,10 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"math"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -176,6 +178,9 @@ func readLong(r *http.Request, v any, most int64) error {
 	d := json.NewDecoder(http.MaxBytesReader(nil, r.Body, most))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+			return badRequest("invalid JSON body: %s cannot be a JSON %.40s: see /openapi.json", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
+		}
 		return badRequest("invalid JSON body: %v", err)
 	}
 	if d.More() {

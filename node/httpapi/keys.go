@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"strconv"
@@ -107,7 +108,7 @@ func (x *exchange) run(keys []string, single bool, result func(key string, it *d
 
 func (a *API) alloc(x *exchange) (any, error) {
 	q := allocRequest{N: "1"}
-	if err := a.readList(x.r, &q); err != nil {
+	if err := cmp.Or(a.readList(x.r, &q), x.checkQuery(&q)); err != nil {
 		return nil, err
 	}
 	n, err := strconv.ParseUint(q.N.String(), 10, 32)
@@ -145,7 +146,7 @@ func allocated(key string, it *dispatch.Item) any {
 
 func (a *API) advance(x *exchange) (any, error) {
 	var q advanceRequest
-	if err := a.readList(x.r, &q); err != nil {
+	if err := cmp.Or(a.readList(x.r, &q), x.checkQuery(&q)); err != nil {
 		return nil, err
 	}
 	to, err := strconv.ParseUint(q.To.String(), 10, 64)

@@ -2,6 +2,7 @@ package httpapi_test
 
 import (
 	"bufio"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -37,6 +38,30 @@ func TestNumbersAsStrings(t *testing.T) {
 		resp.Body.Close()
 		if !strings.HasPrefix(got, expand(c.want)) {
 			t.Errorf("%s:\n got %s\nwant %s", c.path, got, expand(c.want))
+		}
+	}
+}
+
+func TestArgumentsInTheQueryOfAPostAreNotIgnored(t *testing.T) {
+	testenv.Slow(t)
+	_, at := start(t)
+	for _, c := range []struct{ path, body, want string }{
+		{"alloc?space=conv", `{"key":"55"}`, "space is in the query"},
+		{"alloc?n=10", `{"key":"55"}`, "n is in the query"},
+		{"alloc?request_id=abc", `{"key":"55"}`, "request_id is in the query"},
+		{"advance?if_none=true", `{"key":"55","to":500}`, "if_none is in the query"},
+		{"ids/snowflake?count=2", `{}`, "count is in the query"},
+		{"alloc", `{"key":55}`, "key cannot be a JSON number"},
+		{"alloc?space=uid&n=2&trace=x", `{"key":"55","n":2}`, `"first":1,`},
+	} {
+		resp, err := http.Post(at+"/v1/"+c.path, "application/json", strings.NewReader(c.body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, _ := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		if !strings.Contains(string(got), c.want) {
+			t.Errorf("%s: got %s, want %s", c.path, got, c.want)
 		}
 	}
 }

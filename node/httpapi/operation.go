@@ -2,12 +2,16 @@ package httpapi
 
 import (
 	"encoding/json"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // exchange is an HTTP request for an operation of the pipeline.
@@ -48,6 +52,25 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 		}
 		return err
 	}}
+}
+
+// checkQuery refuses a query parameter that is a field of the body and has another value there.
+// Ignoring it would change the wrong counter, or by the wrong amount.
+func (x *exchange) checkQuery(body any) error {
+	if len(x.query) == 0 || len(x.query) == 1 && x.query.Has("numbers") {
+		return nil
+	}
+	var fields map[string]json.RawMessage
+	encoded, _ := json.Marshal(body) // it was decoded from JSON
+	_ = json.Unmarshal(encoded, &fields)
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)
+		isDefault := name == "space" && have == "" && want == terms.DefaultSpace
+		if want != "" && want != have && !isDefault && name != "key" && name != "keys" { // a body without keys fails anyway
+			return badRequest("%s is in the query string: a POST takes it in the JSON body", name)
+		}
+	}
+	return nil
 }
 
 // sequenceField matches the JSON fields that hold sequence numbers or counts of them. It cannot
