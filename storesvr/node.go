@@ -76,7 +76,12 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	own := cfg.node(changed)
-	n.leader = leader.New(n.ctx, leader.Config{Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock}, group)
+	n.backups = backup.NewKeeper(backup.KeeperConfig{
+		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
+	}, backupSource{group, n})
+	n.leader = leader.New(n.ctx, leader.Config{
+		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, NewerBackup: n.backups.NewerThan,
+	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()
 		return nil, errors.Join(fmt.Errorf("storesvr: %w", err), group.Close(context.Background(), false))
@@ -85,12 +90,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
 		Dial: cfg.DialSets, Free: st.Free, AtStep: cfg.atStep,
 	}, group, n.leader)
-	n.backups = backup.NewKeeper(backup.KeeperConfig{
-		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
-	}, backupSource{group, n})
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
-		Backups: n.backups, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin,
+		Backups: n.backups, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
 	}, group, n.leader, n.moves)
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.

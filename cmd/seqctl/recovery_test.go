@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -58,38 +59,98 @@ func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
 		t.Cleanup(c.Kill)
 		return c
 	}
-	awaitBackup := func(phrase string) string {
-		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-			files, _ := filepath.Glob(filepath.Join(dir, "*.seqbackup"))
-			for _, file := range files {
-				if _, out, _ := ctl("127.0.0.1:1", "verify", file); strings.Contains(out, phrase) {
-					return file
-				}
-			}
-		}
-		t.Fatalf("no backup has %s", phrase)
-		return ""
-	}
 	lost := start(false)
-	awaitBackup(" 0 keys")
+	awaitBackup(t, dir, " 0 keys")
 	server := lost.Endpoints().RPC
 	expectRun(t, server, "1,10\n", "import -", 0)
 	expectRun(t, server, "", "advance 1 --to 100", 0)
 	expectRun(t, server, "1,107\n", "import -", 0)
 	expectRun(t, server, "", "alloc 2 -n 300000", 0)
 	expectRun(t, server, "", "advance 3 --to 500000000", 0)
-	file := awaitBackup(" 3 keys")
+	file := awaitBackup(t, dir, " 3 keys")
 	lost.Kill()
 	expectRun(t, server, "", "verify "+file, 0, ", as of 2", "peak rate 3")
 
 	server = start(true).Endpoints().RPC
 	expectRun(t, server, "", "reopen --age 1h --yes", 1, "has no data")
+	expectRun(t, server, "", "backup "+file, 1, "it is closed")
 	expectRun(t, server, "", "restore --yes "+file, 0, "assuming that no counter grew", "measured peak: 3")
 	expectRun(t, server, "", "gaps 1 -o json", 0, `[{"from":11,"to":100,"cause":"advance"},{"from":108,`)
 	expectRun(t, server, "", "diff 4=0 -o json", 0, `"unused":true`)
 	if out := expectRun(t, server, "", "diff 3=500000000 -o json", 0); strings.Contains(out, "ahead") {
 		t.Errorf("the jump was lost: %s", out)
 	}
+}
+
+func TestABackupOfAClosedSetIsNotTrusted(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "b")
+	c, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Kill)
+	server := c.Endpoints().RPC
+	expectRun(t, server, "", "backup "+file, 1, "it is closed")
+	c.Kill()
+	expectRun(t, server, "", "backup "+file+" --data "+filepath.Join(dir, "n1"), 0, "warning:", "was closed")
+	expectRun(t, server, "", "verify "+file, 1, "was closed")
+
+	server = cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "restore --yes "+file, 1, "--margin")
+	expectRun(t, server, "", "restore --yes --margin 5 "+file, 0)
+}
+
+func TestANewerBackupExposesARollback(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	data, image, backups := t.TempDir(), t.TempDir(), t.TempDir()
+	var c *cluster.Cluster
+	start := func(dir string) (server string) {
+		var err error
+		if c, err = cluster.Start(cluster.Options{Dir: dir, Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir = backups }}); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(c.Kill)
+		return c.Endpoints().RPC
+	}
+	stop := func() {
+		if err := c.Stop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expectRun(t, start(data), "", "alloc 7", 0)
+	stop()
+	if err := os.CopyFS(image, os.DirFS(data)); err != nil {
+		t.Fatal(err)
+	}
+	expectRun(t, start(data), "", "advance 8 --to 500000000", 0)
+	file := awaitBackup(t, backups, " 2 keys")
+	stop()
+
+	server := start(image)
+	expectRun(t, server, "", "reopen --age 1m --yes", 1, "there is a newer backup")
+	expectRun(t, server, "", "restore --yes "+file, 0, "open again")
+	stop()
+	if out := expectRun(t, start(image), "", "diff 8=500000000 -o json", 0); strings.Contains(out, "ahead") {
+		t.Errorf("the key went back: %s", out)
+	}
+	expectRun(t, c.Endpoints().RPC, "", "alloc 7", 0)
+}
+
+func awaitBackup(t *testing.T, dir, phrase string) string {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		files, _ := filepath.Glob(filepath.Join(dir, "*.seqbackup"))
+		for _, file := range files {
+			if _, out, _ := ctl("127.0.0.1:1", "verify", file); strings.Contains(out, phrase) {
+				return file
+			}
+		}
+	}
+	t.Fatalf("no backup has %s", phrase)
+	return ""
 }
 
 func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {

@@ -25,6 +25,7 @@ const (
 	NoLeader            Kind = "no_leader"
 	StoreUnreachable    Kind = "store_unreachable"
 	StoreLagging        Kind = "store_lagging"
+	UnsafeBootstrap     Kind = "unsafe_bootstrap"
 	BackupFailing       Kind = "backup_failing"
 	BackupOverdue       Kind = "backup_overdue"
 	BackupOutdated      Kind = "backup_outdated"
@@ -72,6 +73,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	in.checkQuorum()
 	if s.Leader() != nil { // Only a leader has the facts for these.
 		in.checkReplication()
+		in.checkBootstrap()
 		in.checkBackups()
 		in.checkBackupCoverage()
 		in.checkAllocs()
@@ -86,7 +88,7 @@ func (s *Set) problems(now time.Time) []Problem {
 func (s *inspection) checkData() {
 	if s.Closed != "" {
 		advice := "Restore it, or reopen it above every number that may have been issued."
-		if status.AwaitsRestore(s.Closed) {
+		if status.AwaitsRestore(s.Closed) || status.HasNewerBackup(s.Closed) {
 			advice = "Restore the newest backup, which also opens it."
 		}
 		s.add(Problem{
@@ -149,6 +151,19 @@ func (s *inspection) checkReplication() {
 			s.add(Problem{Kind: StoreLagging, Node: n.Id, Command: "seqctl nodes", Why: "It catches up unless its disk is too slow."},
 				"Set %s: store %s is %d entries behind", s.Name, n.Id, lag)
 		}
+	}
+}
+
+func (s *inspection) checkBootstrap() {
+	for _, n := range s.Stores {
+		if len(s.Stores) == 1 || !n.Report.GetBootstrapsAlone() {
+			continue
+		}
+		p := Problem{Kind: UnsafeBootstrap, Node: n.Id, Command: s.startCommand("storesvr"), Why: "Its counters would start again at 1. Turn bootstrap off, and restart it."}
+		if p.Command == startNode {
+			p.Why = "Its counters would start again at 1. Set join to the other nodes instead of peers, and restart it."
+		}
+		s.add(p, "Store %s would bootstrap a new cluster if it lost its disk", n.Id)
 	}
 }
 

@@ -40,6 +40,8 @@ type Config struct {
 	Certs *certs.Own
 	// InitialAdmin is the user created at bootstrap, whom a backup's users replace.
 	InitialAdmin string
+	// BootstrapsAlone is reported in the status: the store is its own only peer.
+	BootstrapsAlone bool
 }
 
 // Conn is what a store asks of another one's Admin service.

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -22,6 +23,9 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	defer func() { t.note(ctx, "backup", t.cfg.Set, "", nil, err) }()
 	if r := t.leader.Linearizable(ctx); r != nil {
 		return s.Send(&seqpb.BackupChunk{Refusal: r})
+	}
+	if _, open := t.group.Coverage(false); !open && !q.GetTransient() {
+		return s.Send(&seqpb.BackupChunk{Refusal: status.Invalid("the Set is closed, so its counters may be missing or stale: restore or reopen it first")})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
 	h, err := backup.Write(ctx, w, t.cfg.Set, t.group)

@@ -111,7 +111,7 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 			s.Role = "joining"
 		}
 		if self {
-			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), &seqpb.NodeReport{}
+			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
 			s.Report.CertExpiryMs, s.Report.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
 			s.Report.BackupCovers, s.Report.BackupOutdated = o.BackupCoverage()
 		} else if leads {

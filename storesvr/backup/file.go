@@ -25,6 +25,8 @@ type Heading struct {
 	Set  string    `json:"set"`
 	// Covers is zero in backups of a data directory, and in those of release d9bce59.
 	Covers state.Coverage `json:"covers,omitzero"`
+	// Applied is a log index that the Set had reached; zero where Covers is.
+	Applied uint64 `json:"applied,omitzero"`
 }
 
 const (

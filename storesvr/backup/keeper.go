@@ -35,6 +35,9 @@ type Keeper struct {
 	from Source
 	// postponed is when Run last logged that the store is behind.
 	postponed time.Time
+	// inherited is the newest backup from before this process, and inheritedFile its path.
+	inherited     Heading
+	inheritedFile string
 
 	mu       sync.Mutex
 	newest   time.Time
@@ -44,7 +47,21 @@ type Keeper struct {
 }
 
 // NewKeeper makes a Keeper; Run is its life.
-func NewKeeper(cfg KeeperConfig, from Source) *Keeper { return &Keeper{cfg: cfg, from: from} }
+func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
+	k := &Keeper{cfg: cfg, from: from}
+	k.loadNewest()
+	return k
+}
+
+// NewerThan returns a backup that proves the state to be a stale copy, or "". The state must
+// include every committed entry. A later backup, restore or reopen supersedes the proof.
+func (k *Keeper) NewerThan(st *state.State) string {
+	h := &k.inherited
+	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
+		return k.inheritedFile
+	}
+	return ""
+}
 
 // Every is how often a backup is to be made; 0: none is.
 func (k *Keeper) Every() time.Duration {
@@ -90,7 +107,6 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
 	}
-	k.loadNewest()
 	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
 		began := time.Now()
 		h, err := k.write(ctx)
@@ -121,6 +137,7 @@ func (k *Keeper) loadNewest() {
 		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged file covers nothing
 		h.Made = st.ModTime()
 		k.note(h, nil)
+		k.inherited, k.inheritedFile = h, f.Name()
 	}
 }
 

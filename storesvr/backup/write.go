@@ -35,6 +35,9 @@ func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, 
 	covers, _ := coverageOf(from, true)
 	made, r, err := from.Backup(ctx)
 	h := Heading{Made: made.UTC(), Set: set, Covers: covers}
+	if replica, ok := from.(interface{ Status() raftnode.Status }); ok {
+		h.Applied = replica.Status().Applied
+	}
 	if err != nil {
 		return h, err
 	}

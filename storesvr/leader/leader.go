@@ -51,6 +51,8 @@ type Config struct {
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock
+	// NewerBackup, which may be nil, returns a file that proves the state to be a stale copy.
+	NewerBackup func(*state.State) string
 }
 
 // Duty is something that a leader does beside its own loops, until ctx ends.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -172,9 +173,13 @@ func (t *term) prepare() bool {
 	}
 	var founded, converted bool
 	var self state.StoreNode
+	var newer string
 	if err := l.group.Read(func(st *state.State) {
 		founded, self = st.Meta.Genesis.Sections != 0, st.Meta.Stores[l.cfg.Self.ID]
 		converted = founded && st.Lease == 0
+		if founded && st.Closed == "" && l.cfg.NewerBackup != nil {
+			newer = l.cfg.NewerBackup(st)
+		}
 	}); err != nil {
 		return false
 	}
@@ -190,6 +195,11 @@ func (t *term) prepare() bool {
 	}
 	if converted {
 		todo = l.completeFormat1()
+	}
+	if newer != "" {
+		reason := status.NewerBackup(l.cfg.Self.ID, filepath.Base(newer))
+		t.log.Error("the set is closed", zap.String("reason", reason))
+		todo = append(todo, state.Close{Reason: reason})
 	}
 	if self != l.cfg.Self {
 		todo = append(todo, state.PutStore{Node: l.cfg.Self})

@@ -74,8 +74,13 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 	if err != nil {
 		return err
 	}
+	var closed []string
 	for i := range list {
 		s := &list[i]
+		if s.Closed != "" {
+			closed = append(closed, s.Name)
+			continue
+		}
 		path := file
 		if len(list) > 1 {
 			path += "." + s.Name
@@ -92,19 +97,34 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 			return err
 		}
 	}
+	if closed != nil {
+		return fmt.Errorf("no backup of set %s was made: it is closed, so its counters may be missing or stale: restore or reopen it first", strings.Join(closed, ", "))
+	}
 	return nil
 }
 
 // backedUp reads a new file once more, as a restore would.
 func backedUp(a *app.App, path string) error {
-	j, _, err := readBackup(path)
+	j, s, err := readBackup(path)
 	if err != nil {
 		return err
+	}
+	if err := checkWasOpen(path, &s); err != nil {
+		fmt.Fprintf(a.Err, "warning: %v\n", err)
 	}
 	if !a.AsJSON(j) {
 		fmt.Fprintf(&a.Out, "%s  set %s, %d keys, %d bytes, as of %s\n", j.File, j.Set, j.Keys, j.Bytes, j.Made)
 	}
 	return nil
+}
+
+// checkWasOpen refuses a backup of a closed Set, whose date says nothing about its counters.
+func checkWasOpen(path string, s *backup.Summary) error {
+	if s.Meta.Closed == "" {
+		return nil
+	}
+	return fmt.Errorf("%s was taken while set %s was closed, so its counters may be missing or stale: "+
+		"use an earlier backup, or restore it with a --margin above every number that a key may have reached", path, s.Set)
 }
 
 func readBackup(path string) (j backupJSON, s backup.Summary, err error) {
@@ -141,7 +161,10 @@ func VerifyCommand(a *app.App) *cobra.Command {
 			if st, missing := os.Stat(args[0]); missing == nil && st.IsDir() {
 				j, err = verifyDir(args[0])
 			} else {
-				j, _, err = readBackup(args[0])
+				var s backup.Summary
+				if j, s, err = readBackup(args[0]); err == nil {
+					err = checkWasOpen(args[0], &s)
+				}
 			}
 			if err != nil {
 				return err

@@ -72,6 +72,9 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 	for i := range list {
 		s := &list[i]
 		names = append(names, s.Name)
+		if margin == 0 && status.HasNewerBackup(s.Closed) {
+			return fmt.Errorf("set %s: %s: nothing was opened: run seqctl restore with that file, or pass --margin", s.Name, s.Closed)
+		}
 		if !status.AwaitsRestore(s.Closed) {
 			continue
 		}

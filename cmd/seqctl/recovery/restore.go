@@ -154,6 +154,9 @@ func (r *restoring) read(paths []string) error {
 	var sums []string
 	for _, path := range paths {
 		_, s, err := readBackup(path)
+		if err == nil && r.margin == 0 {
+			err = checkWasOpen(path, &s)
+		}
 		if err != nil {
 			return err
 		}

@@ -416,6 +416,9 @@ type NodeReport struct {
 	// Store: it knows a backup that covers the Set, or why the newest one does not.
 	BackupCovers   bool   `protobuf:"varint,21,opt,name=backup_covers" json:"backup_covers,omitempty"`
 	BackupOutdated string `protobuf:"bytes,22,opt,name=backup_outdated" json:"backup_outdated,omitempty"`
+
+	// Store: on an empty directory it would bootstrap a Set by itself.
+	BootstrapsAlone bool `protobuf:"varint,23,opt,name=bootstraps_alone" json:"bootstraps_alone,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -499,6 +502,13 @@ func (x *NodeReport) GetBackupOutdated() string {
 		return x.BackupOutdated
 	}
 	return ""
+}
+
+func (x *NodeReport) GetBootstrapsAlone() bool {
+	if x != nil {
+		return x.BootstrapsAlone
+	}
+	return false
 }
 
 // SpaceSteps says how far raises of one space's keys go, and what came of them.
