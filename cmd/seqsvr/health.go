@@ -80,6 +80,9 @@ func checkReady(ctx context.Context, c *config.AllocSvr) error {
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		reason, _ := io.ReadAll(io.LimitReader(resp.Body, 4096))
+		if resp.StatusCode == http.StatusBadRequest && own == nil {
+			reason = []byte("the node requires TLS: pass its --config")
+		}
 		return fmt.Errorf("%s: %s", req.URL, strings.TrimSpace(string(reason)))
 	}
 	return nil

@@ -1,14 +1,19 @@
 package main
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
@@ -55,6 +60,9 @@ Existing folders are never overwritten.`,
 			if err := p.parseNodes(nodes); err != nil {
 				return cli.Usagef("--nodes: %w", err)
 			}
+			if err := p.inherit(cmd.Flags()); err != nil {
+				return err
+			}
 			if err := p.check(); err != nil {
 				return err
 			}
@@ -74,7 +82,7 @@ Existing folders are never overwritten.`,
 	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
 	fs.StringVar(&p.cluster, "cluster", "seqsvr", "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
-	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out")
+	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
 	return cmd
@@ -106,6 +114,31 @@ func (p *initPlan) parseNodes(texts []string) error {
 			ports[at] = name
 		}
 		names[folder], p.nodes = true, append(p.nodes, n)
+	}
+	return nil
+}
+
+// sharedOptions are kept with the certificate authority, as the defaults for nodes that join later.
+type sharedOptions struct {
+	Data  string   `json:"data"`
+	Hosts []string `json:"hosts"`
+}
+
+func (p *initPlan) inherit(fs *pflag.FlagSet) error {
+	path := filepath.Join(p.out, caDir, optionsFile)
+	text, err := os.ReadFile(path)
+	if len(p.join) == 0 || errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	var first sharedOptions
+	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
+		return fmt.Errorf("read %s: %w", path, err)
+	}
+	if !fs.Changed("data") {
+		p.data = first.Data
+	}
+	if !fs.Changed("hosts") {
+		p.hosts = first.Hosts
 	}
 	return nil
 }
@@ -156,8 +189,10 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	for _, n := range p.nodes {
 		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
 	}
-	fmt.Fprintf(w, "\nThen check the cluster, and create a token for your application:\n\n")
-	fmt.Fprintf(w, "  . %s\n  seqctl status\n  seqctl user add app --role allocate > app.token\n\n", path(adminDir, "env"))
+	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
+	if len(p.join) == 0 {
+		fmt.Fprintf(w, "Create a token for your application:\n\n  seqctl user add app --role allocate > app.token\n\n")
+	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and to\nrenew the certificates, which expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {
 		fmt.Fprintf(w, "\nIf the cluster began as a single node, set join in that node's %s afterwards.\n", configFile)

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	_ "embed"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -20,6 +21,7 @@ import (
 const (
 	caDir, adminDir, backupDir = "ca", "admin", "backups"
 	configFile                 = "seqsvr.yaml"
+	optionsFile                = "init.json"
 	caDays                     = 3650
 	day                        = 24 * time.Hour
 )
@@ -88,7 +90,8 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key}).write(dir); err != nil {
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts}) // plain text cannot fail
+		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
 	}

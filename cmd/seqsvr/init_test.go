@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/tls"
 	"os"
 	"strings"
 	"testing"
@@ -47,6 +48,22 @@ func TestInitFoldersCanBeMovedAndShared(t *testing.T) {
 	t.Setenv("SEQ_LEASE_TLL", "5s")
 	t.Setenv("SEQ_PORT", "tcp://10.0.0.1:7100")
 	expect(t, 0, "run --check-config --tls-dir c/n2", "advertise_host: seq-1.invalid", "is not a setting", "did you mean SEQ_LEASE_TTL?")
+}
+
+func TestJoiningNodesInheritTheFirstOptions(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --out c", "user add")
+	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
+	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2")
+	pair, err := tls.LoadX509KeyPair("c/n2/n2.crt", "c/n2/n2.key")
+	noError(t, err)
+	noError(t, pair.Leaf.VerifyHostname("lb.invalid"))
+
+	var steps strings.Builder
+	(&initPlan{join: []string{"h"}}).printNextSteps(&steps)
+	if strings.Contains(steps.String(), "app.token") {
+		t.Errorf("the steps for a joining node overwrite the application's token:\n%s", &steps)
+	}
 }
 
 func TestInitRefusesBadInput(t *testing.T) {

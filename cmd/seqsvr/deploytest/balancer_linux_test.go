@@ -60,6 +60,13 @@ func TestHAProxyIsTheOnlyReachableAddress(t *testing.T) {
 		if got := strings.Count(log.String(), "relaying"); got != 1 {
 			t.Errorf("the SDK logged the relay %d times:\n%s", got, log.String())
 		}
+
+		// Without a quorum the last node is not ready, but still explains why.
+		l.stop()
+		n.lose(1)
+		n.eventually("! " + on("10.0.0.3", "seqsvr health --config cluster/n3/seqsvr.yaml"))
+		n.run("sleep 1.5") // for HAProxy's two failed checks
+		n.eventually(viaBalancer + "seqctl status 2>&1 | grep 'no quorum'")
 	})
 }
 

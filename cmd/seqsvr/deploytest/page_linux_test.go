@@ -53,11 +53,13 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 		n.awaitShares(c)
 
 		// The others carry on alone, and take the first node back without its disk.
+		n.fails(asAdmin+"seqctl status --check", "Set join to the other nodes")
 		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
 		stop(n.nodes[0])
 		l.awaitAll()
 		n.run("rm -r 10.0.0.1/lib/seqsvr")
 		awaitReady(n.nodes[0].start())
+		n.run(asAdmin + "! seqctl status | grep 'would bootstrap'")
 		stop(n.nodes[1])
 		l.awaitAll()
 		n.run(asAdmin + "seqctl --timeout 30s alloc 7")
