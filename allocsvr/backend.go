@@ -97,6 +97,8 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	case len(cold) == 0:
 	case r.Timeout < hurried && (len(cold) < len(asks) || !r.Forwards()): // the SDK sends nothing else until this is answered
 		sv.issuer.AllocCold(context.Background(), asks, cold, 0)
+	case r.Partial:
+		sv.issuer.AllocSome(r.Context(), asks, cold, b.timeout(r))
 	default:
 		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r))
 	}

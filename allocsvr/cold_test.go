@@ -2,8 +2,10 @@ package allocsvr
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
@@ -85,5 +87,35 @@ func TestAColdKeyHoldsUpNoWarmOneInAHurry(t *testing.T) {
 		if rep = ask(400, 3); rep.First[0] != 1 {
 			t.Errorf("got %v, want 1 for a caller that waits", rep)
 		}
+	})
+}
+
+func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
+	const delay = 10 * time.Millisecond // each way
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a := r.boot("a1")
+		r.store.Assign("a1")
+		settle()
+		a.net.SetDelay(delay)
+		ask := func(q *seqpb.AllocRequest, commits time.Duration, want ...uint64) {
+			t.Helper()
+			begun := time.Now()
+			rep, err := a.Alloc(context.Background(), q)
+			if took := time.Since(begun); err != nil || !slices.Equal(rep.First, want) || took != commits*2*delay {
+				t.Fatalf("%v: got %v, %v after %v; want %v after %d commits", q, rep, err, took, want, commits)
+			}
+			for _, f := range rep.Failures {
+				if f.Code != seqpb.Code_CODE_BUSY || !f.Reserving {
+					t.Errorf("%v: %v", q, f)
+				}
+			}
+			synctest.Wait()
+		}
+		ask(&seqpb.AllocRequest{Uids: []uint64{1}, TimeoutMs: 2}, 0, 0)
+		ask(&seqpb.AllocRequest{Uids: []uint64{2, 1, 2}, Partial: true}, 1, 0, 1, 0)
+		ask(&seqpb.AllocRequest{Uids: []uint64{2, 2}, Partial: true}, 1, 1, 2)
+
+		ask(&seqpb.AllocRequest{Uids: []uint64{3, 1}, Partial: true}, 0, 0, 2)
+		ask(&seqpb.AllocRequest{Uids: []uint64{4, 3}}, 2, 1, 1)
 	})
 }

@@ -269,6 +269,11 @@ func (k *call) settle(o *op, r *reply) {
 		o.maybe = true
 	}
 	hurried := r.cold && !o.patient
+	if o.patient && r.reserving && o.deferred < deferredMax {
+		o.deferred++
+		k.ready = append(k.ready, o)
+		return
+	}
 	o.patient = o.patient || r.cold
 	elsewhere := k.c.routes.doubt(&o.attempt, o.id, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects, hurried: hurried})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -109,6 +110,8 @@ type history struct {
 	denied    int // answers of "not owner", since routes were doubted last
 	// patient: the key waits for the durable tier, so the op rides with its like.
 	patient bool
+	// deferred counts the partial replies that left the op out.
+	deferred int
 	// maybe: an attempt's outcome is unknown, so no later failure is definite.
 	maybe bool
 	// last failure: its code and cause.
@@ -124,6 +127,7 @@ func (n *node) allocRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.Alloc
 	req := &seqpb.AllocRequest{Space: l.space.Name, TimeoutMs: timeoutMS}
 	req.Uids, req.Names = keysOf(l, batch)
 	req.MapVersion, req.SetVersion = n.pool.routes.versions(batch[0].set)
+	req.Partial = l.patience == patient && wantsPartial(batch)
 	for i, o := range batch {
 		if o.n != 1 && req.Counts == nil {
 			req.Counts = make([]uint32, len(batch))
@@ -142,6 +146,14 @@ func (n *node) allocRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.Alloc
 		}
 	}
 	return req
+}
+
+// deferredMax limits how often an op is left out, since only a waiting request can outbid competing callers.
+const deferredMax = 3
+
+// wantsPartial reports whether some callers of a batch could use their numbers before the others have theirs.
+func wantsPartial(batch []*op) bool {
+	return batch[0].call != batch[len(batch)-1].call && !slices.ContainsFunc(batch, func(o *op) bool { return o.deferred >= deferredMax })
 }
 
 func (n *node) currentRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.CurrentRequest {
@@ -174,6 +186,8 @@ type reply struct {
 	hint  hint
 	// cold: the node has no number for the key before the durable tier answers.
 	cold bool
+	// reserving: and that answer is on its way.
+	reserving bool
 
 	value       terms.Seq // first number, or current
 	hole        *Hole
@@ -278,7 +292,7 @@ func failures(batch []*op, answered int, list []*seqpb.Failure) error {
 		}
 		batch[f.Index].reply = reply{
 			code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message},
-			hint: hintOf(f),
+			hint: hintOf(f), reserving: f.Reserving,
 			cold: f.Code == seqpb.Code_CODE_BUSY || f.Code == seqpb.Code_CODE_NOT_READY ||
 				f.Code == seqpb.Code_CODE_NOT_OWNER && f.OwnerAddr == "", // it changes hands this moment
 		}

@@ -39,3 +39,13 @@ func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyBatchesOfSeveralCallsWantPartialReplies(t *testing.T) {
+	a, b := &op{call: &call{}}, &op{call: &call{}}
+	if !wantsPartial([]*op{a, b}) || wantsPartial([]*op{a, {call: a.call}}) {
+		t.Error("want a partial reply for two calls, and none for two keys of one call")
+	}
+	if b.deferred = deferredMax; wantsPartial([]*op{a, b}) {
+		t.Error("an op can be left out for ever")
+	}
+}

@@ -119,6 +119,10 @@ func (a *Ask) takeNoted(cell arena.Cell) (first, left terms.Seq, r arena.TakeRes
 // come, and for each other key starts what brings them; then it waits for that. Asks of
 // one key are answered in their order.
 func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
+	s.allocCold(ctx, asks, cold, most, false)
+}
+
+func (s *Issuer) allocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration, partial bool) {
 	todo := pendings(cold, func(i int) terms.Key { return asks[i].Key })
 	// Those of one key lie together, in their order, and those of one page near each other.
 	slices.SortStableFunc(todo, func(a, b pending) int {
@@ -156,7 +160,9 @@ func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most tim
 		case !full && crowded:
 			s.cfg.Count.Crowded.Add(-1)
 		}
-		crowded = full
+		if crowded = full; partial {
+			return cutShort(asks, rest)
+		}
 		return rest
 	}, func(at int, why *status.Failure) { asks[at].Fail(why) })
 	if waited {

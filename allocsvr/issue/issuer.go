@@ -142,7 +142,7 @@ var (
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key needs a call that may wait"}
 
 // errReserving answers a cold key whose caller does not wait. The SDK asks again at once.
-var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry"}
+var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
 // expired is the context of such a caller.
 var expired = func() context.Context {

@@ -38,6 +38,8 @@ type Request struct {
 	// Independent makes each item a request of its own, as pipelined Redis commands are: the
 	// items run together, but are admitted and recorded separately.
 	Independent bool
+	// Partial lets Alloc fail the items that still wait for a reservation once others are done.
+	Partial bool
 	// Scratch is memory that the Local keeps from one request to the next.
 	Scratch any
 
@@ -104,7 +106,7 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 // are timed together, from Begin to End, which saves reading the clock for each.
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
-	r.Items, r.names, r.Timeout, r.Independent = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false
+	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
 	r.op, r.caller.Login, r.progress = op, login, progress{}
 	r.err = login.May(op.rule)
 }

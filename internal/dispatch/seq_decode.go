@@ -53,6 +53,7 @@ func (r *Request) decodeKeys(space string, uids []uint64, names []string) error 
 
 func (r *Request) decodeAlloc(q *seqpb.AllocRequest) error {
 	r.decodeTimeout(q.TimeoutMs)
+	r.Partial = q.Partial
 	if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
 		return err
 	}

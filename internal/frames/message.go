@@ -62,7 +62,11 @@ func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
 	}
 	b = appendUint(b, end, q.MapVersion)
 	b = appendUint(b, end+1, q.SetVersion)
-	return appendUint(b, end+2, uint64(q.TimeoutMs))
+	b = appendUint(b, end+2, uint64(q.TimeoutMs))
+	if q.Partial {
+		b = appendUint(b, 9, 1)
+	}
+	return b
 }
 
 // ParseAllocRequest reads a message into q, whose memory it uses again. Nothing
@@ -111,6 +115,8 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 			q.SetVersion = f.num
 		case f.field == end+2 && f.wire == wireVarint && f.num <= 1<<32-1:
 			q.TimeoutMs = uint32(f.num)
+		case f.field == 9 && f.wire == wireVarint && end == allocEnd && f.num <= 1:
+			q.Partial = f.num == 1
 		default:
 			f.ok = false
 		}

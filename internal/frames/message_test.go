@@ -13,6 +13,7 @@ var (
 		{},
 		{Space: "uid", Uids: []uint64{0}, TimeoutMs: 90},
 		{Space: "uid", Uids: []uint64{0, 1, 127, 128, math.MaxUint32, math.MaxUint64}, Counts: []uint32{1, 2, math.MaxUint32}, MapVersion: 1, SetVersion: 1 << 63, TimeoutMs: math.MaxUint32},
+		{Space: "uid", Uids: []uint64{1, 2}, TimeoutMs: 400, Partial: true},
 		{Space: "conv", Names: []string{"", "a", "si_1001_1002"}, RequestIds: [][]byte{{}, []byte("0123456789abcdef")}},
 	}
 	currentRequests = []*seqpb.CurrentRequest{
@@ -43,7 +44,7 @@ var (
 		func(b []byte, m *seqpb.AllocRequest) ([]byte, error) { return AppendAllocRequest(b, m), nil },
 		ParseAllocRequest, (*seqpb.AllocRequest).Marshal, (*seqpb.AllocRequest).Unmarshal,
 		func() *seqpb.AllocRequest {
-			return &seqpb.AllocRequest{Space: "uid", Uids: []uint64{9, 9}, Names: []string{"old"}, Counts: []uint32{7}, RequestIds: [][]byte{{1}}, MapVersion: 9, SetVersion: 9, TimeoutMs: 9}
+			return &seqpb.AllocRequest{Space: "uid", Uids: []uint64{9, 9}, Names: []string{"old"}, Counts: []uint32{7}, RequestIds: [][]byte{{1}}, MapVersion: 9, SetVersion: 9, TimeoutMs: 9, Partial: true}
 		},
 	}
 	currentRequestCodec = codec[seqpb.CurrentRequest]{

@@ -19,6 +19,8 @@ type Failure struct {
 	Set string
 	// Epoch of the section in that Set, where known.
 	Epoch terms.Epoch
+	// Reserving goes with CODE_BUSY if a retry needs no backoff.
+	Reserving bool
 }
 
 func (f *Failure) Error() string { return CodeText(f.Code) + ": " + f.Message }
@@ -42,5 +44,5 @@ func FailureOf(err error) *Failure {
 
 // At is the message that says so of key i of a request.
 func (f *Failure) At(i int) *seqpb.Failure {
-	return &seqpb.Failure{Index: uint32(i), Code: f.Code, Message: f.Message, OwnerAddr: f.Owner, OwnerSet: f.Set, Epoch: uint64(f.Epoch)}
+	return &seqpb.Failure{Index: uint32(i), Code: f.Code, Message: f.Message, OwnerAddr: f.Owner, OwnerSet: f.Set, Epoch: uint64(f.Epoch), Reserving: f.Reserving}
 }

@@ -88,6 +88,10 @@ type AllocRequest struct {
 	// How long the caller will wait, so that the server does not work for nobody
 	// and does not issue a number to a caller that has gone. 0: the server's own limit.
 	TimeoutMs uint32 `protobuf:"varint,8,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
+
+	// For keys of independent callers: once some have their numbers, do not wait for the
+	// reservations of the others. Those fail with CODE_BUSY and Failure.reserving.
+	Partial bool `protobuf:"varint,9,opt,name=partial" json:"partial,omitempty"`
 }
 
 func (x *AllocRequest) Reset() { *x = AllocRequest{} }
@@ -150,6 +154,13 @@ func (x *AllocRequest) GetTimeoutMs() uint32 {
 		return x.TimeoutMs
 	}
 	return 0
+}
+
+func (x *AllocRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
 }
 
 // AllocReply answers in the order of the request's keys.
@@ -283,6 +294,9 @@ type Failure struct {
 
 	// The Set that the owner is of; empty: that of the node that answers.
 	OwnerSet string `protobuf:"bytes,6,opt,name=owner_set" json:"owner_set,omitempty"`
+
+	// With CODE_BUSY: the key's reservation is under way, so a retry needs no backoff.
+	Reserving bool `protobuf:"varint,7,opt,name=reserving" json:"reserving,omitempty"`
 }
 
 func (x *Failure) Reset() { *x = Failure{} }
@@ -331,6 +345,13 @@ func (x *Failure) GetOwnerSet() string {
 		return x.OwnerSet
 	}
 	return ""
+}
+
+func (x *Failure) GetReserving() bool {
+	if x != nil {
+		return x.Reserving
+	}
+	return false
 }
 
 type CurrentRequest struct {
