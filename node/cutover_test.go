@@ -164,7 +164,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		if err := operator.Turn(ctx, round%2 == 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := operator.ExchangeAll(ctx, marks.Follow, func([]marks.Key) {}); err != nil {
+		if err := operator.ExchangeAll(ctx, func([]marks.Key) {}); err != nil {
 			t.Fatal(err)
 		}
 		c.onward(t)
