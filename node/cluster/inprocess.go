@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -394,7 +395,7 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 		return err
 	}
 	for {
-		err := c.allReady()
+		err := errors.Join(c.allReady(), c.checkVersions())
 		if err == nil {
 			if c.faults != nil {
 				c.faults.allow()
@@ -409,6 +410,23 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 
 // readyPoll is how often readiness, which nobody announces, is looked at.
 const readyPoll = 5 * time.Millisecond
+
+// checkVersions waits for several new Sets to raise their cluster version, as a single one does
+// before it serves. Until then a seeded range would count as a gap. A stopped node postpones that.
+func (c *Cluster) checkVersions() (err error) {
+	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
+		return nil
+	}
+	for _, m := range c.allocs {
+		if !m.running {
+			return nil
+		}
+		if version := m.node.ClusterVersion(); version < state.MaxVersion {
+			err = fmt.Errorf("allocsvr %s is still at cluster version %d", m.id, version)
+		}
+	}
+	return err
+}
 
 func (c *Cluster) allReady() error {
 	for _, m := range c.allocs {

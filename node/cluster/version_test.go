@@ -1,0 +1,18 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func TestSeveralSetsAreReadyOnlyAtTheCurrentVersion(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	for _, m := range StartFor(t, Options{Sets: 3, Stores: 1, Allocs: 1, Sections: 8}).allocs {
+		if version := m.node.ClusterVersion(); version != state.MaxVersion {
+			t.Errorf("%s is ready at cluster version %d", m.id, version)
+		}
+	}
+}
