@@ -102,9 +102,9 @@ func TestABackupOfAClosedSetIsNotTrusted(t *testing.T) {
 	expectRun(t, server, "", "restore --yes --margin 5 "+file, 0)
 }
 
+// Not parallel: another test could take the cluster's ports while it is stopped.
 func TestANewerBackupExposesARollback(t *testing.T) {
 	testenv.Slow(t)
-	t.Parallel()
 	data, image, backups := t.TempDir(), t.TempDir(), t.TempDir()
 	var c *cluster.Cluster
 	start := func(dir string) (server string) {
