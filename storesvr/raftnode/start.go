@@ -53,7 +53,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
 	g.fsm.fit, g.fsm.persisted = g.logs.Fit, g.spaceSnapshots
-	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving}
+	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm}
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
 	snaps := &guard.Snapshots{SnapshotStore: g.st.Snapshots, Applied: g.raftApplied, Arriving: &g.newcomer.Arriving}
@@ -166,4 +166,9 @@ func (g *Group) term() uint64 {
 		return math.MaxUint64
 	}
 	return g.raft.CurrentTerm()
+}
+
+// leadsTerm reports whether this node is the Raft leader of a term.
+func (g *Group) leadsTerm(term uint64) bool {
+	return g.logs.Running.Load() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }

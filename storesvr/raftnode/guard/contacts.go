@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// newsWait is how long news of a peer is waited for: Raft drops some when there are many.
+// newsWait is how long entries wait for a silent peer before they are sent again anyway.
 const newsWait = time.Second
 
 // Contacts knows which peers do not answer the leader's heartbeats.
@@ -27,7 +27,7 @@ func NewContacts() *Contacts {
 	c := &Contacts{events: make(chan raft.Observation, 64), news: notify.NewSignal(), lost: map[raft.ServerID]time.Time{}}
 	c.Observer = raft.NewObserver(c.events, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
-		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.RaftState, raft.PeerObservation:
+		case raft.RaftState, raft.PeerObservation:
 			return true
 		}
 		return false
@@ -51,16 +51,26 @@ func (c *Contacts) note(o raft.Observation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch d := o.Data.(type) {
-	case raft.FailedHeartbeatObservation:
-		c.lost[d.PeerID] = d.LastContact
-	case raft.ResumedHeartbeatObservation:
-		delete(c.lost, d.PeerID)
 	case raft.PeerObservation:
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
 		}
 	case raft.RaftState: // a new leader knows nothing yet
 		clear(c.lost)
+	}
+}
+
+// heartbeat records the outcome of a heartbeat of the current term. Raft's own
+// observations carry no term, so a late failure could mark a healthy peer for good.
+func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch _, lost := c.lost[id]; {
+	case err != nil && !lost:
+		c.lost[id] = sent
+	case err == nil && lost:
+		delete(c.lost, id)
+		c.news.Give()
 	}
 }
 

@@ -46,6 +46,8 @@ type Transport struct {
 	// Contact knows who does not answer, until leaving is closed.
 	Contact *Contacts
 	Leaving <-chan struct{}
+	// Leads reports whether this node is the leader of a term. If it is nil, terms are not checked.
+	Leads func(term uint64) bool
 }
 
 // stuck is why a leader sends no heartbeats.
@@ -63,10 +65,14 @@ func (s *Transport) stuck() error {
 // heartbeats go on. So entries wait here until one is answered, and count as one try.
 func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	for {
-		if err := s.stuck(); err != nil {
+		if err := errors.Join(s.deposed(q.Term), s.stuck()); err != nil {
 			return err
 		}
+		sent := time.Now()
 		err := s.Transport.AppendEntries(id, to, q, r)
+		if isHeartbeat(q) && s.deposed(q.Term) == nil {
+			s.Contact.heartbeat(id, sent, err)
+		}
 		if err == nil || isHeartbeat(q) || !s.Contact.await(id, s.Leaving) {
 			return err
 		}
@@ -97,7 +103,7 @@ type stuckPipeline struct {
 }
 
 func (p *stuckPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.s.stuck(); err != nil {
+	if err := errors.Join(p.s.deposed(q.Term), p.s.stuck()); err != nil {
 		return nil, err
 	}
 	return p.AppendPipeline.AppendEntries(q, r)

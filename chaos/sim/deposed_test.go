@@ -1,0 +1,62 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/chaos/sim/network"
+)
+
+// A leader loses its quorum, and a majority then starts on stale data. Had the
+// stale stores accepted entries from the deposed leader, it would have rejected
+// their latest disks when those were put back, and no leader could be elected.
+func TestADeposedLeaderStopsReplicating(t *testing.T) {
+	scenario := trap{
+		tune: func(o *Options) { o.Sections, o.Stores = 1, 5 },
+		play: func(p *play) {
+			node, _ := p.mustAlloc(one, 5, 10*time.Second)
+			p.expectLoss(node)
+			staleDisks := p.copyDrives(p.storeIDs)
+			p.mustAlloc(one, 5000, 10*time.Second)
+			time.Sleep(3 * time.Second) // every store learns its peers' generation tokens
+
+			leader := p.leader()
+			majority := slices.DeleteFunc(slices.Clone(p.storeIDs), func(id string) bool { return id == leader })[:3]
+			p.net.Hook(func(m *network.Message) network.Verdict {
+				return network.Verdict{Drop: slices.Contains(majority, m.To)}
+			})
+			for _, id := range majority {
+				p.crashStore(id, true)
+			}
+			time.Sleep(time.Second)
+			p.must(p.leader() == "", "%s leads without a quorum", p.leader())
+
+			var sent atomic.Int64
+			p.net.Hook(func(m *network.Message) network.Verdict {
+				if _, ok := m.Body.(*raft.AppendEntriesRequest); ok {
+					sent.Add(1)
+				}
+				return network.Verdict{}
+			})
+			latestDisks := p.restartOn(majority, staleDisks, false)
+			time.Sleep(10 * time.Second)
+			if n := sent.Load(); n > 0 {
+				p.t.Errorf("%d AppendEntries requests were sent while no store was the leader", n)
+			}
+			p.restartOn(majority, latestDisks, false)
+			p.mustAlloc(one, 5, 15*time.Second)
+		},
+	}
+	for seed := range uint64(8) {
+		t.Run(fmt.Sprintf("seed=%d", seed+1), func(t *testing.T) {
+			if violations := runPlay(t, seed+1, scenario, Bugs{}); len(violations) > 0 {
+				t.Errorf("violations: %q", violations)
+			}
+		})
+	}
+}
