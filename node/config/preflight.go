@@ -67,18 +67,30 @@ func (c *StoreSvr) checkDirs(k *Keys) error {
 	return nil
 }
 
+// nearestExisting returns dir or, if it is missing, its nearest existing parent.
+func nearestExisting(dir string) string {
+	for dir != filepath.Dir(dir) {
+		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		dir = filepath.Dir(dir)
+	}
+	return dir
+}
+
+// warnIfVolatile warns about a directory that must be durable but is held in memory.
+func warnIfVolatile(k *Keys, flag, dir, consequence string) {
+	if dir != "" && inMemory(nearestExisting(dir)) {
+		k.warn(flag, "%s is on an in-memory file system, so %s: use a disk", dir, consequence)
+	}
+}
+
 // checkWritable tries to create a file in dir or, if dir is missing, in its nearest existing parent.
 func checkWritable(k *Keys, flag, dir string) error {
 	if dir == "" {
 		return nil
 	}
-	existing := dir
-	for existing != filepath.Dir(existing) {
-		if _, err := os.Lstat(existing); !errors.Is(err, fs.ErrNotExist) {
-			break
-		}
-		existing = filepath.Dir(existing)
-	}
+	existing := nearestExisting(dir)
 	f, err := os.CreateTemp(existing, ".seqsvr-check-")
 	switch {
 	case err == nil:

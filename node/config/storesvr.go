@@ -111,6 +111,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	if c.Data == "" {
 		add(k.Problem("data", "must be given"))
 	}
+	warnIfVolatile(k, "data", c.Data, "a reboot erases this store's counters")
+	warnIfVolatile(k, "backup-dir", c.BackupDir, "a reboot erases the backups")
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}

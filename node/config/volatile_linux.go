@@ -1,0 +1,13 @@
+package config
+
+import "golang.org/x/sys/unix"
+
+// inMemory reports whether a path is on tmpfs or ramfs.
+func inMemory(path string) bool {
+	var fs unix.Statfs_t
+	if unix.Statfs(path, &fs) != nil {
+		return false
+	}
+	magic := uint32(fs.Type) // The field's type depends on the architecture.
+	return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC
+}
