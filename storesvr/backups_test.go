@@ -1,7 +1,9 @@
 package storesvr
 
 import (
+	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
@@ -77,5 +80,32 @@ func TestThePeakRateIsStoredAfterLittleGrowth(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1").extend(uid(1), 50_000)
 		eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
+	})
+}
+
+// backupRecorder receives a backup stream.
+type backupRecorder struct {
+	chunks []*seqpb.BackupChunk
+}
+
+func (*backupRecorder) Context() context.Context { return context.Background() }
+
+func (r *backupRecorder) Send(c *seqpb.BackupChunk) error {
+	r.chunks = append(r.chunks, c)
+	return nil
+}
+
+func TestAClosedSetRefusesABackupThatWouldBeKept(t *testing.T) {
+	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
+		for _, transient := range []bool{false, true} {
+			var stream backupRecorder
+			if err := g.leader().admin.Backup(&seqpb.BackupRequest{Transient: transient}, &stream); err != nil || len(stream.chunks) == 0 {
+				t.Fatalf("transient=%v: %d chunks, error %v", transient, len(stream.chunks), err)
+			}
+			refusal := stream.chunks[0].GetRefusal().GetMessage()
+			if transient && refusal != "" || !transient && !strings.Contains(refusal, "the Set is closed") {
+				t.Errorf("transient=%v: refusal %q", transient, refusal)
+			}
+		}
 	})
 }

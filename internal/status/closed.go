@@ -18,3 +18,6 @@ func NewerBackup(node, file string) string { return newerBackup + ", " + file + 
 
 // HasNewerBackup reports whether a Set was closed for that reason.
 func HasNewerBackup(reason string) bool { return strings.HasPrefix(reason, newerBackup) }
+
+// NeedsRestore reports whether a Set closed for this reason should be restored rather than reopened.
+func NeedsRestore(reason string) bool { return AwaitsRestore(reason) || HasNewerBackup(reason) }

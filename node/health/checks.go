@@ -88,7 +88,7 @@ func (s *Set) problems(now time.Time) []Problem {
 func (s *inspection) checkData() {
 	if s.Closed != "" {
 		advice := "Restore it, or reopen it above every number that may have been issued."
-		if status.AwaitsRestore(s.Closed) || status.HasNewerBackup(s.Closed) {
+		if status.NeedsRestore(s.Closed) {
 			advice = "Restore the newest backup, which also opens it."
 		}
 		s.add(Problem{

@@ -106,7 +106,7 @@ const AwaitsRestore = status.FoundClosed
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
-	if status.AwaitsRestore(reason) || status.HasNewerBackup(reason) {
+	if status.NeedsRestore(reason) {
 		// Reopening would start the Set without its counters.
 		advice = "load the newest backup with seqctl restore, which also opens the Set"
 	}
