@@ -92,8 +92,12 @@ func TestMetricsOfTheDisk(t *testing.T) {
 	if err := n.group.Raft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	got = gather(t, n)
-	if got["seqsvr_store_overlay_dirty_keys"] != 0 || got["seqsvr_store_flush_seconds"] != 1 || got["seqsvr_store_snapshots_total"] != 1 {
+	// A snapshot starts a flush but does not wait for it.
+	eventually(t, 20*time.Second, "the flush ends", func() bool {
+		got = gather(t, n)
+		return got["seqsvr_store_overlay_dirty_keys"] == 0 && got["seqsvr_store_flush_seconds"] > 0
+	})
+	if got["seqsvr_store_flush_seconds"] != 1 || got["seqsvr_store_snapshots_total"] != 1 {
 		t.Fatalf("after a snapshot: %v", got)
 	}
 }
