@@ -60,6 +60,9 @@ func (g *realGroup) config(id string) Config {
 		RaftTimeout: time.Second, Logger: testLogger(g.t),
 		LeaseTTL: time.Hour, // the writer sends no heartbeats
 	}
+	if len(g.peers) == 1 {
+		cfg.RaftTimeout = 100 * time.Millisecond // A single node cannot be deposed.
+	}
 	for _, p := range g.peers {
 		if p.ID == id {
 			cfg.RaftAddr, cfg.RPCAddr = p.RaftAddr, p.RPCAddr

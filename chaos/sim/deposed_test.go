@@ -10,12 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // A leader loses its quorum, and a majority then starts on stale data. Had the
 // stale stores accepted entries from the deposed leader, it would have rejected
 // their latest disks when those were put back, and no leader could be elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
+	testenv.Slow(t)
 	scenario := trap{
 		tune: func(o *Options) { o.Sections, o.Stores = 1, 5 },
 		play: func(p *play) {

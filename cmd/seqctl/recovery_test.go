@@ -104,7 +104,7 @@ func TestABackupOfAClosedSetIsNotTrusted(t *testing.T) {
 
 // Not parallel: another test could take the cluster's ports while it is stopped.
 func TestANewerBackupExposesARollback(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	data, image, backups := t.TempDir(), t.TempDir(), t.TempDir()
 	var c *cluster.Cluster
 	start := func(dir string) (server string) {

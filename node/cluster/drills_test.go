@@ -226,7 +226,7 @@ func TestDrillsOfLostStores(t *testing.T) {
 }
 
 func TestDrillOfANewDisk(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
 	s3 := d.p.Stores[2]
