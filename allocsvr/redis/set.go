@@ -85,7 +85,11 @@ func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
 	// The SET of a user who may only seed is sent as a seed, and denied if it finds a counter.
 	seedOnly := c.who.May(access.RaiseRule)
 	c.begin(dispatch.Advance)
+	last := lastPairs(a)
 	for i, to := range values {
+		if last != nil && last[string(a[2*i])] != i {
+			continue
+		}
 		it, err := c.add(in, a[2*i])
 		if err != nil {
 			return c.failRequest(err)
@@ -99,6 +103,18 @@ func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
 		}
 		return err
 	})
+}
+
+// lastPairs maps each key to the index of its last pair, which wins. It is nil for a single pair.
+func lastPairs(a [][]byte) map[string]int {
+	if len(a) <= 2 {
+		return nil
+	}
+	last := make(map[string]int, len(a)/2)
+	for i := range len(a) / 2 {
+		last[string(a[2*i])] = i
+	}
+	return last
 }
 
 func (set setting) run(r *dispatch.Request, seedOnly error) (applied bool, err error) {

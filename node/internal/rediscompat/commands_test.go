@@ -48,8 +48,8 @@ func do(t *testing.T, c *redis.Client, args ...any) string {
 var templates = []string{
 	"INCR K", "INCRBY K N", "INCRBY K 0", "DECRBY K -2", "INCRBYFLOAT K N", "GET K", "GETEX K PERSIST", "MGET K L", "EXISTS K L", "STRLEN K", "TYPE K",
 	"SET K V", "SET K S NX", "SET K V XX", "SET K V GET", "SET K S NX GET", "SET K V XX GET", "SETNX K S", "SETNX K 0", "SETEX K 1000 V",
-	"PSETEX K 1000000 V", "GETSET K V", "MSET K V L V", "MSETNX K S L S",
-	"HINCRBY H F N", "HINCRBYFLOAT H F N", "HGET H F", "HMGET H F G", "HEXISTS H F", "HSTRLEN H F", "HSET H F V G V", "HMSET H F V", "HSETNX H F S",
+	"PSETEX K 1000000 V", "GETSET K V", "MSET K V L V", "MSETNX K S L S", "MSET K S K V", "MSETNX K V K S",
+	"HINCRBY H F N", "HINCRBYFLOAT H F N", "HGET H F", "HMGET H F G", "HEXISTS H F", "HSTRLEN H F", "HSET H F V G V", "HSET H F S F V", "HMSET H F V", "HSETNX H F S",
 }
 
 func TestRandomCommandsMatchRedis(t *testing.T) {
