@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"io"
 	"math"
 	"net/http"
 	"strings"
@@ -175,7 +177,14 @@ func (a *API) readList(r *http.Request, v any) error {
 }
 
 func readLong(r *http.Request, v any, most int64) error {
-	d := json.NewDecoder(http.MaxBytesReader(nil, r.Body, most))
+	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, most))
+	if err != nil {
+		return badRequest("invalid JSON body: %v", err)
+	}
+	if !isUnicode(body) {
+		return badRequest("invalid JSON body: it is not valid UTF-8, or has an unpaired surrogate escape")
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
