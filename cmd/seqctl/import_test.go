@@ -53,6 +53,15 @@ func TestImportOfFiles(t *testing.T) {
 	expectCurrent("a", 57)
 	expectCurrent("b", 100)
 
+	expectRun(t, server, "0088,5", "import - --dry-run", 0, "1 for space conv", "leading zeros", "--space uid")
+	expectRun(t, server, "0088,5", "import - --space uid", 0, "1 for space uid")
+	expectRun(t, server, `DOM\user,6`, "import -", 0, "1 for space conv")
+	for _, c := range []struct{ key, format, want string }{{"88.0", "integer", "88,5"}, {`DOM\\user`, "escaped", ",6"}} {
+		expectRun(t, server, "a\n"+c.key+"\n", "export --keys -", 1, "line 2", "--key-format "+c.format)
+		expectRun(t, server, "a\n"+c.key+"\n", "export --keys - --key-format "+c.format, 0, c.want)
+		expectRun(t, server, "a\n"+c.key+"\n", "export --keys - --key-format text", 0, "left out 1")
+	}
+
 	expectRun(t, server, "43,5", "import - --db 1", 0, "1 for space uid", "set redis_databases to 1=uid+conv")
 	expectRun(t, server, "43,5", "import - --db 1 --redis-databases=", 0, "1 for space conv")
 }

@@ -28,10 +28,11 @@ type importing struct {
 	keys                                       keyMap
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
 
-	raiser         *Raiser
-	firstRejection error
-	spool          spool
-	spaces         map[string]*spaceSummary
+	raiser          *Raiser
+	firstRejection  error
+	warnedOfPadding bool
+	spool           spool
+	spaces          map[string]*spaceSummary
 	// seen has the numbers read with --if-missing, where the first of two rows would win.
 	seen map[client.Key]int64
 }
@@ -181,6 +182,11 @@ func (im *importing) add(row counterfile.Row) error {
 		}
 		warn(im.App, "%s", conflict)
 		im.keys.served = nil // one warning is enough
+	}
+	if !im.warnedOfPadding && !im.fromRedis() && im.keys.isPaddedUID(row, key) {
+		im.warnedOfPadding = true
+		warn(im.App, "line %d: %s has leading zeros, so it is a name in space %s, as on the Redis port: if it is a uid, pass --space %s",
+			row.Line, rowName(row), key.Space(), im.keys.target.UIDs.Name)
 	}
 	if im.ifMissing {
 		if n, ok := im.seen[key]; ok && n != row.Number {

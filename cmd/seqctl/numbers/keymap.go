@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -131,4 +132,14 @@ func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 		}
 	}
 	return ""
+}
+
+// isPaddedUID reports whether a row became a name although other protocols would read its key as a uid.
+func (m *keyMap) isPaddedUID(row counterfile.Row, key client.Key) bool {
+	uids := m.target.UIDs
+	if m.spaceGiven || uids == nil || row.IsField || key.Space() == uids.Name || !strings.HasPrefix(row.Key, "0") {
+		return false
+	}
+	_, err := uids.Parse(row.Key)
+	return err == nil
 }

@@ -42,7 +42,7 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		return key, nil
 	case key == "":
 		return "", errors.New("the key is empty")
-	case format == textKeys, format == "" && r.isList():
+	case format == textKeys:
 		return key, nil
 	case artifact.MatchString(key):
 		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass --key-format text", key)
@@ -59,7 +59,7 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		return strings.TrimSuffix(key, digits) + strconv.FormatInt(n, 10), nil
 	case reformatted.MatchString(key):
 		return "", fmt.Errorf("key %.60q looks like a reformatted integer: pass --key-format integer to convert it, or --key-format text to keep it", key)
-	case r.delimiter == "\t" && unescape.Replace(key) != key:
+	case (r.delimiter == "\t" || format == "" && r.isList()) && unescape.Replace(key) != key:
 		return "", fmt.Errorf("key %.60q may contain backslash escapes: pass --key-format escaped for mysql -B or COPY, or --key-format text", key)
 	case !r.lines.binary && strings.ContainsFunc(key, isDamage):
 		return "", fmt.Errorf("key %+.60q has an invisible or undecodable character: check --encoding, or pass --key-format text", key)

@@ -54,6 +54,8 @@ type Row struct {
 	Line int
 	// Err says why the row is invalid.
 	Err error
+	// Doubt says why Key, which is verbatim from a key list, may have been altered on its way there.
+	Doubt error
 }
 
 // Reader reads the rows of a file.
@@ -152,7 +154,11 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
 	exported := r.exported && !value.quoted
 	r.padded = r.padded || key.padded
-	if row.Key, err = r.parseKey(key, exported && key.quoted); err != nil {
+	row.Key, err = r.parseKey(key, exported && key.quoted)
+	if err != nil && key.text != "" && r.isList() && r.options.KeyFormat == "" {
+		row.Key, row.Doubt, err = key.text, err, nil
+	}
+	if err != nil {
 		return row, err
 	}
 	if row.IsField = field.text != "" || (exported || r.keysOnly) && field.quoted; row.IsField {

@@ -23,7 +23,7 @@ func readAll(in io.Reader, o Options) (rows []Row, err error) {
 		if row.Err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, row.Err)
 		}
-		row.Line = 0
+		row.Line, row.Doubt = 0, nil // not part of the counter
 		rows = append(rows, row)
 		return nil
 	})
