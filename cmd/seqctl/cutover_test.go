@@ -289,3 +289,62 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 	r.awaitServed("seq:1")
 	r.replies(r.port, "INCR seq:1", "59")
 }
+
+func TestCutoverIsNotMovedToAnUnrelatedServerByMistake(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r := newCutoverRig(t)
+	other := redistest.Start(t)
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.replies(r.connect(other.Addr, 0), "SET seq:1 7", "OK")
+	r.succeeds("start")
+	r.fails("start --redis "+other.Addr, "has no record of the cutover")
+	if _, out, _ := ctl(r.server, "cutover"); !strings.Contains(out, r.redis.Addr) {
+		t.Fatalf("the cutover has moved: %s", out)
+	}
+	r.replies(r.port, "INCR seq:1", "58")
+
+	r.fails("start --lost --redis "+other.Addr, "here --lost")
+	r.succeeds("here --lost")
+	r.awaitServed("seq:1")
+	r.replies(r.port, "INCR seq:1", "59")
+}
+
+func TestCutoverRepeatsNoNumberThatItHasRead(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r := newCutoverRig(t)
+	r.replies(r.old, "SET seq:1 20", "OK")
+	r.succeeds("start")
+	r.replies(r.old, "INCRBY seq:1 5", "25")
+	r.replies(r.port, "GET seq:1", "25")
+	r.replies(r.old, "SET seq:1 20", "OK")
+	r.replies(r.port, "GET seq:1", "25")
+	r.replies(r.port, "INCR seq:1", "26")
+
+	expectRun(t, r.server, "seq:1,26\nseq:2,9\n", "import - --dry-run", 0, "1 would be raised, 1 unchanged")
+	r.replies(r.port, "EXISTS seq:2", "0")
+}
+
+func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r := newCutoverRig(t)
+	expectUnfinished := func(want bool) {
+		t.Helper()
+		if code, out, errs := ctl(r.server, "cutover"); code != 0 || strings.Contains(out, "has not reached every key") != want {
+			t.Fatalf("exit %d, want unfinished=%v: %s%s", code, want, out, errs)
+		}
+	}
+	r.replies(r.old, "SET seq:1 57", "OK")
+	r.succeeds("start")
+	for _, step := range []string{"here --skip-unusable", "back"} {
+		expectUnfinished(false)
+		r.replies(r.old, "ACL SETUSER default -scan", "OK")
+		r.fails(step, "not all keys have followed")
+		expectUnfinished(true)
+		r.replies(r.old, "ACL SETUSER default +scan", "OK")
+		r.succeeds(step)
+	}
+	expectUnfinished(false)
+}

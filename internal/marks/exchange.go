@@ -27,7 +27,7 @@ type Cluster interface {
 type Op string
 
 const (
-	// Read changes nothing.
+	// Read changes nothing in Redis.
 	Read Op = "read"
 	// Count adds Arg in Redis' turn. In this cluster's turn the caller allocates, and calls Confirm.
 	Count Op = "count"
@@ -87,7 +87,7 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	}
 	var behind []*dispatch.Item
 	for i, k := range valid {
-		if it := ours[i]; k.Op != Read && k.Exists && (k.After > it.Value || !it.Exists()) {
+		if it := ours[i]; k.Exists && (k.After > it.Value || !it.Exists()) {
 			it.To, it.Issued = k.After, true
 			behind = append(behind, it)
 		}

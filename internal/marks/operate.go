@@ -68,6 +68,8 @@ type State struct {
 	Here bool
 	// Starting: see ErrStarting.
 	Starting bool
+	// Unfinished: not every key has followed the turn yet.
+	Unfinished bool
 	// Restarted: the server's replication ID has changed during this cluster's turn, so it may have lost keys.
 	Restarted bool
 	// Nodes have joined.
@@ -88,7 +90,7 @@ func (m *Marks) State(ctx context.Context) (State, error) {
 	if err != nil || all["id"] != m.at.ID || Turn(turn) < fence {
 		return State{}, m.failed(ErrLost, false)
 	}
-	s := State{Here: Turn(turn).Here(), Starting: all["starting"] != "", Nodes: map[string]bool{}}
+	s := State{Here: Turn(turn).Here(), Starting: all["starting"] != "", Unfinished: all["unfinished"] != "", Nodes: map[string]bool{}}
 	if s.Here && all["history"] != "" {
 		s.Restarted = !strings.Contains(m.c.Info(ctx, "replication").Val(), "master_replid:"+all["history"])
 	}
@@ -112,6 +114,14 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	}
 	_, err = m.Exchange(ctx, nil) // records the turn in the fence
 	return err
+}
+
+// Finish records that every key has followed the turn.
+func (m *Marks) Finish(ctx context.Context) error {
+	if err := m.c.HDel(ctx, access.CutoverKey(""), "unfinished").Err(); err != nil {
+		return m.failed(err, false)
+	}
+	return nil
 }
 
 // scanCount is how many keys the server looks at in one go; nobody else is served meanwhile.

@@ -28,6 +28,15 @@ func (m *Marks) CheckServer(ctx context.Context) error {
 		m.failed(err, false), access.CutoverKey("*"))
 }
 
+// KnowsCutover reports whether the server has the state of this cutover, even an outdated one.
+func (m *Marks) KnowsCutover(ctx context.Context) (bool, error) {
+	state, err := m.c.HGetAll(ctx, access.CutoverKey("")).Result()
+	if err != nil {
+		return false, m.failed(err, false)
+	}
+	return state["id"] == m.at.ID, nil
+}
+
 // Inspect visits every matching key. unusable says why it cannot be a counter. It changes nothing.
 func (m *Marks) Inspect(ctx context.Context, visit func(key string, expires bool, unusable error)) error {
 	db, err := m.Database(ctx)

@@ -117,6 +117,7 @@ return out
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
+redis.call('HSET', KEYS[1], 'unfinished', 1)
 if here ~= (ARGV[3] == '1') then
   redis.call('HINCRBY', KEYS[1], 'turn', 1)
   redis.call('HSET', KEYS[1], 'history', history())

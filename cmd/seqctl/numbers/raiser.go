@@ -175,7 +175,34 @@ func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Adva
 			out[i].Current = k.Current
 		}
 	}
+	if err := r.lookAtRefused(ctx, batch, out); err != nil {
+		return nil, err
+	}
 	return out, nil
+}
+
+// lookAtRefused advances keys to 0 to read them, because nodes refuse ordinary reads of keys under cutover.
+func (r *Raiser) lookAtRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
+	var refused []int
+	var probes []client.Target
+	for i := range out {
+		if errors.Is(out[i].Err, client.ErrInvalidArgument) {
+			refused, probes = append(refused, i), append(probes, client.Target{Key: batch[i].Key})
+		}
+	}
+	if len(probes) == 0 {
+		return nil
+	}
+	results, err := r.Cl.AdvanceMany(ctx, probes)
+	if len(results) != len(probes) {
+		return err
+	}
+	for j, i := range refused {
+		if out[i] = results[j]; !batch[i].IfNone || !out[i].Existed() {
+			out[i].Current = max(out[i].Before, batch[i].To)
+		}
+	}
+	return nil
 }
 
 // reject counts what is no counter, and says why of the first ones.

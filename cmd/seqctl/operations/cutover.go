@@ -142,6 +142,8 @@ type cutoverJSON struct {
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
 	// Starting: start was interrupted, and matching keys are refused.
 	Starting bool `json:"starting,omitempty"`
+	// Unfinished: the last step is still running or was interrupted, so some keys have not followed it.
+	Unfinished bool `json:"unfinished,omitempty"`
 }
 
 func (x *cutover) newJSON(counts string) *cutoverJSON {
@@ -165,7 +167,7 @@ func (x *cutover) now(ctx context.Context) (*cutoverJSON, error) {
 		return nil, err
 	}
 	j := x.newJSON("there")
-	j.Starting = state.Starting
+	j.Starting, j.Unfinished = state.Starting, state.Unfinished
 	if state.Here {
 		j.Counts = "here"
 	}
@@ -220,6 +222,13 @@ func (x *cutover) report(ctx context.Context) error {
 	where, next := "at "+x.Addr, "point applications at a Redis port, one by one; then: seqctl cutover here"
 	if j.Counts == "here" {
 		where, next = "here", "block application access to Redis; then: seqctl cutover end (or, to go back: seqctl cutover back)"
+	}
+	if j.Unfinished {
+		step := "start or back"
+		if j.Counts == "here" {
+			step = "here"
+		}
+		next = "the last step has not reached every key: unless it is still running, repeat seqctl cutover " + step
 	}
 	if j.Starting {
 		next = marks.ErrStarting.Error()

@@ -69,6 +69,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	if err != nil {
 		return err
 	}
+	j.Unfinished = false
 	return x.disconnect(ctx, j, true)
 }
 

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -19,8 +20,8 @@ import (
 // cutoverStart holds the flags of the start command.
 type cutoverStart struct {
 	cutoverFlags
-	at                              access.Cutover
-	ignoreDB, ignoreTTL, allowEmpty bool
+	at                                    access.Cutover
+	ignoreDB, ignoreTTL, allowEmpty, lost bool
 }
 
 func cutoverStartCommand(a *app.App) *cobra.Command {
@@ -55,6 +56,7 @@ After a Redis failover or a password change, run it again with the new address o
 	fs.BoolVar(&s.ignoreDB, "ignore-db", false, "applications will use database 0 on the Redis ports, whatever --db is")
 	fs.BoolVar(&s.ignoreTTL, "ignore-ttl", false, "accept keys with a TTL, although they never expire in seqsvr")
 	fs.BoolVar(&s.allowEmpty, "allow-empty", false, "start although no key matches")
+	fs.BoolVar(&s.lost, "lost", false, "move a running cutover to a server that has no record of it; its keys are then refused until here --lost")
 	redisport.DeclareFlag(fs)
 	s.declare(c)
 	return c
@@ -137,6 +139,10 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 		return err
 	}
 	if running != nil {
+		if known, err := x.marks.KnowsCutover(ctx); err != nil || !known && !s.lost {
+			return cmp.Or(err, fmt.Errorf("%s has no record of the cutover that is running on %s: check --redis; "+
+				"if it is the right server and has lost its data, pass --lost", x.Addr, running.Addr))
+		}
 		if state, err := x.marks.State(ctx); err == nil && !state.Here {
 			if err := x.confirm(c, fmt.Sprintf("repeat numbers that applications took directly from %s and that %s did not receive: "+
 				"first import the counters from your database, and point all applications at seqsvr", running.Addr, x.Addr)); err != nil {

@@ -132,5 +132,5 @@ func (x *cutover) follow(ctx context.Context) error {
 	default:
 		return unusable.notCounters()
 	}
-	return nil
+	return x.marks.Finish(ctx)
 }
