@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -132,7 +133,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		}
 	}
 	if err := r.load(ctx, spaces, paths); err != nil {
-		return fmt.Errorf("%w: nothing was lowered; run it again to continue", app.OneLine(err))
+		return r.incomplete(ctx, err)
 	}
 	if err := r.openAll(ctx); err != nil {
 		return err
@@ -147,6 +148,18 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	}
 	fmt.Fprintln(&r.Out, "make a new backup now: this one does not cover the advanced counters")
 	return nil
+}
+
+// incomplete says in what state a failure leaves the cluster.
+func (r *restoring) incomplete(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		err = errors.New("interrupted")
+	}
+	state := "nothing was lowered"
+	if r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return r.closed[s.Name] }) {
+		state += ", and closed Sets issue no numbers until it finishes"
+	}
+	return fmt.Errorf("the restore is incomplete: %w: %s; run it again to continue", app.OneLine(err), state)
 }
 
 // read verifies all of the files before anything is raised.
@@ -259,7 +272,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 			return rep.GetRefusal(), err
 		})
 		if err != nil {
-			return fmt.Errorf("set %s was not closed: %w: nothing was advanced", s.Name, app.OneLine(err))
+			return r.incomplete(ctx, fmt.Errorf("set %s may not have been closed: %w", s.Name, err))
 		}
 		r.closed[s.Name] = true
 	}
