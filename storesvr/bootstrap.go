@@ -24,7 +24,8 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 		g.Founding, g.Key = cfg.Set, cfg.Set
 	}
 	var todo []state.Command
-	if cfg.FoundClosed {
+	closed := n.group.FoundClosed()
+	if closed {
 		g.Closed = leader.AwaitsRestore
 	}
 	if len(cfg.Directory) == 0 {
@@ -44,7 +45,7 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 		if g.Spaces, err = status.ParseSpaces(rep.Spaces); err != nil {
 			return nil, err
 		}
-		if cfg.FoundClosed {
+		if closed {
 			// Instead of a Set that was lost: what the directory says is its own.
 			g.Ranges = sets.Normal(p.Map.Owned(cfg.Set))
 		}

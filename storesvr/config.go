@@ -236,7 +236,7 @@ func (c *Config) validateSets() error {
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
-		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, Timeout: c.RaftTimeout,
+		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval,
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,
 	}

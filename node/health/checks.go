@@ -105,11 +105,13 @@ func (s *inspection) checkData() {
 }
 
 func (s *inspection) checkQuorum() {
-	var down []string
+	var down, recovering []string
 	var voters, votersUp int
 	for _, n := range s.Stores {
 		if s.IsSilent(n) {
 			down = append(down, n.Id)
+		} else if n.Voter && n.Role == "joining" {
+			recovering = append(recovering, n.Id)
 		}
 		if n.Voter || n.Role != "joining" {
 			voters++
@@ -117,6 +119,17 @@ func (s *inspection) checkQuorum() {
 				votersUp++
 			}
 		}
+	}
+	if s.Leader() == nil && len(recovering) > 0 && votersUp-len(recovering) <= voters/2 {
+		unreachable := ""
+		if len(down) > 0 {
+			unreachable = "; unreachable: " + strings.Join(down, ", ")
+		}
+		s.add(Problem{
+			Kind: NoQuorum, Bad: true, Command: "seqctl nodes",
+			Why: `Such stores may not vote. Start a majority with their latest data, or follow "Two of three stores are lost" in the recovery guide.`,
+		}, "Set %s has no quorum: %d of %d stores run on empty or stale data (%s)%s", s.Name, len(recovering), len(s.Stores), strings.Join(recovering, ", "), unreachable)
+		return
 	}
 	if s.Leader() == nil && len(down) > 0 && votersUp <= voters/2 {
 		s.add(Problem{

@@ -45,6 +45,10 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		{"non-voters make no quorum", func(s *seqpb.SetStatus) {
 			s.Stores[0].Role, s.Stores = "joining", append(s.Stores, &seqpb.StoreStatus{Id: "n3", Unreachable: true})
 		}, []string{"Set s1 has no quorum: 1 of 3 stores are unreachable (n3)"}},
+		{"a majority on empty disks", func(s *seqpb.SetStatus) {
+			s.Stores[0].Role, s.Stores[0].Voter = "joining", true
+			s.Stores = append(s.Stores, &seqpb.StoreStatus{Id: "n3", Voter: true, Unreachable: true})
+		}, []string{"Set s1 has no quorum: 1 of 3 stores run on empty or stale data (n1); unreachable: n3"}},
 		{"arena", func(s *seqpb.SetStatus) {
 			s.Allocs[0].Report = &seqpb.NodeReport{ArenaFull: true, ArenaDeleted: true, ArenaLimitBytes: 64 << 20}
 		}, []string{"The arena of a1 is full at 64 MB", "The arena file of a1 was deleted"}},

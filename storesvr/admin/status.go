@@ -42,9 +42,12 @@ func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, err
 		return rep, err
 	}
 	stores := rep.Sets[0].Stores
-	for i, failed := range o.probe(ctx, stores) {
-		stores[i].Unreachable = failed
-		if stores[i].Role == "leader" {
+	for i, err := range o.probe(ctx, stores) {
+		joining := errors.Is(err, errJoining)
+		stores[i].Unreachable = err != nil && !joining
+		if joining {
+			stores[i].Role = "joining"
+		} else if stores[i].Role == "leader" {
 			stores[i].Role = "follower"
 		}
 	}
@@ -125,11 +128,11 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 	return out
 }
 
-// probe fills in what the other stores report about themselves, and returns which did not answer.
-func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []bool) {
+// probe fills in what the other stores report about themselves, and returns the error of each.
+func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	failed = make([]bool, len(stores))
+	failed = make([]error, len(stores))
 	var probes sync.WaitGroup
 	for i, s := range stores {
 		if s.Id == o.cfg.Self.ID {
@@ -137,7 +140,7 @@ func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (faile
 		}
 		probes.Go(func() {
 			own, err := o.cfg.ownStatus(ctx, s.Addr, s.Id)
-			s.Applied, s.Version, s.Report, failed[i] = own.GetApplied(), own.GetVersion(), own.GetReport(), err != nil
+			s.Applied, s.Version, s.Report, failed[i] = own.GetApplied(), own.GetVersion(), own.GetReport(), err
 		})
 	}
 	probes.Wait()
@@ -149,13 +152,10 @@ var errJoining = errors.New("it has not caught up with the leader yet")
 // appliedBy asks another store how far it has applied. It is an error, too, that its vote does not count yet.
 func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error) {
 	s, err := c.ownStatus(ctx, addr, id)
-	if s.GetRole() == "joining" {
-		err = errJoining
-	}
 	return s.GetApplied(), err
 }
 
-// ownStatus asks another store for its own entry of the status.
+// ownStatus asks another store for its own entry of the status. It reports errJoining for an empty or stale one.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.status(ctx, addr, true)
 	if err != nil {
@@ -163,10 +163,14 @@ func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreSt
 	}
 	for _, set := range rep.Sets {
 		for _, s := range set.Stores {
-			if s.Id == id {
+			switch {
+			case s.Id != id:
+			case s.Role == "joining":
+				return s, errJoining
+			default:
 				return s, nil
 			}
 		}
 	}
-	return nil, fmt.Errorf("store %s at %s does not know itself as a member yet", id, addr)
+	return nil, fmt.Errorf("store %s at %s does not know itself as a member: %w", id, addr, errJoining)
 }

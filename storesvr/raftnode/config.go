@@ -47,6 +47,8 @@ type Config struct {
 	Bootstrap bool
 	// PeersAreAll: the Set never had other members, so nobody else needs to be waited for.
 	PeersAreAll bool
+	// FoundClosed asks that the Set start closed, whichever store bootstraps it.
+	FoundClosed bool
 	// Timeout: a follower that hears nothing for so long begins an election.
 	Timeout time.Duration
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval: see storesvr.Config.

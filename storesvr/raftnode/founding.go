@@ -45,6 +45,10 @@ const (
 	markEvery = time.Minute
 )
 
+// FoundClosed reports whether the Set must start closed. One founder's setting is
+// enough, because it may be the only one that knows of an earlier cluster's backups.
+func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
+
 // firstMembers are the founders, in the order of their ids.
 func (h *host) firstMembers() (c raft.Configuration) {
 	for _, p := range h.cfg.Peers {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
@@ -33,6 +34,8 @@ type host struct {
 	born map[string]string
 	// told has Raft addresses of members, as other members say.
 	told map[string]string
+	// peerWantsClosed: a peer's preamble had FoundClosed.
+	peerWantsClosed atomic.Bool
 }
 
 // Preamble is what this node says of itself.
@@ -42,6 +45,7 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
 		Unborn: h.unborn(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion,
+		FoundClosed: id.Founding == "" && h.FoundClosed(),
 	}
 }
 
@@ -78,6 +82,9 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	if err == nil {
 		h.noteBirth(&in)
+		if in.FoundClosed {
+			h.peerWantsClosed.Store(true)
+		}
 	}
 	if err == nil && !own.Marks.Remember(in.Seen) {
 		err = h.forgot(in.Node, in.Seen)

@@ -35,6 +35,8 @@ type Preamble struct {
 	Unborn bool `json:"unborn,omitempty"`
 	// Founders are the nodes with which it would found the Set, in order; none if it would not.
 	Founders []string `json:"founders,omitempty"`
+	// FoundClosed: the Set is not bootstrapped yet, and this node or one it has met wants it to start closed.
+	FoundClosed bool `json:"found_closed,omitempty"`
 	// Members of the group that it knows, with their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
 	// Call is a word for this one call. Asks is the word of a call that came in the name of

@@ -1,0 +1,47 @@
+package storesvr
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func TestFoundClosedOnOneStoreClosesTheSet(t *testing.T) {
+	// Election timeouts are random, so bootstrap until a store without the setting has led.
+	for otherLed := false; !otherLed && !t.Failed(); {
+		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
+			n := g.leader()
+			otherLed = n.cfg.ID != "n3"
+			if closed := metaOf(t, n).Closed; closed != status.FoundClosed {
+				t.Errorf("bootstrapped by %s: closed is %q", n.cfg.ID, closed)
+			}
+		})
+	}
+}
+
+func TestStatusTellsEmptyStoresFromUnreachableOnes(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		survivor := g.leader()
+		g.allJoin()
+		others := g.others(survivor.cfg.ID)
+		empty, down := others[0], others[1]
+		g.kill(empty)
+		g.kill(down)
+		g.wipe(empty)
+		time.Sleep(5 * time.Second)
+		g.start(empty)
+		time.Sleep(5 * time.Second)
+
+		rep, err := survivor.admin.Status(t.Context(), &seqpb.StatusRequest{})
+		if err != nil || len(rep.Sets[0].Stores) != 3 {
+			t.Fatal(rep, err)
+		}
+		for _, s := range rep.Sets[0].Stores {
+			if s.Unreachable != (s.Id == down) || (s.Role == "joining") != (s.Id == empty) {
+				t.Errorf("%s (empty: %s, down: %s) has role %s, unreachable %v", s.Id, empty, down, s.Role, s.Unreachable)
+			}
+		}
+	})
+}
