@@ -80,7 +80,7 @@ func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router
 const usersFile = "users"
 
 // cachedUsers is a guard with the users of the last time: a node that starts while no store
-// answers lets in whom it let in before, and nobody else.
+// answers still shows them its status, routes and metrics.
 func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	g := access.NewGuard()
 	if cfg.DataDir == "" {
@@ -92,7 +92,7 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 		u, err = access.DecodeUsers(b)
 	}
 	if err == nil {
-		g.Learn(u)
+		g.Recall(u)
 	} else if !errors.Is(err, os.ErrNotExist) {
 		log.Warn("starting without the cached user list; it will be fetched from a store", zap.Error(err))
 	}
@@ -105,17 +105,22 @@ func (l *leader) takeUsers(encoded []byte, welcome bool) error {
 	if err != nil {
 		return err
 	}
-	before := l.guard.Users().Version
+	before, first := l.guard.Users(), l.guard.Ready() != nil
 	if welcome {
 		l.guard.Replace(u)
 	} else {
 		l.guard.Learn(u)
 	}
-	if l.cfg.DataDir == "" || l.guard.Users().Version == before {
+	if now := l.guard.Users(); l.cfg.DataDir == "" || now.Version == before.Version && now.Key == before.Key && (!first || l.usersCached()) {
 		return nil
 	}
 	if err := files.Replace(filepath.Join(l.cfg.DataDir, usersFile), encoded, 0o600); err != nil {
 		l.log.Warn("users not saved", zap.Error(err))
 	}
 	return nil
+}
+
+func (l *leader) usersCached() bool {
+	_, err := os.Stat(filepath.Join(l.cfg.DataDir, usersFile))
+	return err == nil
 }

@@ -43,7 +43,8 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		l.fail(err)
 		return err
 	}
-	// Before anything is served.
+	// Before anything is served. The ports check the ID after the guard has admitted a call.
+	l.clusterID.Store(&w.ClusterId)
 	if err := l.takeUsers(w.Users, true); err != nil {
 		return err
 	}

@@ -36,6 +36,8 @@ type Server struct {
 	window  *requestid.Window
 	hub     *router.Hub
 	guard   *access.Guard
+	// clusterID is that of the last Welcome; nil before the first.
+	clusterID atomic.Pointer[string]
 	// serving is nil until the first Welcome, and in the end. Else it is replaced by the session's goroutine only.
 	serving atomic.Pointer[serving]
 
@@ -133,6 +135,7 @@ func Start(cfg Config) (*Server, error) {
 	s.die, s.dying = die, ctx.Done()
 	starting, started := context.WithTimeout(ctx, startupWait)
 	s.starting, s.started = starting.Done(), started
+	s.guard.Starting = s.starting
 	if cfg.DataDir != "" {
 		s.wg.Go(func() { saveRoutes(ctx, filepath.Join(cfg.DataDir, routesFile), s.hub, table, log) })
 	}
@@ -145,6 +148,20 @@ func Start(cfg Config) (*Server, error) {
 
 // Guard says what callers of this node's ports may do.
 func (s *Server) Guard() *access.Guard { return s.guard }
+
+// ClusterID is empty until a leader has accepted this process.
+func (s *Server) ClusterID() string {
+	if id := s.clusterID.Load(); id != nil {
+		return *id
+	}
+	return ""
+}
+
+// SetVersion is the version of the routes of this node's Set; 0 while it has none.
+func (s *Server) SetVersion() uint64 {
+	_, version, _ := routeSource{s}.Versions(0, 0)
+	return version
+}
 
 // Routes is the hub of the newest routes that this node knows.
 func (s *Server) Routes() *router.Hub { return s.hub }

@@ -45,7 +45,9 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	for _, opt := range opts {
 		opt(&o)
 	}
+	c := &Client{opts: &o}
 	if o.transport == nil {
+		o.frames.cluster = func() string { return c.routes.expectedID() }
 		o.frames.dialer = o.relayDialer(servers)
 		o.transport = o.frames
 	}
@@ -61,7 +63,6 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 		}
 	}
 	cached := loadCache(&o)
-	c := &Client{opts: &o}
 	c.base, c.stop = context.WithCancel(context.Background())
 	c.routes = newRoutes(&o, slices.Clone(servers), cached)
 	c.pool = newPool(c.base, &o, c.routes)

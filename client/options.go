@@ -29,6 +29,7 @@ type options struct {
 	transport Transport // nil: frames
 	frames    framesTransport
 	cluster   string
+	clusterID func() string
 	budget    time.Duration
 	maxBatch  int
 	inFlight  int
@@ -79,8 +80,8 @@ func WithTLS(c *tls.Config) Option {
 // tlsTimeout bounds the handshake of a connection.
 const tlsTimeout = 2 * time.Second
 
-// WithCluster refuses servers of any other cluster. Without it the first
-// server that answers says which one it is.
+// WithCluster refuses servers whose cluster has another name. Names need not be
+// unique; see WithClusterID.
 func WithCluster(name string) Option { return func(o *options) { o.cluster = name } }
 
 // WithBudget is how long a call whose context has no deadline may take in all
@@ -228,6 +229,8 @@ type framesTransport struct {
 	secure func(c net.Conn, addr string) (net.Conn, error)
 	// token is what to log in with; nil: nothing.
 	token func() string
+	// cluster returns the ID of the cluster in which calls must run.
+	cluster func() string
 }
 
 func (t framesTransport) Dial(addr string) (Conn, error) {
@@ -236,6 +239,7 @@ func (t framesTransport) Dial(addr string) (Conn, error) {
 		return nil, err
 	}
 	c.LogIn(t.token)
+	c.ExpectCluster(t.cluster)
 	return framesConn{c}, nil
 }
 

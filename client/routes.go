@@ -90,10 +90,9 @@ func (r *routes) take(pb *seqpb.RouteTable) error {
 	var conflict *router.ConflictError
 	switch {
 	case err == nil:
-	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, errors.As(err, &conflict):
-		// The cluster was restored from a backup, or the held table is wrong.
+	case errors.As(err, &conflict): // The held table is wrong.
 		r.refreshReplacing()
-	case router.NeedsWhole(err):
+	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, router.NeedsWhole(err):
 		r.refresh("")
 	}
 	return err
@@ -158,6 +157,7 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 // fetch gets the routes of a Set, "" for all, from the first server that has them.
 func (r *routes) fetch(ctx context.Context, set string) error {
 	var all error
+	var foreign []*foreignError
 	for _, addr := range r.candidates(set) {
 		err := r.fetchFrom(ctx, addr, set)
 		if err == nil {
@@ -165,8 +165,15 @@ func (r *routes) fetch(ctx context.Context, set string) error {
 		}
 		all = both(all, fmt.Errorf("%s: %w", addr, err))
 		if ctx.Err() != nil {
-			break
+			return all
 		}
+		if f, ok := errors.AsType[*foreignError](err); ok {
+			foreign = append(foreign, f)
+		}
+	}
+	if t := r.successor(foreign); t != nil && set == "" {
+		r.switchTo(t)
+		return nil
 	}
 	return all
 }
@@ -191,13 +198,14 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		if name := r.cluster(); name != "" && t.Cluster != name {
 			return fmt.Errorf("it serves cluster %q, not %q: check the address", t.Cluster, name)
 		}
-		held := r.hub.Load()
-		restored := held.Known() && held.ClusterID != t.ClusterID
-		if restored {
-			r.opts.logger.Warn("the cluster has a new id, as after a restore; routes replaced",
-				"cluster", t.Cluster, "held", held.ClusterID, "got", t.ClusterID)
+		if id := r.expectedID(); id != "" && t.ClusterID != id {
+			return &foreignError{addr: addr, table: t, expected: id}
 		}
-		if set == "" && r.replace.Swap(false) || restored {
+		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The pinned ID has changed.
+			r.switchTo(t)
+			return nil
+		}
+		if set == "" && r.replace.Swap(false) {
 			r.hub.Replace(t)
 			return nil
 		}
@@ -342,9 +350,9 @@ func loadCache(opts *options) *router.Table {
 	case err != nil:
 		opts.logger.Warn("route cache not used", "error", err)
 		return nil
-	case opts.cluster != "" && t.Cluster != opts.cluster:
+	case opts.cluster != "" && t.Cluster != opts.cluster, opts.pinnedID() != "" && t.ClusterID != opts.pinnedID():
 		opts.logger.Warn("route cache not used: it belongs to another cluster",
-			"path", opts.cache, "cluster", t.Cluster, "want", opts.cluster)
+			"path", opts.cache, "cluster", t.Cluster, "id", t.ClusterID)
 		return nil
 	}
 	return t

@@ -105,10 +105,10 @@ func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometh
 	a.beside.add(a.PipelineConfig().Local)
 	undo.add(func() { a.beside.remove(a.PipelineConfig().Local) })
 	as := dialer
-	as.Token = a.Guard().Key
+	as.Token, as.Cluster = a.Guard().Key, a.Server
 	a.admin = newAdminForwarder(as, cfg.Node, a.Leader, cfg.Stores)
 	undo.add(a.admin.conns.Close)
-	a.forward = newForward(as, cfg.Addr, cfg.Cluster, cfg.Logger)
+	a.forward = newForward(as, append([]string{cfg.Addr}, cfg.Stores...), cfg.Cluster, cfg.Logger)
 	a.ids = idkinds.NewService(a.forward.client)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
@@ -117,7 +117,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometh
 	if err = cfg.openAdmin(); err != nil {
 		return nil, err
 	}
-	opts := rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: a.Guard(), Logger: cfg.Logger}
+	opts := rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: a.Guard(), Identity: a.Server, Logger: cfg.Logger}
 	if a.inner, err = rpc.Serve(cfg.Admin, rpc.Services{Admin: a.admin, SetAdmin: a.admin, Peer: a.Server}, opts); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,8 @@ func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometh
 	if cfg.HTTP != nil {
 		api := httpapi.New(httpapi.Config{
 			Pipeline: pipeline, AllowedHosts: cfg.HTTPAllowedHosts, Certs: cfg.Certs,
-			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults, Dialer: dialer,
+			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults,
+			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server},
 		})
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
 			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,

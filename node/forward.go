@@ -13,21 +13,22 @@ import (
 )
 
 // forward holds the SDK client with which this node calls its own cluster. The client is
-// dialled at first use, and learns the routes from this node.
+// dialled at first use, and learns the routes from this node, or else from its stores.
 type forward struct {
-	as            rpc.Dialer
-	addr, cluster string
-	log           *zap.Logger
-	ctx           context.Context
-	cancel        context.CancelFunc
+	as      rpc.Dialer
+	servers []string
+	cluster string
+	log     *zap.Logger
+	ctx     context.Context
+	cancel  context.CancelFunc
 
 	mu     sync.Mutex
 	closed bool
 	c      *client.Client
 }
 
-func newForward(as rpc.Dialer, addr, cluster string, log *zap.Logger) *forward {
-	f := &forward{as: as, addr: addr, cluster: cluster, log: log}
+func newForward(as rpc.Dialer, servers []string, cluster string, log *zap.Logger) *forward {
+	f := &forward{as: as, servers: servers, cluster: cluster, log: log}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
@@ -44,11 +45,14 @@ func (f *forward) client(ctx context.Context) (*client.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(f.ctx, cancel)()
-	opts := []client.Option{client.WithCluster(f.cluster), client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log)), client.WithRelay(client.RelayNever)}
+	opts := []client.Option{
+		client.WithCluster(f.cluster), client.WithClusterIDSource(f.as.Cluster.ClusterID),
+		client.WithTokenSource(f.as.Token), client.WithLogger(slogTo(f.log)), client.WithRelay(client.RelayNever),
+	}
 	if f.as.TLS != nil {
 		opts = append(opts, client.WithTLS(f.as.TLS))
 	}
-	c, err := client.Dial(ctx, []string{f.addr}, opts...)
+	c, err := client.Dial(ctx, f.servers, opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,7 @@ const (
 )
 
 func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error) {
+	g.guard.Await(context.Background())
 	login := g.guard.Login(caller, q.Token)
 	if err := login.May(access.Rule{Role: access.Read}); err != nil {
 		return nil, err

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"errors"
+	"math"
 	"net"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -63,10 +65,13 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	s.log = cfg.Logger
 	cfg.Guard = access.NewGuard()
 	as := dialerOf(cfg.Certs)
+	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
+	toSets := as // The Sets service checks the cluster itself, and explains a mismatch.
+	as.Cluster = identity
 	cfg.DialAdmin = func(addr string) (admin.Conn, error) { return as.Admin(addr) }
 	cfg.DialAlloc = func(addr string) (admin.AllocConn, error) { return as.Peer(addr) }
-	cfg.DialSets = func(addr string) (moves.Conn, error) { return as.Sets(addr) }
+	cfg.DialSets = func(addr string) (moves.Conn, error) { return toSets.Sets(addr) }
 	st, err := storesvr.OpenDisk(cfg.Dir, cfg.Config)
 	if err != nil {
 		return nil, err
@@ -86,11 +91,12 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 		return nil, err
 	}
 	undo.add(s.Node.Kill)
+	identity.node.Store(s.Node)
 	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: stores.New(as.Admin)}
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
 		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin,
-	}, rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: cfg.Guard, Logger: cfg.Logger}); err != nil {
+	}, rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: cfg.Guard, Identity: identity, Logger: cfg.Logger}); err != nil {
 		return nil, err
 	}
 	if cfg.HTTP != nil {
@@ -105,6 +111,19 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	}
 	return s, nil
 }
+
+// storeIdentity gives the cluster ID to dialers that are needed before the store has started.
+type storeIdentity struct{ node atomic.Pointer[storesvr.Node] }
+
+func (i *storeIdentity) ClusterID() string {
+	if n := i.node.Load(); n != nil {
+		return n.ClusterID()
+	}
+	return ""
+}
+
+// SetVersion accepts any routes, because a store serves no numbers.
+func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop hands leadership on, ends, and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {

@@ -53,8 +53,16 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 		if rep.ClusterVersion > 1 {
 			todo = append(todo, state.SetVersion{Version: rep.ClusterVersion})
 		}
+		users, err := access.DecodeUsers(rep.Users)
+		if err != nil {
+			return nil, err
+		}
+		if users.Version > 0 {
+			todo = append(todo, state.PutUsers{Users: users})
+		}
 		todo = append(todo, state.PutMap{Published: p})
 	}
+	// The stores come last, so a Set without any has not finished its bootstrap.
 	for _, p := range cfg.Peers {
 		todo = append(todo, state.PutStore{Node: p})
 	}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -19,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 const (
@@ -39,6 +38,8 @@ type Node struct {
 	moves   *moves.Service
 	admin   *admin.Service
 	backups *backup.Keeper
+	// clusterID is set by learnUsers.
+	clusterID atomic.Pointer[string]
 
 	// ctx ends when the node begins to stop.
 	ctx      context.Context
@@ -128,26 +129,6 @@ func (n *Node) tellFailure() {
 // Failed tells once why the node has stopped taking part: its process should
 // end, loudly.
 func (n *Node) Failed() <-chan error { return n.failed }
-
-// followUsers has the guard go by the list that this store has applied.
-func (n *Node) followUsers() {
-	for {
-		changed := n.changed.Wait()
-		n.learnUsers()
-		select {
-		case <-changed:
-		case <-n.ctx.Done():
-			return
-		}
-	}
-}
-
-func (n *Node) learnUsers() {
-	var users access.Users
-	if n.group.Read(func(st *state.State) { users = st.Meta.Users }) == nil {
-		n.cfg.Guard.Replace(users)
-	}
-}
 
 // Leader has the node's Store service, and its Seq service.
 func (n *Node) Leader() *leader.Leader { return n.leader }

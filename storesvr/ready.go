@@ -38,7 +38,7 @@ func (n *Node) Ready() error {
 	if err := n.group.Read(func(st *state.State) { founded = st.Meta.Genesis.Sections != 0 }); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	}
-	if !founded {
+	if !founded || n.cfg.Guard.Ready() != nil {
 		return fmt.Errorf("%w: it has not caught up with the leader yet", ErrNotReady)
 	}
 	return nil

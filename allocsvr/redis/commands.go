@@ -211,7 +211,11 @@ func (c *client) denied(r access.Rule) string {
 
 // do carries a command out, or as much as can be done now.
 func (c *client) do(args [][]byte) verdict {
+	notReady := c.s.cfg.Guard.Ready()
 	cmd, reason := c.find(args)
+	if notReady != nil {
+		return c.refuseEarly(args[0], notReady)
+	}
 	if reason != "" {
 		return c.refuse(reason)
 	}

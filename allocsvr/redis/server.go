@@ -157,6 +157,7 @@ func (s *Server) accept() {
 			notify.Pause(s.serving, acceptBackoff)
 			continue
 		}
+		s.cfg.Guard.Await(s.serving)
 		c := client{s: s, id: s.ids.Add(1), authed: s.cfg.Password == "", resp: 2}
 		c.who = s.cfg.Guard.Login(access.Caller{Addr: nc.RemoteAddr().String()}, "")
 		if s.cfg.streams || !s.loops.take(nc, c) {

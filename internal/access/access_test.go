@@ -94,7 +94,9 @@ func FuzzDecodeUsers(f *testing.F) {
 }
 
 func TestWithoutUsersEverybodyMayDoEverything(t *testing.T) {
-	for name, l := range map[string]*Login{"no guard": nil, "no users": NewGuard().Login(Caller{}, ""), "a useless token": NewGuard().Login(Caller{}, "x")} {
+	g := NewGuard()
+	g.Replace(Users{})
+	for name, l := range map[string]*Login{"no guard": nil, "no users": g.Login(Caller{}, ""), "a useless token": g.Login(Caller{}, "x")} {
 		if err := l.May(Rule{Admin, Whole}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -104,6 +106,7 @@ func TestWithoutUsersEverybodyMayDoEverything(t *testing.T) {
 // So that a new cluster on a network is nobody's but its makers'.
 func TestWithoutUsersTLSWantsACertificate(t *testing.T) {
 	g := NewGuard()
+	g.Replace(Users{})
 	rule := Rule{Role: Read}
 	for _, c := range []Caller{{TLS: true, User: "ann"}, {TLS: true, Node: "a1"}, {}} {
 		if err := g.Login(c, "").May(rule); err != nil {

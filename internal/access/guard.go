@@ -13,8 +13,12 @@ import (
 )
 
 // Guard knows on one node who may do what. All its ports ask the same one. A nil Guard
-// lets everybody do everything, as one does that has not heard of any user.
+// lets everybody do everything. Any other refuses callers with a retryable error until the
+// stores have confirmed its list, even an empty one.
 type Guard struct {
+	// Starting, if set before the ports open, is closed when Await should stop waiting.
+	Starting <-chan struct{}
+
 	known atomic.Pointer[known]
 
 	mu sync.Mutex
@@ -26,11 +30,24 @@ type Guard struct {
 
 // known is a list, ready to look things up in it.
 type known struct {
+	source  source
 	users   Users
 	key     TokenHash
 	byToken map[TokenHash]*member
 	byName  map[string]*member
 }
+
+// source says how far a list can be trusted.
+type source uint8
+
+const (
+	// missing means that there is no list yet.
+	missing source = iota
+	// recalled is a list from before the start, which may lack a revocation or a cutover.
+	recalled
+	// confirmed is a list that the stores have supplied since the start.
+	confirmed
+)
 
 // member is a user with what is counted of them on this node.
 type member struct {
@@ -38,7 +55,7 @@ type member struct {
 	pace pace
 }
 
-// NewGuard makes one that knows of no users.
+// NewGuard makes one that has no list yet.
 func NewGuard() *Guard {
 	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
 	g.known.Store(&known{})
@@ -67,24 +84,61 @@ func (g *Guard) Key() string {
 func (g *Guard) Learn(u Users) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if u.Version > g.known.Load().users.Version {
-		g.replace(u)
+	if k := g.known.Load(); k.source != confirmed || u.Version > k.users.Version {
+		g.replace(u, confirmed)
 	}
 }
 
 // Replace takes a list that is known to be the present one, as of a cluster that was
 // founded anew.
-func (g *Guard) Replace(u Users) {
+func (g *Guard) Replace(u Users) { g.set(u, confirmed) }
+
+// Recall takes a list from the node's disk. Such a list only opens what is needed to
+// diagnose an outage: status, routes and metrics.
+func (g *Guard) Recall(u Users) { g.set(u, recalled) }
+
+func (g *Guard) set(u Users, from source) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if was := &g.known.Load().users; u.Version != was.Version || u.Key != was.Key || !slices.Equal(u.List, was.List) {
-		g.replace(u)
+	k := g.known.Load()
+	if was := &k.users; from != k.source || u.Version != was.Version || u.Key != was.Key || !slices.Equal(u.List, was.List) {
+		g.replace(u, from)
 	}
 }
 
-func (g *Guard) replace(u Users) {
+var errNotReady = &DeniedError{Code: seqpb.Code_CODE_NOT_READY, Text: "this node has not received the user list from the stores yet (seqsvr health on it says why)"}
+
+// Ready returns a retryable error until the stores have confirmed the list.
+func (g *Guard) Ready() error {
+	if g != nil && g.known.Load().source != confirmed {
+		return errNotReady
+	}
+	return nil
+}
+
+// awaitMax is below the clients' handshake timeouts, so that they still learn the reason.
+const awaitMax = 750 * time.Millisecond
+
+// Await holds a caller while the node starts, so that a quick restart causes no errors.
+func (g *Guard) Await(ctx context.Context) {
+	if g == nil || g.Starting == nil {
+		return
+	}
+	select {
+	case <-g.Starting:
+		return
+	default:
+	}
+	select {
+	case <-g.Starting:
+	case <-ctx.Done():
+	case <-time.After(awaitMax):
+	}
+}
+
+func (g *Guard) replace(u Users, from source) {
 	old := g.known.Load()
-	k := &known{users: u, key: HashToken(u.Key), byToken: map[TokenHash]*member{}, byName: map[string]*member{}}
+	k := &known{source: from, users: u, key: HashToken(u.Key), byToken: map[TokenHash]*member{}, byName: map[string]*member{}}
 	for _, user := range u.List {
 		m := old.byName[user.Name]
 		if m == nil || m.User != user {
@@ -153,6 +207,7 @@ func (l *Login) standing() *standing {
 	}
 	s := &standing{by: k, caller: l.caller}
 	switch m := l.member(k); {
+	case k.source == missing:
 	case len(k.users.List) == 0 && (!l.caller.TLS || l.caller.Node != "" || l.caller.User != ""):
 		s.role = Node
 	case l.caller.Node != "" || l.token != (TokenHash{}) && l.token == k.key:
@@ -222,7 +277,11 @@ func (l *Login) May(r Rule) error {
 		// Nodes prove themselves by certificates, before anybody asks here. Where there are none,
 		// the network must keep others from their ports: one that starts has nothing else to show.
 		return nil
-	case r.Role == Open, s.role >= r.Role && (r.Scope != Whole || s.user == nil || !s.user.narrow()):
+	case r.Role == Open:
+		return nil
+	case s.by.source != confirmed && (r != Rule{Read, Any} || s.role < Read):
+		return errNotReady
+	case s.role >= r.Role && (r.Scope != Whole || s.user == nil || !s.user.narrow()):
 		return nil
 	case len(s.by.users.List) == 0:
 		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "there are no users yet, so this needs a certificate (seqctl certs client makes one)"}

@@ -98,6 +98,9 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 			context.AfterFunc(ctx, func() { up.abandon(k, context.Cause(ctx)) })
 			return
 		case errors.Is(err, errOver): // and nothing was sent; it is not usable any more
+		case status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED: // from negotiate; a retry would not help
+			k.told(err)
+			return
 		default:
 			k.told(&status.NotSent{Err: err})
 			return

@@ -25,6 +25,8 @@ type Client struct {
 	dial func() (net.Conn, *under, error)
 	// token is shown before the calls; nil: none is.
 	token func() string
+	// cluster returns the expected cluster ID; nil for any.
+	cluster func() string
 
 	mu      sync.Mutex // guards what is below
 	closed  bool
@@ -116,6 +118,10 @@ func (c *Client) connect(d *dialling) {
 	if err == nil {
 		err = greet(nc)
 	}
+	var expect expectation
+	if err == nil {
+		expect, err = c.negotiate(nc)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dialing = nil
@@ -127,7 +133,7 @@ func (c *Client) connect(d *dialling) {
 		d.err = err
 		return
 	}
-	d.conn = startConn(nc, u, c.token, &c.wg)
+	d.conn = startConn(nc, u, c.token, expect, &c.wg)
 	c.conn = d.conn
 	if u != nil {
 		nc = u.Conn

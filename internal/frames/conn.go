@@ -51,8 +51,9 @@ type conn struct {
 	number  uint64     // of the last request
 	waiters map[uint64]*Call
 	// token is what to show (nil: nothing), and shown what was.
-	token func() string
-	shown string
+	token  func() string
+	shown  string
+	expect expectation
 	// out waits to be written; somebody writes if writing.
 	out     []byte
 	writing bool
@@ -69,8 +70,8 @@ type conn struct {
 	pinged  bool
 }
 
-func startConn(c net.Conn, u *under, token func() string, wg *sync.WaitGroup) *conn {
-	f := &conn{c: c, under: u, wg: wg, waiters: make(map[uint64]*Call), token: token}
+func startConn(c net.Conn, u *under, token func() string, expect expectation, wg *sync.WaitGroup) *conn {
+	f := &conn{c: c, under: u, wg: wg, waiters: make(map[uint64]*Call), token: token, expect: expect}
 	if u == nil {
 		f.now.init(c)
 	} else {
@@ -128,6 +129,9 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	if left > 0 {
 		arg = uint32(min(max(left.Milliseconds(), 1), math.MaxUint32))
 	}
+	if err := f.expectClusterLocked(k.kind); err != nil {
+		return err
+	}
 	f.showTokenLocked()
 	at := len(f.out)
 	out, err := appendMessage(Begin(f.out, k.kind, arg, f.number+1), k.request)
@@ -149,10 +153,7 @@ func (f *conn) showTokenLocked() {
 		return
 	}
 	if t := f.token(); t != f.shown {
-		at := len(f.out)
-		f.out = append(Begin(f.out, Login, 0, 0), t...)
-		Finish(f.out, at)
-		f.shown = t
+		f.out, f.shown = appendText(f.out, Login, t), t
 	}
 }
 
@@ -352,7 +353,9 @@ func (f *conn) readFrom(r *Reader) error {
 					f.abandon(k, err)
 				}
 			case k != nil:
-				k.told(k.outcome(h, body))
+				err := k.outcome(h, body)
+				f.noteCluster(k.reply)
+				k.told(err)
 			}
 		case Pong:
 		case End:

@@ -32,6 +32,7 @@ const (
 	Taken       Kind = 0x09
 	Advance     Kind = 0x0a
 	Login       Kind = 0x0b
+	Cluster     Kind = 0x0c
 
 	Reply       Kind = 0x81
 	Status      Kind = 0x82
@@ -43,10 +44,12 @@ const (
 // FromServer tells whether it is a server that sends this kind.
 func (k Kind) FromServer() bool { return k&0x80 != 0 }
 
-func (k Kind) known() bool { return k >= Alloc && k <= Login || k >= Reply && k <= End }
+func (k Kind) known() bool { return k >= Alloc && k <= Cluster || k >= Reply && k <= End }
 
 // hasBody tells whether frames of this kind may have one.
-func (k Kind) hasBody() bool { return k.isRequest() || k == Login || k == Reply || k == Status }
+func (k Kind) hasBody() bool {
+	return k.isRequest() || k == Login || k == Cluster || k == Reply || k == Status
+}
 
 func (k Kind) isRequest() bool { return k <= Current || k >= Gaps && k <= WatchKeys || k == Advance }
 

@@ -40,6 +40,8 @@ type ServiceOptions struct {
 	Slow time.Duration
 	// Guard identifies callers; nil: nobody logs in. The Seq authorizes each call.
 	Guard *access.Guard
+	// Identity is nil to serve the clients of any cluster.
+	Identity Identity
 	// Reserve asks for the room of a large message, and Release gives it back. nil: there is room.
 	Reserve func(bytes int) bool
 	Release func(bytes int)
@@ -107,8 +109,9 @@ type ServerConn struct {
 	endStreams context.CancelCauseFunc
 	reader     Reader
 	// login is the reader's: who has logged in. A wrong token is told to each request.
-	login *access.Login
-	timed bool // the reader's: a read deadline is set
+	login      *access.Login
+	provenance provenance
+	timed      bool // the reader's: a read deadline is set
 	// waiting has room for the calls that wait. While it is full nothing is read.
 	waiting chan struct{}
 	wg      sync.WaitGroup
@@ -270,13 +273,16 @@ func (c *ServerConn) read() {
 		}
 		switch h.Kind {
 		case Ping:
-			c.answer(Pong, h.Number)
+			c.pong(h.Number)
 		case Cancel:
 			c.cancelCall(h.Number)
 		case Taken:
 			c.taken(h.Number)
 		case Login:
 			c.login = c.login.WithToken(string(body))
+			c.reader.Done()
+		case Cluster:
+			c.provenance.expected = string(body)
 			c.reader.Done()
 		case Gaps, GetRoutes, WatchRoutes, WatchKeys, Advance:
 			c.other(h, body)
@@ -311,11 +317,11 @@ func (c *ServerConn) begin(number uint64) bool {
 	return false
 }
 
-func (c *ServerConn) answer(k Kind, number uint64) {
+func (c *ServerConn) pong(number uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.ended {
-		c.out = Append(c.out, k, number)
+		c.out = Begin(c.out, Pong, revision, number)
 	}
 }
 
@@ -391,15 +397,18 @@ func (k *hotCall) run(h Head, body []byte) {
 		return
 	}
 	var err error
+	var setVersion uint64
 	if k.kind == Alloc {
 		err = ParseAllocRequest(body, &k.allocReq)
+		setVersion = k.allocReq.SetVersion
 	} else {
 		err = ParseCurrentRequest(body, &k.currentReq)
+		setVersion = k.currentReq.SetVersion
 	}
 	c.reader.Done()
 	if err != nil {
 		err = malformedRequest(err)
-	} else {
+	} else if err = c.checkCluster(k.kind, setVersion); err == nil {
 		err = k.execute()
 	}
 	k.finish(err)

@@ -28,6 +28,9 @@ func (c *ServerConn) other(h Head, body []byte) {
 	}
 	handle, err := c.handler(h, body)
 	c.reader.Done()
+	if err == nil {
+		err = c.checkCluster(h.Kind, 0)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil && c.others >= waitingMax {

@@ -36,9 +36,12 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 		})
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if rule.Role != access.Open {
+			g.Await(r.Context())
+		}
 		l := LoginOf(g, r)
 		if err := l.May(rule); err != nil {
-			if l.User() == "" {
+			if l.User() == "" && StatusOf(err) != http.StatusServiceUnavailable {
 				w.Header().Set("WWW-Authenticate", "Bearer")
 			}
 			deny(w, err)
@@ -68,6 +71,8 @@ func StatusOf(err error) int {
 		return http.StatusForbidden
 	case denied.Code == seqpb.Code_CODE_BUSY:
 		return http.StatusTooManyRequests
+	case denied.Code == seqpb.Code_CODE_NOT_READY:
+		return http.StatusServiceUnavailable
 	case denied.NeedsLogin:
 		return http.StatusUnauthorized
 	}

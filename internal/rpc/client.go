@@ -12,6 +12,8 @@ import (
 	kitex "github.com/cloudwego/kitex/client"
 	"github.com/cloudwego/kitex/pkg/discovery"
 	"github.com/cloudwego/kitex/pkg/proxy"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2"
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
 	"github.com/cloudwego/kitex/pkg/rpcinfo"
 	"github.com/cloudwego/kitex/pkg/rpcinfo/remoteinfo"
 	"github.com/cloudwego/kitex/pkg/serviceinfo"
@@ -29,7 +31,9 @@ type link struct {
 	addr  string
 	conns conns
 	opts  []kitex.Option
-	token func() string // see Dialer
+	// token and cluster are those of the Dialer.
+	token   func() string
+	cluster ClusterPin
 
 	// base ends with Close, and every stream with it.
 	base   context.Context
@@ -53,6 +57,8 @@ type Dialer struct {
 	// Token is what to show with each call. Where it is nil or answers "", that is the
 	// token of the call's context.
 	Token func() string
+	// Cluster makes nodes of other clusters refuse the calls; nil to call any.
+	Cluster ClusterPin
 	// Relay reaches nodes whose addresses are unreachable; nil for direct connections only.
 	Relay *relay.Dialer
 }
@@ -72,7 +78,7 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, &Error{Method: "dial", Addr: addr, Code: seqpb.Code_CODE_INVALID_ARGUMENT, NotSent: true, Text: err.Error(), err: err}
 	}
-	l := &link{addr: addr, conns: conns{tls: d.TLS, relay: d.Relay, admin: admin}, token: d.Token}
+	l := &link{addr: addr, conns: conns{tls: d.TLS, relay: d.Relay, admin: admin}, token: d.Token, cluster: d.Cluster}
 	l.base, l.cancel = context.WithCancel(context.Background())
 	l.opts = []kitex.Option{
 		kitex.WithDestService("seqsvr"),
@@ -143,7 +149,16 @@ func (c carrier) Call(ctx context.Context, method string, request, response any)
 		return err
 	}
 	defer c.calls.Done()
-	return classify(method, c.addr, c.kitexClient.Call(c.identified(ctx), method, request, response), ctx.Err())
+	var header metadata.MD
+	pin := c.learner()
+	if pin != nil {
+		ctx = nphttp2.GRPCHeader(ctx, &header)
+	}
+	err := c.kitexClient.Call(c.identified(ctx), method, request, response)
+	if err == nil && pin != nil {
+		pin.Learn(clusterOf(header))
+	}
+	return classify(method, c.addr, err, ctx.Err())
 }
 
 // openStream opens a stream whose context ends with ctx, with the link, or by
@@ -210,14 +225,26 @@ type Watch[T any] struct {
 	recv func() (*T, error)
 }
 
+type serverStream[T any] interface {
+	Recv() (*T, error)
+	Header() (metadata.MD, error)
+}
+
 // watch opens a stream that lasts until ctx ends, Close of the stream or of the connection.
-func watch[Q, T any, S interface{ Recv() (*T, error) }](ctx context.Context, l *link, method string, open func(context.Context, Q) (S, error), q Q) (*Watch[T], error) {
+func watch[Q, T any, S serverStream[T]](ctx context.Context, l *link, method string, open func(context.Context, Q) (S, error), q Q) (*Watch[T], error) {
 	s, life, err := openStream(ctx, l, method, func(ctx context.Context) (S, error) { return open(ctx, q) })
 	if err != nil {
 		return nil, err
 	}
 	life.resetWhenDone(func() error { _, err := s.Recv(); return err })
-	return &Watch[T]{life: life, recv: s.Recv}, nil
+	return &Watch[T]{life: life, recv: func() (*T, error) {
+		m, err := s.Recv()
+		if pin := l.learner(); pin != nil && err == nil {
+			header, _ := s.Header() // It precedes the first message.
+			pin.Learn(clusterOf(header))
+		}
+		return m, err
+	}}, nil
 }
 
 // Recv waits for the next message. After an error the stream is over.

@@ -35,7 +35,7 @@ func (l *link) identified(ctx context.Context) context.Context {
 	if c := access.From(ctx); c.Addr != "" && c.Node == "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, forHeader, c.Addr+" "+c.User)
 	}
-	return ctx
+	return l.withCluster(ctx)
 }
 
 // shownToken is what a caller shows; "" for nothing.
@@ -63,8 +63,11 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 	if g == nil {
 		return ctx, nil, nil
 	}
-	l := loginOf(ctx, g)
 	rule := access.RuleOf(access.RPC, endpointOf(ri))
+	if rule.Role != access.Node {
+		g.Await(ctx)
+	}
+	l := loginOf(ctx, g)
 	allowed = func() error { return l.May(rule) }
 	if !g.HasUsers() { // others may know of the first ones already, and judge
 		ctx = access.WithToken(ctx, shownToken(ctx))

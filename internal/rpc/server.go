@@ -26,6 +26,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	seqstatus "github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
@@ -67,6 +68,8 @@ type Options struct {
 	TLS *tls.Config
 	// Guard says what callers may do; nil: everything.
 	Guard *access.Guard
+	// Identity lets the server refuse calls that are meant for another cluster; nil to serve all.
+	Identity frames.Identity
 	// Metrics receives the connection counts and the calls that Guard refuses; nil for none.
 	Metrics *dispatch.Metrics
 	// Ready is why the node serves nobody now, for grpc.health.v1; nil: it always serves.
@@ -80,8 +83,9 @@ type Server struct {
 	trans *transport
 	log   *zap.Logger
 	// proven: nodes have certificates.
-	proven bool
-	ready  func() error
+	proven   bool
+	ready    func() error
+	identity frames.Identity
 
 	exit chan error    // ends Kitex's Run
 	ran  chan struct{} // closed when Run has returned
@@ -117,7 +121,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		ln = tls.NewListener(ln, o.TLS)
 	}
 	s := &Server{
-		addr: ln.Addr(), log: o.Logger, proven: o.TLS != nil, ready: o.Ready,
+		addr: ln.Addr(), log: o.Logger, proven: o.TLS != nil, ready: o.Ready, identity: o.Identity,
 		trans: newTransport(o.MaxConns, o.HandshakeTimeout, o.Logger),
 		exit:  make(chan error, 1), ran: make(chan struct{}),
 	}
@@ -128,7 +132,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	lim := &limits{maxMessage: o.MaxMessageBytes}
 	if svc.Seq != nil {
 		s.trans.frames = frames.NewService(svc.Seq, frames.ServiceOptions{
-			MaxMessageBytes: o.MaxMessageBytes, Slow: o.HandshakeTimeout, Guard: o.Guard, Reserve: lim.reserve, Release: lim.release,
+			MaxMessageBytes: o.MaxMessageBytes, Slow: o.HandshakeTimeout, Guard: o.Guard, Identity: o.Identity, Reserve: lim.reserve, Release: lim.release,
 			Panicked: func(kind frames.Kind, v any, stack []byte) {
 				o.Logger.Error("rpc handler panicked", zap.Uint8("kind", uint8(kind)), zap.Any("panic", v), zap.ByteString("stack", stack))
 			},
@@ -261,9 +265,10 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			}
 			answerInKind(ri)
 			ctx, allowed, err := admit(ctx, guard, ri)
-			if err != nil {
+			// Another cluster's verdict on the login means nothing to the caller.
+			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				notLetIn(ctx)
-				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqpb.Code_CODE_UNAUTHORIZED)
+				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqstatus.CodeOf(err))
 				return encodeStatus(err).Err()
 			}
 			letIn(ctx)

@@ -226,6 +226,7 @@ func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer,
 func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
 	t.framesConns.Add(1)
 	defer t.framesConns.Add(-1)
+	t.frames.Guard.Await(ctx)
 	fc := t.frames.Conn(ctx, c)
 	c.speaksFrames(fc)
 	t.mu.Lock()

@@ -12,32 +12,42 @@ import (
 // starts them again. The AllocSvrs keep running.
 func (c *Cluster) RestartStores(ctx context.Context, set string, whileDown func(dir string) error) error {
 	var members []*member[*node.Store]
-	var peers []state.StoreNode
 	for _, m := range c.stores {
 		if m.set == set {
-			members, peers = append(members, m), append(peers, state.StoreNode{ID: m.id, RaftAddr: m.id, RPCAddr: m.rpcAddr})
+			members = append(members, m)
 		}
 	}
 	if err := stopAll(ctx, "store", members); err != nil {
 		return err
 	}
-	var directory []string
-	if set != setName(0) {
-		directory = c.StoreAddrs()
-	}
 	for _, m := range members {
 		if err := whileDown(filepath.Join(c.opts.Dir, m.id)); err != nil {
 			return err
 		}
-		ln, err := c.info.listen(m.id + "/rpc")
-		if err != nil {
-			return err
-		}
-		if err := c.startStore(m, ln, peers, directory); err != nil {
+		if err := c.restartStore(m); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// restartStore starts a stopped store on its old addresses.
+func (c *Cluster) restartStore(m *member[*node.Store]) error {
+	var peers []state.StoreNode
+	for _, peer := range c.stores {
+		if peer.set == m.set {
+			peers = append(peers, state.StoreNode{ID: peer.id, RaftAddr: peer.id, RPCAddr: peer.rpcAddr})
+		}
+	}
+	var directory []string
+	if m.set != setName(0) {
+		directory = c.StoreAddrs()
+	}
+	ln, err := c.info.listen(m.id + "/rpc")
+	if err != nil {
+		return err
+	}
+	return c.startStore(m, ln, peers, directory)
 }
 
 // RestartAlloc kills the n-th AllocSvr, counted from 0, and starts it again from its arena.

@@ -281,7 +281,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 	})
 }
 
-// Whom a node let in, it lets in when it starts again while no store answers, and nobody else.
+// A node that starts while no store answers shows its routes to its last known users only.
 func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()

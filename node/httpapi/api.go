@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -134,7 +135,7 @@ func (a *API) handle(pattern string, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, pattern)
 	op := dispatch.OperationOf(access.HTTP, pattern)
 	a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, pattern, serve, func(w http.ResponseWriter, err error) {
-		a.cfg.Pipeline.Metrics().Reject(dispatch.HTTP, op, seqpb.Code_CODE_UNAUTHORIZED)
+		a.cfg.Pipeline.Metrics().Reject(dispatch.HTTP, op, status.CodeOf(err))
 		writeProblem(w, err)
 	}))
 }
@@ -148,6 +149,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Security-Policy", pagePolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
+	a.cfg.Guard.Await(r.Context())
 	// What is asked of nodes for this caller, this node asks.
 	a.mux.ServeHTTP(w, r.WithContext(access.WithToken(r.Context(), a.cfg.Guard.Key())))
 }

@@ -24,7 +24,11 @@ func (a *API) login(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &q); err != nil {
 		return err
 	}
+	notReady := a.cfg.Guard.Ready()
 	l := a.cfg.Guard.Login(access.From(r.Context()), q.Token)
+	if notReady != nil && l.User() == "" {
+		return notReady
+	}
 	if a.cfg.Guard.HasUsers() && l.User() == "" {
 		return &access.DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "the token matches no user"}
 	}

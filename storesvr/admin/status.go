@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -158,6 +159,9 @@ func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error)
 // ownStatus asks another store for its own entry of the status. It reports errJoining for an empty or stale one.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.status(ctx, addr, true)
+	if status.CodeOf(err) == seqpb.Code_CODE_NOT_READY {
+		return nil, fmt.Errorf("store %s at %s does not know the users: %w", id, addr, errJoining)
+	}
 	if err != nil {
 		return nil, err
 	}

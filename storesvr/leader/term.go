@@ -171,12 +171,13 @@ func (t *term) prepare() bool {
 		}
 		return false
 	}
-	var founded, converted bool
+	var founded, interrupted, converted bool
 	var self state.StoreNode
 	var newer string
 	if err := l.group.Read(func(st *state.State) {
 		founded, self = st.Meta.Genesis.Sections != 0, st.Meta.Stores[l.cfg.Self.ID]
 		converted = founded && st.Lease == 0
+		interrupted = founded && !converted && len(st.Meta.Stores) == 0
 		if founded && st.Closed == "" && l.cfg.NewerBackup != nil {
 			newer = l.cfg.NewerBackup(st)
 		}
@@ -184,7 +185,7 @@ func (t *term) prepare() bool {
 		return false
 	}
 	var todo []state.Command
-	if !founded {
+	if !founded || interrupted {
 		var err error
 		if todo, err = t.found(t.ctx, t.log); err != nil {
 			if t.ctx.Err() == nil {
@@ -192,6 +193,9 @@ func (t *term) prepare() bool {
 			}
 			return false
 		}
+	}
+	if interrupted {
+		todo = todo[1:] // Only the Genesis is sure to be committed, and the users must not be left out.
 	}
 	if converted {
 		todo = l.completeFormat1()

@@ -37,6 +37,8 @@ type App struct {
 	TLS              cli.TLS
 	// Dialer connects as tls says, once a command runs.
 	Dialer rpc.Dialer
+	// cluster keeps a command with the first cluster that answers it.
+	cluster *rpc.FirstCluster
 	// TimeoutGiven: --timeout also bounds what has no bound by default.
 	TimeoutGiven bool
 	// Servers is --server, split; not empty once a command runs.
@@ -48,7 +50,9 @@ type App struct {
 
 func New(stdout, stderr io.Writer) *App {
 	plain := os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb"
+	cluster := new(rpc.FirstCluster)
 	return &App{
+		Dialer: rpc.Dialer{Cluster: cluster}, cluster: cluster,
 		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once),
 		Colours: isTerminal(stdout) && !plain,
 		bars:    isTerminal(stderr) && !plain,

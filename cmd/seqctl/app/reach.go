@@ -123,7 +123,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 		return nil, err
 	}
 	opts := []client.Option{
-		client.WithBudget(a.Timeout), client.WithToken(a.Token),
+		client.WithBudget(a.Timeout), client.WithToken(a.Token), client.WithClusterID(a.cluster.ClusterID()),
 		client.WithRelay(client.RelayMode(a.Dialer.Relay.Mode)), client.WithLogger(slog.New(relayNotes{slog.DiscardHandler, a})),
 	}
 	if a.Dialer.TLS != nil {
@@ -131,6 +131,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	}
 	cl, err := client.Dial(ctx, servers, opts...)
 	if err == nil {
+		a.cluster.Learn(cl.Routes().ClusterID)
 		return cl, nil
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {

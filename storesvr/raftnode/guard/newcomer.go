@@ -42,6 +42,8 @@ type Newcomer struct {
 	follow func(raft.Server) error
 
 	CaughtUp atomic.Bool
+	// FirstCommit is the first commit index that a leader has announced since the start.
+	FirstCommit atomic.Uint64
 	// Arriving is the last snapshot that a leader has sent.
 	Arriving atomic.Pointer[raft.InstallSnapshotRequest]
 	out      chan raft.RPC
@@ -166,6 +168,9 @@ func (n *Newcomer) take(rpc raft.RPC) {
 		n.Arriving.Store(snap)
 	}
 	q, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if ok {
+		n.FirstCommit.CompareAndSwap(0, q.LeaderCommitIndex)
+	}
 	if !ok || n.CaughtUp.Load() {
 		n.pass(rpc)
 		return

@@ -1,0 +1,23 @@
+package redis
+
+import (
+	"bytes"
+
+	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/status"
+)
+
+// refuseEarly answers any command while the node does not know its users.
+func (c *client) refuseEarly(name []byte, why error) verdict {
+	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, status.CodeOf(why))
+	if bytes.EqualFold(name, []byte("EVAL")) {
+		c.t.w.error(scriptFailed + why.Error())
+		return done
+	}
+	c.fail(why)
+	if c.t.op == nil {
+		// Commands that follow a refused AUTH, SELECT or MULTI must not run once the node is ready.
+		return quit
+	}
+	return done
+}

@@ -1,0 +1,83 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/router"
+)
+
+// WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status.
+// A restore changes the ID, so such a client does not follow one. Without this option, the
+// client stays with the first cluster that answers for as long as any of its nodes does.
+func WithClusterID(id string) Option { return WithClusterIDSource(func() string { return id }) }
+
+// WithClusterIDSource is WithClusterID for an ID that may change. id must not block.
+// While it returns "", the option has no effect.
+func WithClusterIDSource(id func() string) Option { return func(o *options) { o.clusterID = id } }
+
+// pinnedID is the cluster ID that the user demands; empty for none.
+func (o *options) pinnedID() string {
+	if o.clusterID == nil {
+		return ""
+	}
+	return o.clusterID()
+}
+
+// expectedID is the cluster in which calls must run; empty before the first routes arrive.
+func (r *routes) expectedID() string {
+	if id := r.opts.pinnedID(); id != "" {
+		return id
+	}
+	return r.hub.Load().ClusterID
+}
+
+// foreignError is the answer of a node that has another cluster ID than the expected one.
+type foreignError struct {
+	addr     string
+	table    *router.Table
+	expected string
+}
+
+func (e *foreignError) Error() string {
+	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
+}
+
+// successor returns the routes of the cluster that has replaced the client's, or nil.
+// The caller has asked every known node, and none has answered for the old cluster.
+//
+// That alone may be a network fault, while a stranger has taken over one address. So the
+// new cluster must also have been restored since, or hold most of the addresses given to Dial.
+func (r *routes) successor(answers []*foreignError) *router.Table {
+	if r.opts.pinnedID() != "" {
+		return nil
+	}
+	servers := slices.Compact(slices.Sorted(slices.Values(r.servers)))
+	votes := map[string]int{}
+	for _, a := range answers {
+		if slices.Contains(servers, a.addr) {
+			votes[a.table.ClusterID]++
+		}
+		if 2*votes[a.table.ClusterID] > len(servers) || lastRestore(a.table) > lastRestore(r.hub.Load()) {
+			return a.table
+		}
+	}
+	return nil
+}
+
+// lastRestore is in Unix ms; 0 for never.
+func lastRestore(t *router.Table) (ms int64) {
+	for _, s := range t.Sets {
+		for _, at := range s.Restores.TimesMS {
+			ms = max(ms, at)
+		}
+	}
+	return ms
+}
+
+// switchTo replaces the routes with those of another cluster.
+func (r *routes) switchTo(t *router.Table) {
+	r.opts.logger.Warn("the cluster has a new id, as after a restore; routes replaced",
+		"cluster", t.Cluster, "held", r.hub.Load().ClusterID, "got", t.ClusterID)
+	r.hub.Replace(t)
+}

@@ -1,0 +1,186 @@
+package frames
+
+import (
+	"io"
+	"net"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// An address may pass to a node of another cluster, whose numbers would be duplicates.
+// A client therefore names the cluster that it expects, and the server refuses its calls
+// if that is another one. Requests for routes are exempt, because their replies name the
+// cluster, and a client needs them to follow a restore.
+
+// revision is the argument of this server's Pong. It tells a client which frames it may
+// send, since a server closes the connection on a kind that it does not know.
+const revision = revisionCluster
+
+// revisionCluster introduced the Cluster frame. Earlier servers report 0.
+const revisionCluster = 1
+
+// Identity is what a server compares its callers with.
+type Identity interface {
+	// ClusterID is empty until the stores have confirmed it.
+	ClusterID() string
+	// SetVersion is the version of the routes of the server's own Set.
+	SetVersion() uint64
+}
+
+// suspicionLasts outlasts a default lease, after which a client stops calling a dead
+// node's address. It also delays an old client that follows a restored cluster.
+const suspicionLasts = 4 * time.Second
+
+// provenance is what a server knows about the cluster of a connection's client.
+// Only the goroutine that reads the connection uses it.
+type provenance struct {
+	// expected is the cluster ID in the last Cluster frame.
+	expected string
+	// plausible is set once a client without Cluster frames has used routes that may be ours.
+	plausible bool
+	// suspectSince is when such a client first used routes that cannot be ours.
+	suspectSince time.Time
+}
+
+var (
+	errUnidentified  = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not learned its cluster ID from the stores yet")
+	errForeignRoutes = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the caller's routes are newer than this node's, so they may belong to another cluster")
+)
+
+// checkCluster returns an error if a request must not run here. setVersion is the
+// version of the caller's routes; 0 if the request has none.
+//
+// An older client names no cluster. The only sign that it has reached the wrong one is a
+// new connection whose routes are ahead of the server's.
+func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
+	p := &c.provenance
+	switch {
+	case c.Identity == nil, p.expected == "" && p.plausible:
+		return nil
+	case kind == GetRoutes || kind == WatchRoutes:
+		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
+			return errForeignRoutes // It would mistake our routes for those of a restored cluster.
+		}
+		p.plausible = true
+		return nil
+	}
+	own := c.Identity.ClusterID()
+	switch {
+	case own == "":
+		return errUnidentified
+	case p.expected != "":
+		return status.CheckCluster(own, p.expected)
+	case setVersion > c.Identity.SetVersion():
+		if p.suspectSince.IsZero() {
+			p.suspectSince = time.Now()
+		}
+		return errForeignRoutes
+	}
+	p.plausible = setVersion != 0
+	return nil
+}
+
+// ExpectCluster makes calls fail at a node of any other cluster than the one that id
+// returns, except calls for routes. id is called for each request, and may return "" for
+// any cluster. ExpectCluster must precede the first call.
+func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
+
+// expectation enforces ExpectCluster on one connection. conn.mu guards it.
+type expectation struct {
+	// id is nil if any cluster will do.
+	id func() string
+	// serverChecks is set if the server knows the Cluster frame, and sent is the last one's body.
+	serverChecks bool
+	sent         string
+	// server is the cluster ID in the last routes of a server that does not check.
+	server string
+}
+
+// negotiate finds out whether the server checks the cluster. If not, it asks for the
+// server's routes, so that the client can check. It closes c if it fails.
+func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
+	if e.id = c.cluster; e.id == nil {
+		return e, nil
+	}
+	defer func() {
+		if err == nil {
+			err = nc.SetDeadline(time.Time{})
+		}
+		if err != nil {
+			nc.Close()
+		}
+	}()
+	h, _, err := exchange(nc, Append(nil, Ping, 0))
+	if err != nil {
+		return e, err
+	}
+	if e.serverChecks = h.Kind == Pong && h.Arg >= revisionCluster; e.serverChecks {
+		return e, nil
+	}
+	var out []byte
+	if c.token != nil {
+		out = appendText(out, Login, c.token())
+	}
+	h, body, err := exchange(nc, Append(out, GetRoutes, 0))
+	if err != nil {
+		return e, err
+	}
+	var routes seqpb.RouteTable
+	err = (&Call{reply: &routes}).outcome(h, body)
+	e.server = routes.ClusterId
+	return e, err
+}
+
+// exchange writes frames and reads one, on a connection that carries no calls yet.
+func exchange(c net.Conn, out []byte) (h Head, body []byte, err error) {
+	head := make([]byte, HeadBytes)
+	if err = c.SetDeadline(time.Now().Add(connectTimeout)); err == nil {
+		_, err = c.Write(out)
+	}
+	if err == nil {
+		_, err = io.ReadFull(c, head)
+	}
+	if err == nil {
+		h, err = ParseHead(head)
+	}
+	if err == nil && h.Kind == End {
+		err = errStoppedBefore
+	}
+	if err == nil {
+		body, err = io.ReadAll(io.LimitReader(c, int64(min(h.Len, replyBytesMax))))
+	}
+	return h, body, err
+}
+
+// expectClusterLocked ensures that the next request runs only in the expected cluster.
+func (f *conn) expectClusterLocked(kind Kind) error {
+	e := &f.expect
+	if e.id == nil {
+		return nil
+	}
+	switch id := e.id(); {
+	case e.serverChecks && id != e.sent:
+		f.out, e.sent = appendText(f.out, Cluster, id), id
+	case !e.serverChecks && kind != GetRoutes && kind != WatchRoutes:
+		return status.CheckCluster(e.server, id)
+	}
+	return nil
+}
+
+// noteCluster follows a server that does not check and has joined a restored cluster.
+func (f *conn) noteCluster(reply message) {
+	if routes, ok := reply.(*seqpb.RouteTable); ok && routes.ClusterId != "" {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.expect.server = routes.ClusterId
+	}
+}
+
+func appendText(b []byte, k Kind, text string) []byte {
+	at := len(b)
+	b = append(Begin(b, k, 0, 0), text...)
+	Finish(b, at)
+	return b
+}

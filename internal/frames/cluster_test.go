@@ -1,0 +1,114 @@
+package frames
+
+import (
+	"context"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// identifiedSeq counts allocations in the cluster "ours", whose routes have version 5.
+type identifiedSeq struct {
+	seqpb.Seq
+	allocs atomic.Int32
+}
+
+func (*identifiedSeq) ClusterID() string  { return "ours" }
+func (*identifiedSeq) SetVersion() uint64 { return 5 }
+
+func (s *identifiedSeq) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
+	s.allocs.Add(1)
+	return &seqpb.AllocReply{}, nil
+}
+
+func (s *identifiedSeq) GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
+	return &seqpb.RouteTable{ClusterId: s.ClusterID()}, nil
+}
+
+// revisionZero makes a server look like one from before the Cluster frame.
+type revisionZero struct{ net.Conn }
+
+func (c revisionZero) Write(b []byte) (int, error) {
+	if len(b) == HeadBytes && Kind(b[4]) == Pong {
+		b = Append(nil, Pong, 0)
+	}
+	return c.Conn.Write(b)
+}
+
+func dialIdentified(t *testing.T, seq *identifiedSeq, oldServer bool) *Client {
+	o := ServiceOptions{MaxMessageBytes: 1 << 20, Slow: time.Minute}
+	if !oldServer {
+		o.Identity = seq
+	}
+	c := DialBy(func() (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		if oldServer {
+			theirs = revisionZero{theirs}
+		}
+		go func() {
+			_, _ = io.ReadFull(theirs, make([]byte, len(Preface)))
+			NewService(seq, o).Conn(context.Background(), theirs).Serve()
+		}()
+		return ours, nil
+	})
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func allocWithRoutes(t *testing.T, c *Client, setVersion uint64) error {
+	return c.call(t.Context(), Alloc, &seqpb.AllocRequest{Uids: []uint64{1}, SetVersion: setVersion}, &seqpb.AllocReply{})
+}
+
+func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
+	for name, oldServer := range map[string]bool{"the server checks": false, "the client checks an old server": true} {
+		t.Run(name, func(t *testing.T) {
+			seq := &identifiedSeq{}
+			c := dialIdentified(t, seq, oldServer)
+			var expected atomic.Value
+			c.ExpectCluster(func() string { return expected.Load().(string) })
+			for _, id := range []string{"theirs", "ours", "theirs"} {
+				expected.Store(id)
+				err := allocWithRoutes(t, c, 9)
+				if id == "ours" && err != nil || id != "ours" && status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
+					t.Errorf("expecting %s: %v", id, err)
+				}
+				if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
+					t.Errorf("routes, expecting %s: %v", id, err)
+				}
+			}
+			if n := seq.allocs.Load(); n != 1 {
+				t.Errorf("%d allocations ran, want 1", n)
+			}
+		})
+	}
+}
+
+func TestAnOldClientWithRoutesFromElsewhereIsTurnedAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		seq := &identifiedSeq{}
+		c := dialIdentified(t, seq, false)
+		if err := allocWithRoutes(t, c, 9); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER || seq.allocs.Load() != 0 {
+			t.Errorf("allocation: %v", err)
+		}
+		if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err == nil {
+			t.Error("it got routes that it would take for a restored cluster's")
+		}
+		time.Sleep(suspicionLasts)
+		if _, err := c.GetRoutes(t.Context(), &seqpb.RoutesRequest{}); err != nil {
+			t.Errorf("it cannot follow a restore: %v", err)
+		}
+
+		c = dialIdentified(t, seq, false)
+		for _, version := range []uint64{5, 9} {
+			if err := allocWithRoutes(t, c, version); err != nil {
+				t.Errorf("one of our own clients, with routes of version %d: %v", version, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,76 @@
+package rpc
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/metadata"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+)
+
+// clusterHeader carries a cluster ID: the expected one in a request, and the node's own in a reply.
+const clusterHeader = "seqsvr-cluster-id"
+
+// ClusterPin keeps a Dialer's calls within one cluster.
+type ClusterPin interface {
+	// ClusterID is the expected cluster; empty for any.
+	ClusterID() string
+}
+
+// FirstCluster is a ClusterPin for the first cluster that answers, so that a redirect or
+// a second call cannot lead to another one. The zero value is ready for use.
+type FirstCluster struct{ id atomic.Pointer[string] }
+
+// ClusterID is empty until a node has answered.
+func (p *FirstCluster) ClusterID() string {
+	if id := p.id.Load(); id != nil {
+		return *id
+	}
+	return ""
+}
+
+// Learn pins a cluster, unless one is pinned already.
+func (p *FirstCluster) Learn(id string) {
+	if id != "" {
+		p.id.CompareAndSwap(nil, &id)
+	}
+}
+
+// learner returns the link's pin if it still waits for its first answer.
+func (l *link) learner() *FirstCluster {
+	if p, ok := l.cluster.(*FirstCluster); ok && p.ClusterID() == "" {
+		return p
+	}
+	return nil
+}
+
+func (l *link) withCluster(ctx context.Context) context.Context {
+	if l.cluster != nil {
+		if id := l.cluster.ClusterID(); id != "" {
+			return metadata.AppendToOutgoingContext(ctx, clusterHeader, id)
+		}
+	}
+	return ctx
+}
+
+func clusterOf(md metadata.MD) string {
+	if v := md.Get(clusterHeader); len(v) > 0 {
+		return v[0]
+	}
+	return ""
+}
+
+// checkCluster refuses a call that is meant for another cluster. It tells an
+// administrative caller that named none which one this is.
+func (s *Server) checkCluster(ctx context.Context, service string, reply interface{ SetHeader(metadata.MD) error }) error {
+	if s.identity == nil {
+		return nil
+	}
+	md, _ := metadata.FromIncomingContext(ctx)
+	own, expected := s.identity.ClusterID(), clusterOf(md)
+	if expected == "" && own != "" && (service == "Admin" || service == "SetAdmin") {
+		return reply.SetHeader(metadata.Pairs(clusterHeader, own))
+	}
+	return status.CheckCluster(own, expected)
+}

@@ -1,0 +1,62 @@
+package storesvr
+
+import (
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// confirmPoll is how often a starting store checks whether it has caught up.
+const confirmPoll = 10 * time.Millisecond
+
+// followUsers keeps the guard in step with the list that this store has applied.
+func (n *Node) followUsers() {
+	for {
+		changed := n.changed.Wait()
+		var poll <-chan time.Time
+		if !n.learnUsers() {
+			poll = time.After(confirmPoll)
+		}
+		select {
+		case <-changed:
+		case <-poll:
+		case <-n.ctx.Done():
+			return
+		}
+	}
+}
+
+// learnUsers reports whether the guard's list is confirmed. Until the store has caught up
+// with a leader, its disk may lack a revocation or the first user.
+func (n *Node) learnUsers() (confirmed bool) {
+	guard := n.cfg.Guard
+	before := guard.Ready() == nil
+	confirmed = before || n.leader.Leading() != nil || n.group.CaughtUp()
+	var users access.Users
+	var bootstrapped bool
+	var id string
+	err := n.group.Read(func(st *state.State) {
+		users, id, bootstrapped = st.Meta.Users, st.Meta.Genesis.ClusterID, len(st.Meta.Stores) > 0
+	})
+	if err != nil || !bootstrapped {
+		return before
+	}
+	n.clusterID.Store(&id)
+	if !confirmed {
+		guard.Recall(users)
+		return false
+	}
+	if guard.Replace(users); !before {
+		n.changed.Give() // Ready depends on the guard.
+	}
+	return true
+}
+
+// ClusterID is empty until the store has bootstrapped or joined a Set, and without Config.Guard.
+func (n *Node) ClusterID() string {
+	if id := n.clusterID.Load(); id != nil {
+		return *id
+	}
+	return ""
+}
