@@ -23,21 +23,27 @@ type upgradeRig struct {
 }
 
 func TestRollingUpgrade(t *testing.T) {
-	oldBin, newBin := os.Getenv("SEQ_UPGRADE_FROM"), t.TempDir()
-	if oldBin == "" {
+	releases, newBin := filepath.SplitList(os.Getenv("SEQ_UPGRADE_FROM")), t.TempDir()
+	if len(releases) == 0 {
 		t.Skip("needs the binaries of a release: run scripts/rolling-upgrade")
 	}
 	if out, err := exec.Command("go", "build", "-o", newBin, "../cmd/storesvr", "../cmd/allocsvr", "../cmd/seqctl", "./internal/upgradeload").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
-		r := startUpgradeRig(t, oldBin, newBin)
-		r.roll(slices.Concat(r.Stores, r.Allocs), true)
-	})
-	t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
-		r := startUpgradeRig(t, oldBin, newBin)
-		r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
-	})
+	// The clusters mostly wait, so those of different releases run side by side.
+	for _, oldBin := range releases {
+		t.Run(fmt.Sprintf("from %.7s", filepath.Base(filepath.Dir(oldBin))), func(t *testing.T) {
+			t.Parallel()
+			t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
+				r := startUpgradeRig(t, oldBin, newBin)
+				r.roll(slices.Concat(r.Stores, r.Allocs), true)
+			})
+			t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
+				r := startUpgradeRig(t, oldBin, newBin)
+				r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
+			})
+		})
+	}
 }
 
 func startUpgradeRig(t *testing.T, oldBin, newBin string) *upgradeRig {
@@ -45,6 +51,7 @@ func startUpgradeRig(t *testing.T, oldBin, newBin string) *upgradeRig {
 	var err error
 	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
 		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
+		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // A busy disk must not cause an election during a migration.
 		Wrap: func(node string, argv []string) []string {
 			own := filepath.Join(r.dir, node)
 			if _, err := os.Stat(own); err != nil {
@@ -116,11 +123,14 @@ func (r *upgradeRig) startLoad(bin string) func() string {
 
 func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	t, ctx := r.t, r.t.Context()
+	// Until this tree changes a format, it has the cluster version of the latest release.
+	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
+	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
 	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)
 	for i, m := range order {
 		// A migration in every mix of versions, ordered by both versions of seqctl.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
-		if r.upgraded() {
+		if !sameVersion && r.upgraded() {
 			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
 		}
 		r.install(m.ID, filepath.Join(r.newBin, m.Program))
@@ -138,9 +148,24 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 			t.Fatal("the cluster version was not raised after the last node")
 		}
 	}
-	r.refusesDowngrade(r.Stores[0], "format")
-	r.refusesDowngrade(r.Allocs[0], "upgrade its binary")
+	r.checkReleasedSeqctl()
+	if !sameVersion {
+		r.refusesDowngrade(r.Stores[0], "format")
+		r.refusesDowngrade(r.Allocs[0], "upgrade its binary")
+	}
 	checkContiguous(t, stopOld()+stopNew())
+}
+
+// checkReleasedSeqctl runs the release's tool against the upgraded cluster.
+func (r *upgradeRig) checkReleasedSeqctl() {
+	file := filepath.Join(r.dir, "backup")
+	for _, command := range []string{"status", "nodes", "set list", "space list", "user list", "audit", "current 1", "gaps 1", "backup " + file} {
+		r.seqctl(r.oldBin, strings.Fields(command)...)
+	}
+	for _, bin := range []string{r.oldBin, r.newBin} {
+		r.seqctl(bin, "verify", file+".s1")
+		r.seqctl(bin, "verify", file+".s2")
+	}
 }
 
 func (r *upgradeRig) refusesDowngrade(m *cluster.Process, reason string) {

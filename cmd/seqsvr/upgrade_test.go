@@ -131,9 +131,11 @@ func TestBackupsOfReleasedData(t *testing.T) {
 			t.Errorf("%s: uid %d stood at %d, the backup has %d, %v", name, uid, want, got, err)
 		}
 	}
-	released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, "format3-stopped"), "backup.s2"))
-	noError(t, err)
-	check("released backup", bytes.NewReader(released), 42, 101)
+	for _, name := range fixtures.Names(t, "format[^1]-stopped") {
+		released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, name), "backup.s2"))
+		noError(t, err)
+		check(name, bytes.NewReader(released), 42, 101)
+	}
 
 	for _, name := range fixtures.Names(t, "*-wide") {
 		dir := fixtures.Extract(t, name)
