@@ -2,6 +2,25 @@
 groups:
   - name: seqsvr
     rules:
+      # The other critical rules need a metric from a running node. These two do not.
+      - alert: SeqsvrDown
+        expr: avg by (job) (up{job=~".*seqsvr.*"}) <= 0.5
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Half or more of the nodes of {{ $labels.job }} cannot be scraped"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdown
+
+      - alert: SeqsvrAbsent
+        expr: |
+          group by (job) (last_over_time(up{job=~".*seqsvr.*"}[1d])) unless on (job) up
+          or absent_over_time(up{job=~".*seqsvr.*"}[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no seqsvr targets{{ with $labels.job }} in {{ . }}{{ end }}"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrabsent
+
       - alert: SeqsvrQuorumLost
         expr: |
           max by (job, set) (seqsvr_health_problem{kind=~"no_quorum|no_leader"})

@@ -241,3 +241,58 @@ tests:
             exp_annotations:
               summary: No backup covers Set s1
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrbackupoutdated
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="seqsvr",instance="n1"}', values: 0x60}
+      - {series: 'up{job="seqsvr",instance="n2"}', values: 1x9 0x50}
+      - {series: 'up{job="seqsvr",instance="n3"}', values: 1x9 0x50}
+    alert_rule_test:
+      - {alertname: SeqsvrDown, eval_time: 9m, exp_alerts: []}
+      - {alertname: SeqsvrAbsent, eval_time: 30m, exp_alerts: []}
+      - alertname: SeqsvrDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, severity: critical}
+            exp_annotations:
+              summary: Half or more of the nodes of seqsvr cannot be scraped
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdown
+
+  # One cluster's targets vanish while another cluster keeps running.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="seqsvr",instance="n1"}', values: 1x9 stale}
+      - {series: 'up{job="seqsvr-other",instance="n1"}', values: 1x60}
+    alert_rule_test:
+      - {alertname: SeqsvrAbsent, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrAbsent
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, severity: critical}
+            exp_annotations:
+              summary: Prometheus has no seqsvr targets in seqsvr
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrabsent
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="node"}', values: 1x60}
+    alert_rule_test:
+      - alertname: SeqsvrAbsent
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus has no seqsvr targets
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrabsent
+
+  - interval: 1m
+    input_series:
+      - {series: 'seqsvr_health_problem{job="seqsvr",set="s1",kind="data_deleted",node_id="n1",severity="critical"}', values: _x10 1x50}
+    alert_rule_test:
+      - alertname: SeqsvrProblem
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, kind: data_deleted, node_id: n1, severity: critical}
+            exp_annotations:
+              summary: Set s1 reports data_deleted
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrproblem

@@ -21,6 +21,7 @@ const (
 	SetUnreachable      Kind = "set_unreachable"
 	SetClosed           Kind = "set_closed"
 	ReplicasDiverged    Kind = "replicas_diverged"
+	DataDeleted         Kind = "data_deleted"
 	NoQuorum            Kind = "no_quorum"
 	NoLeader            Kind = "no_leader"
 	StoreUnreachable    Kind = "store_unreachable"
@@ -70,6 +71,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		return in.found
 	}
 	in.checkData()
+	in.checkFiles()
 	in.checkQuorum()
 	if s.Leader() != nil { // Only a leader has the facts for these.
 		in.checkReplication()
@@ -181,16 +183,36 @@ func (s *inspection) checkBootstrap() {
 }
 
 func (s *inspection) checkBackups() {
-	p := Problem{Command: "seqctl backup FILE", Why: "The older the backup, the more numbers a restore has to skip."}
-	every, age := time.Duration(s.BackupEveryMs)*time.Millisecond, s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
-	switch {
-	case every == 0:
-	case s.BackupFailure != "":
-		p.Kind = BackupFailing
-		s.add(p, "Set %s: backups fail: %s", s.Name, s.BackupFailure)
-	case s.BackupMs > 0 && age > 2*every+time.Minute:
-		p.Kind = BackupOverdue
-		s.add(p, "Set %s: the newest backup is %v old, but the interval is %v", s.Name, age.Round(time.Second), every)
+	for _, n := range s.Stores {
+		r := n.Report
+		every, age, failure := time.Duration(r.GetBackupEveryMs())*time.Millisecond, time.Duration(r.GetBackupAgeMs())*time.Millisecond, r.GetBackupFailure()
+		if every == 0 && n == s.Leader() { // Releases up to 06685e6 report only the leader's backups.
+			every, failure = time.Duration(s.BackupEveryMs)*time.Millisecond, s.BackupFailure
+			if s.BackupMs > 0 {
+				age = s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
+			}
+		}
+		p := Problem{Node: n.Id, Command: "seqctl backup FILE", Why: "The older the backup, the more numbers a restore has to skip."}
+		switch {
+		case every == 0:
+		case failure != "":
+			p.Kind = BackupFailing
+			s.add(p, "Set %s: backups fail on %s: %s", s.Name, n.Id, failure)
+		case age > 2*every+time.Minute:
+			p.Kind = BackupOverdue
+			s.add(p, "Set %s: the newest backup is %v old on %s, but the interval is %v", s.Name, age.Round(time.Second), n.Id, every)
+		}
+	}
+}
+
+func (s *inspection) checkFiles() {
+	for _, n := range s.Stores {
+		if path := n.Report.GetDataMissing(); path != "" {
+			s.add(Problem{
+				Kind: DataDeleted, Node: n.Id, Bad: true, Command: "seqctl backup FILE",
+				Why: "Its copy of the counters is lost when it stops. Take a backup now, then restart it on an empty directory, one store at a time.",
+			}, "Store %s runs on deleted data: %s is gone", n.Id, path)
+		}
 	}
 }
 

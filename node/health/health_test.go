@@ -68,9 +68,9 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 		{"closed", func(s *seqpb.SetStatus) { s.Closed = "its stores are old copies" }, []string{"Set s1 is closed: its stores are old copies"}},
 		{"stores that differ, and an old backup", func(s *seqpb.SetStatus) {
 			s.BackupEveryMs, s.BackupMs, s.Differ = 60_000, 1, "different counters"
-		}, []string{"Set s1: different counters", "Set s1: the newest backup is 2h46m40s old, but the interval is 1m0s"}},
+		}, []string{"Set s1: different counters", "Set s1: the newest backup is 2h46m40s old on n1, but the interval is 1m0s"}},
 		{"failing backups, and the worse thing first", func(s *seqpb.SetStatus) { s.BackupEveryMs, s.BackupFailure, s.Unowned = 1, "disk full", 3 },
-			[]string{"Set s1: 3 of 1024 sections have no owner", "Set s1: backups fail: disk full"}},
+			[]string{"Set s1: 3 of 1024 sections have no owner", "Set s1: backups fail on n1: disk full"}},
 	} {
 		s := healthy()
 		c.change(s)

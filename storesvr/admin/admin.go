@@ -36,6 +36,8 @@ type Config struct {
 	RaftTimeout time.Duration
 	// Backups are those that this node makes by itself.
 	Backups *backup.Keeper
+	// Missing is reported in the status: see durable.Storage.
+	Missing func() string
 	// Certs are reported in the status; nil without TLS.
 	Certs *certs.Own
 	// InitialAdmin is the user created at bootstrap, whom a backup's users replace.

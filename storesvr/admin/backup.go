@@ -28,7 +28,7 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 		return s.Send(&seqpb.BackupChunk{Refusal: status.Invalid("the Set is closed, so its counters may be missing or stale: restore or reopen it first")})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
-	h, err := backup.Write(ctx, w, t.cfg.Set, t.group)
+	h, err := backup.WriteFor(ctx, w, t.cfg.Set, t.group, q.GetMaxVersion())
 	if err != nil {
 		return err
 	}

@@ -97,6 +97,24 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 	}
 }
 
+// report has the facts that only this store can observe.
+func (o overview) report() *seqpb.NodeReport {
+	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
+	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
+	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
+	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
+		made, failure := k.Newest()
+		r.BackupEveryMs, r.BackupFailure = uint64(k.Every().Milliseconds()), failure
+		if !made.IsZero() {
+			r.BackupAgeMs = uint64(max(0, time.Since(made).Milliseconds()))
+		}
+	}
+	if o.cfg.Missing != nil {
+		r.DataMissing = o.cfg.Missing()
+	}
+	return r
+}
+
 // storeStatuses: a leader asks the others how far they are.
 func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint64) []*seqpb.StoreStatus {
 	leader := o.group.Status().Leader
@@ -115,9 +133,7 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 			s.Role = "joining"
 		}
 		if self {
-			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
-			s.Report.CertExpiryMs, s.Report.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
-			s.Report.BackupCovers, s.Report.BackupOutdated = o.BackupCoverage()
+			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), o.report()
 		} else if leads {
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 		}

@@ -39,12 +39,20 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrNotOne is wrapped by the error of a file that is no backup, or a damaged one.
 var ErrNotOne = errors.New("not a whole backup")
 
-func (h Heading) line() []byte {
-	text, _ := json.Marshal(h) // plain data: it cannot fail
+// storedHeading is the JSON of the first line.
+type storedHeading struct {
+	Heading
+	Newer *newerFields `json:"newer,omitempty"`
+}
+
+func (h Heading) line() []byte { return h.lineWith(nil) }
+
+func (h Heading) lineWith(newer *newerFields) []byte {
+	text, _ := json.Marshal(storedHeading{h, newer}) // plain data: it cannot fail
 	return fmt.Appendf(nil, "%s%08x %s\n", headingMagic, crc32.Checksum(text, castagnoli), text)
 }
 
-func readHeading(r *bufio.Reader) (h Heading, err error) {
+func readHeading(r *bufio.Reader) (h storedHeading, err error) {
 	line, err := r.ReadSlice('\n')
 	text, ok := strings.CutPrefix(strings.TrimSuffix(string(line), "\n"), headingMagic)
 	sum, text, spaced := strings.Cut(text, " ")
@@ -98,10 +106,12 @@ func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 // ReadHistory is Read with each key's history: every number up to issued was issued or lies in gaps.
 func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
 	b := bufio.NewReaderSize(r, headingMax)
-	if s.Heading, err = readHeading(b); err != nil {
+	h, err := readHeading(b)
+	if err != nil {
 		return s, err
 	}
-	sink := &reader{each: each}
+	s.Heading = h.Heading
+	sink := &reader{each: each, newer: h.Newer}
 	sum, err := snapshots.Read(b, sink)
 	if sink.failed != nil {
 		return s, sink.failed
@@ -123,11 +133,13 @@ type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
 	// failed is the error of each, which says nothing about the file.
 	failed error
+	newer  *newerFields
 	meta   *state.Meta
 	spaces map[terms.SpaceID]terms.Space
 }
 
 func (r *reader) Head(_ uint64, meta *state.Meta) error {
+	r.newer.restore(meta)
 	r.meta, r.spaces = meta, map[terms.SpaceID]terms.Space{}
 	for _, sp := range meta.Spaces() {
 		r.spaces[sp.ID] = sp

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -41,6 +42,7 @@ type Keeper struct {
 
 	mu       sync.Mutex
 	newest   time.Time
+	file     string // of the newest
 	covers   state.Coverage
 	failure  string
 	failures uint64
@@ -72,10 +74,26 @@ func (k *Keeper) Every() time.Duration {
 }
 
 // Newest is when the newest backup was made, and why the last attempt failed, if it did.
+// A file that was deleted since is a failure too, until the next one is written.
 func (k *Keeper) Newest() (made time.Time, failure string) {
+	lost := k.lost()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.newest, k.failure
+	return k.newest, cmp.Or(k.failure, lost)
+}
+
+// lost says why the newest backup's file cannot be found; empty if it can, or if there never was one.
+func (k *Keeper) lost() string {
+	k.mu.Lock()
+	file := k.file
+	k.mu.Unlock()
+	if file == "" {
+		return ""
+	}
+	if _, err := os.Stat(file); err != nil {
+		return fmt.Sprintf("the newest backup is gone: %v", err)
+	}
+	return ""
 }
 
 // Failures counts the attempts that failed.
@@ -87,6 +105,9 @@ func (k *Keeper) Failures() uint64 {
 
 // Covers is what the newest backup covers; zero if there is none.
 func (k *Keeper) Covers() state.Coverage {
+	if k.lost() != "" {
+		return state.Coverage{}
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.covers
@@ -102,22 +123,22 @@ const (
 	restFactor = 10
 )
 
-// Run makes a backup whenever the newest one in the directory is old enough, or no longer covers the Set.
+// Run makes a backup whenever the newest one in the directory is old enough, is gone, or no longer covers the Set.
 func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
 	}
 	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
 		began := time.Now()
-		h, err := k.write(ctx)
+		err := k.write(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		k.note(h, err)
 		if err == nil {
 			rest = restFactor * time.Since(began)
 			continue
 		}
+		k.noteFailure(err)
 		rest = min(2*rest+coveragePoll, retryAfter)
 		k.cfg.Logger.Error("no backup was made", zap.String("dir", k.cfg.Dir), zap.Error(err))
 	}
@@ -136,8 +157,8 @@ func (k *Keeper) loadNewest() {
 	if st, err := f.Stat(); err == nil {
 		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged file covers nothing
 		h.Made = st.ModTime()
-		k.note(h, nil)
-		k.inherited, k.inheritedFile = h, f.Name()
+		k.note(h.Heading, f.Name())
+		k.inherited, k.inheritedFile = h.Heading, f.Name()
 	}
 }
 
@@ -153,7 +174,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	began := time.Now()
 	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
 		now, open := coverageOf(k.from, false)
-		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && k.Covers().Outdated(now) != "") && k.current(ctx) {
+		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && (k.lost() != "" || k.Covers().Outdated(now) != "")) && k.current(ctx) {
 			return true
 		}
 	}
@@ -176,15 +197,17 @@ func (k *Keeper) current(ctx context.Context) bool {
 	return err == nil && open
 }
 
-func (k *Keeper) note(h Heading, err error) {
+func (k *Keeper) note(h Heading, file string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.failure = ""; err != nil {
-		k.failure = err.Error()
-		k.failures++
-		return
-	}
-	k.newest, k.covers = h.Made, h.Covers
+	k.newest, k.covers, k.file, k.failure = h.Made, h.Covers, file, ""
+}
+
+func (k *Keeper) noteFailure(err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.failure = err.Error()
+	k.failures++
 }
 
 const (
@@ -210,17 +233,19 @@ func (k *Keeper) files() []string {
 	return files
 }
 
-func (k *Keeper) write(ctx context.Context) (h Heading, err error) {
+func (k *Keeper) write(ctx context.Context) (err error) {
+	var h Heading
 	if err := os.MkdirAll(k.cfg.Dir, 0o700); err != nil {
-		return h, err
+		return err
 	}
 	path := filepath.Join(k.cfg.Dir, k.prefix()+time.Now().UTC().Format(fileTime)+fileSuffix)
 	if err := File(path, func(w io.Writer) error {
 		h, err = Write(ctx, w, k.cfg.Set, k.from)
 		return err
 	}); err != nil {
-		return h, err
+		return err
 	}
+	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
 	// Those of a later time than this one were made when the clock was ahead. They go first.
 	files := k.files()
@@ -228,8 +253,8 @@ func (k *Keeper) write(ctx context.Context) (h Heading, err error) {
 	files = append(files[this:], files[:this]...)
 	for _, old := range files[:max(0, len(files)-k.cfg.Keep)] {
 		if err := os.Remove(old); err != nil {
-			return h, fmt.Errorf("remove an old backup: %w", err)
+			return fmt.Errorf("remove an old backup: %w", err)
 		}
 	}
-	return h, nil
+	return nil
 }

@@ -102,3 +102,22 @@ func TestADamagedHeadingIsNoBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestKeeperReportsAndReplacesADeletedBackup(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
+		go k.Run(t.Context())
+		time.Sleep(time.Minute + coveragePoll/2)
+		if err := os.RemoveAll(dir); err != nil {
+			t.Fatal(err)
+		}
+		if _, failure := k.Newest(); !strings.Contains(failure, "is gone") {
+			t.Errorf("after the deletion: %q", failure)
+		}
+		time.Sleep(2 * coveragePoll)
+		if _, failure := k.Newest(); failure != "" || len(k.files()) != 1 {
+			t.Errorf("afterwards: %q, files %q", failure, k.files())
+		}
+	})
+}

@@ -32,6 +32,11 @@ func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
 
 // Write writes a backup of a running store.
 func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, error) {
+	return WriteFor(ctx, w, set, from, state.MaxVersion)
+}
+
+// WriteFor is Write for a reader that supports cluster versions up to the given one.
+func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version uint32) (Heading, error) {
 	covers, _ := coverageOf(from, true)
 	made, r, err := from.Backup(ctx)
 	h := Heading{Made: made.UTC(), Set: set, Covers: covers}
@@ -42,6 +47,9 @@ func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, 
 		return h, err
 	}
 	defer r.Close()
+	if version < state.MaxVersion {
+		return h, writeDowngraded(w, h, r, version)
+	}
 	if _, err := w.Write(h.line()); err != nil {
 		return h, err
 	}

@@ -21,6 +21,8 @@ type Dir struct {
 	Log   *raftlog.Log
 	State *Store
 	lock  *files.Lock
+	// logFile identifies the open raft.db, which is never replaced while the node runs.
+	logFile fs.FileInfo
 
 	mu       sync.Mutex
 	identity Identity
@@ -85,6 +87,9 @@ func (d *Dir) open(want Identity, o Options) error {
 	}
 	// raft.db first: it says in which order things were made.
 	if d.Log, err = raftlog.Open(d.Path, !id.Formatted); err != nil {
+		return err
+	}
+	if d.logFile, err = os.Stat(filepath.Join(d.Path, files.RaftFile)); err != nil {
 		return err
 	}
 	if !id.Formatted {
@@ -195,6 +200,18 @@ func (d *Dir) matches(meta *state.Meta) error {
 		re.Remedy = "it belongs to another node's directory: " + files.RemedyWipe
 	}
 	return err
+}
+
+// Missing returns the path of a file that was deleted or replaced since the directory was opened, or "".
+func (d *Dir) Missing() string {
+	for _, name := range []string{files.RaftFile, files.StateFile, files.IdentityFile} {
+		path := filepath.Join(d.Path, name)
+		info, err := os.Stat(path)
+		if errors.Is(err, fs.ErrNotExist) || err == nil && name == files.RaftFile && !os.SameFile(info, d.logFile) {
+			return path
+		}
+	}
+	return ""
 }
 
 // Identity is the directory's identity as saved.

@@ -795,6 +795,9 @@ func (x *RemoveStoreRequest) GetId() string {
 type BackupRequest struct {
 	// The caller does not keep the data, so it does not count as a backup of the Set.
 	Transient bool `protobuf:"varint,1,opt,name=transient" json:"transient,omitempty"`
+
+	// The highest cluster version that the caller can read. Releases up to 06685e6 leave it 0.
+	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version" json:"max_version,omitempty"`
 }
 
 func (x *BackupRequest) Reset() { *x = BackupRequest{} }
@@ -808,6 +811,13 @@ func (x *BackupRequest) GetTransient() bool {
 		return x.Transient
 	}
 	return false
+}
+
+func (x *BackupRequest) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
 }
 
 type BackupChunk struct {

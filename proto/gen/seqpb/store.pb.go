@@ -419,6 +419,15 @@ type NodeReport struct {
 
 	// Store: on an empty directory it would bootstrap a Set by itself.
 	BootstrapsAlone bool `protobuf:"varint,23,opt,name=bootstraps_alone" json:"bootstraps_alone,omitempty"`
+
+	// Store: the interval of its scheduled backups, 0 without any; the age of the newest;
+	// and why the last attempt failed, or that the newest file is gone.
+	BackupEveryMs uint64 `protobuf:"varint,50,opt,name=backup_every_ms" json:"backup_every_ms,omitempty"`
+	BackupAgeMs   uint64 `protobuf:"varint,51,opt,name=backup_age_ms" json:"backup_age_ms,omitempty"`
+	BackupFailure string `protobuf:"bytes,52,opt,name=backup_failure" json:"backup_failure,omitempty"`
+
+	// Store: a file of its data directory that was deleted or replaced while it runs.
+	DataMissing string `protobuf:"bytes,53,opt,name=data_missing" json:"data_missing,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -509,6 +518,34 @@ func (x *NodeReport) GetBootstrapsAlone() bool {
 		return x.BootstrapsAlone
 	}
 	return false
+}
+
+func (x *NodeReport) GetBackupEveryMs() uint64 {
+	if x != nil {
+		return x.BackupEveryMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetBackupAgeMs() uint64 {
+	if x != nil {
+		return x.BackupAgeMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetBackupFailure() string {
+	if x != nil {
+		return x.BackupFailure
+	}
+	return ""
+}
+
+func (x *NodeReport) GetDataMissing() string {
+	if x != nil {
+		return x.DataMissing
+	}
+	return ""
 }
 
 // SpaceSteps says how far raises of one space's keys go, and what came of them.

@@ -214,20 +214,37 @@ func Read(r io.Reader, sink Sink) (Summary, error) {
 		return c.sum, err
 	}
 	c.sum.Applied, c.sum.Meta = applied, meta
+	if err := c.Each(sink.Record); err != nil {
+		return c.sum, err
+	}
+	return c.sum, sink.Finish()
+}
+
+// NewSource reads the head of a snapshot stream. The result's Each reads and verifies
+// the rest, and can be called once.
+func NewSource(r io.Reader) (_ Source, err error) {
+	c := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}
+	c.sum.Applied, c.sum.Meta, err = c.head()
+	return c, err
+}
+
+func (c *chunkReader) Head() (uint64, *state.Meta) { return c.sum.Applied, c.sum.Meta }
+
+func (c *chunkReader) Each(each func(terms.Key, state.Record, []state.Gap) error) error {
 	var prev terms.Key
 	for {
 		kind, payload, before, err := c.chunk()
 		if err != nil {
-			return c.sum, err
+			return err
 		}
 		if kind == chunkTrailer {
 			if err := c.trailer(payload, before); err != nil {
-				return c.sum, err
+				return err
 			}
 			break
 		}
 		if kind != chunkRecords {
-			return c.sum, &files.SnapshotError{What: fmt.Sprintf("chunk of kind %d out of place", kind)}
+			return &files.SnapshotError{What: fmt.Sprintf("chunk of kind %d out of place", kind)}
 		}
 		for len(payload) > 0 {
 			k, value, rest, err := nextItem(payload)
@@ -235,18 +252,18 @@ func Read(r io.Reader, sink Sink) (Summary, error) {
 				err = fmt.Errorf("key %v after %v", k, prev)
 			}
 			if err == nil {
-				err = c.item(k, value, sink)
+				err = c.item(k, value, each)
 			}
 			if err != nil {
-				return c.sum, &files.SnapshotError{What: fmt.Sprintf("chunk %d", c.n), Err: err}
+				return &files.SnapshotError{What: fmt.Sprintf("chunk %d", c.n), Err: err}
 			}
 			prev, payload = k, rest
 		}
 	}
 	if _, err := c.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return c.sum, &files.SnapshotError{What: "bytes follow its trailer", Err: err}
+		return &files.SnapshotError{What: "bytes follow its trailer", Err: err}
 	}
-	return c.sum, sink.Finish()
+	return nil
 }
 
 func nextItem(b []byte) (k terms.Key, value, rest []byte, err error) {
@@ -265,13 +282,13 @@ func nextItem(b []byte) (k terms.Key, value, rest []byte, err error) {
 	return k, b[w : w+int(n)], b[w+int(n):], nil
 }
 
-func (c *chunkReader) item(k terms.Key, value []byte, sink Sink) error {
+func (c *chunkReader) item(k terms.Key, value []byte, each func(terms.Key, state.Record, []state.Gap) error) error {
 	r, gaps, err := codec.DecodeRecord(value)
 	if err != nil {
 		return err
 	}
 	c.sum.Records++
-	return sink.Record(k, r, gaps)
+	return each(k, r, gaps)
 }
 
 func (c *chunkReader) trailer(b []byte, before Summary) error {

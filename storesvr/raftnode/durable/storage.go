@@ -27,6 +27,8 @@ type Storage struct {
 	Close     func() error
 	// Free bytes of the disk; nil: not known.
 	Free func() (uint64, error)
+	// Missing returns a file that was deleted under the running node, or ""; nil: there are no files.
+	Missing func() string
 	// Failed tells of a disk failure that came up outside of any call; nil: there are none.
 	Failed *notify.Failure
 }
@@ -98,6 +100,7 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 		Identity:  d,
 		Close:     d.Close,
 		Free:      func() (uint64, error) { return files.Free(dir) },
+		Missing:   d.Missing,
 		Failed:    f,
 	}, nil
 }

@@ -8,10 +8,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Fetch writes what a leader sends. A refusal comes before anything else.
 func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w io.Writer) (*seqpb.Refusal, error) {
+	q.MaxVersion = state.MaxVersion
 	s, err := conn.Backup(ctx, q)
 	if err != nil {
 		return nil, err

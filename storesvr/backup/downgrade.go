@@ -1,0 +1,79 @@
+package backup
+
+import (
+	"io"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// newerFields holds what a restore needs of the metadata that was left out of a snapshot for
+// the sake of an older seqctl. It travels in the heading, where such a reader ignores it.
+type newerFields struct {
+	Version  uint32         `json:"version"`
+	Recovery state.Recovery `json:"recovery"`
+	// Spaces lists only those that lost a setting.
+	Spaces []terms.Space `json:"spaces,omitempty"`
+}
+
+func (n *newerFields) restore(m *state.Meta) {
+	if n == nil {
+		return
+	}
+	m.Version, m.Recovery = n.Version, n.Recovery
+	lists := [][]terms.Space{m.Genesis.Spaces, m.Published.Spaces}
+	if m.Directory != nil {
+		lists = append(lists, m.Directory.Spaces)
+	}
+	for _, spaces := range lists {
+		for _, space := range n.Spaces {
+			if i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == space.ID }); i >= 0 {
+				spaces[i] = space
+			}
+		}
+	}
+}
+
+// withMeta is a snapshot with other metadata.
+type withMeta struct {
+	snapshots.Source
+	meta *state.Meta
+}
+
+func (s withMeta) Head() (uint64, *state.Meta) {
+	applied, _ := s.Source.Head()
+	return applied, s.meta
+}
+
+// writeDowngraded writes a backup that a binary of an older cluster version can read.
+func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32) error {
+	source, err := snapshots.NewSource(snapshot)
+	if err != nil {
+		return err
+	}
+	_, full := source.Head()
+	reduced, err := codec.MetaAtVersion(full, version)
+	if err != nil {
+		return err
+	}
+	newer := &newerFields{Version: full.Version, Recovery: full.Recovery}
+	for i, space := range full.Spaces() {
+		if space != reduced.Spaces()[i] {
+			newer.Spaces = append(newer.Spaces, space)
+		}
+	}
+	// A file that the old reader rejects is better than one that lacks a setting.
+	if line := h.lineWith(newer); len(line) <= headingMax {
+		source = withMeta{source, &reduced}
+	} else {
+		newer = nil
+	}
+	if _, err := w.Write(h.lineWith(newer)); err != nil {
+		return err
+	}
+	_, err = snapshots.Write(w, source)
+	return err
+}
