@@ -27,6 +27,8 @@ type pool struct {
 	size, part uint32
 	// opens is the earliest time at which any process may have claimed a share.
 	opens time.Time
+	// minute is the start of the message minute that a pool of time slots is for; zero in other pools.
+	minute time.Time
 }
 
 // take gives up to n shares that nobody else has or will have: first …

@@ -33,6 +33,26 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
+// slotsLostUntil returns the first message minute that is usable after the restores, which are
+// in ascending order. Any slot of an earlier minute may belong to a lost claim. IDs for those
+// minutes move to this one, so the next restore gives it up too, however soon it follows.
+func slotsLostUntil(restores []time.Time) (until time.Time) {
+	for _, at := range restores {
+		if at.After(until) {
+			until = at.Truncate(time.Minute)
+		}
+		until = until.Add(time.Minute)
+	}
+	return until
+}
+
+// lostMinuteError reports that a restore has made all minutes before until unusable.
+type lostMinuteError struct{ until time.Time }
+
+func (e *lostMinuteError) Error() string {
+	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
+}
+
 // aboveFloor converts the first of n numbers from counter `at` into what a counter
 // that started at 1 would have returned. A result above p.part means that it is used up.
 // Withheld shares are consumed, not renumbered, so callers need not agree on the restores.
@@ -45,6 +65,9 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	// Below a floor of p.part, other callers have used the numbers unconverted.
 	if err != nil || floor < uint64(p.part) || floor >= number {
 		return number, err
+	}
+	if until := slotsLostUntil(restores); !p.minute.IsZero() && p.minute.Before(until) {
+		return 0, &lostMinuteError{until}
 	}
 	skip := uint64(max(p.withheld(restores), at*p.part) - at*p.part)
 	if skip >= uint64(p.part) {

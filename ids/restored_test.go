@@ -95,3 +95,31 @@ func TestProcessesThatStartTogetherGetEveryLaneLeftByRestores(t *testing.T) {
 		}
 	})
 }
+
+func TestTimeSlotsNeverRepeatAfterRestores(t *testing.T) {
+	for _, perLife := range []int{200, 2600, 12_000} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(48 * time.Hour)
+			began, seen := time.Now(), map[int64]bool{}
+			var restores []time.Time
+			for life := range uint64(6) {
+				g := slots(t, restoredCluster{newCluster(), life * 17_000, restores}, 0)
+				for _, message := range []time.Time{began.Add(-10 * time.Minute), time.Now()} {
+					for range perLife >> life {
+						id := must[int64](t)(g.Next(t.Context(), message))
+						if seen[id] {
+							t.Fatalf("%d IDs at first: %d is repeated after %d restores", perLife, id, life)
+						}
+						seen[id] = true
+					}
+				}
+				_, err := g.Next(t.Context(), began.Add(-25*time.Hour))
+				if refused := errors.Is(err, ErrUsedUp) && strings.Contains(err.Error(), "restore"); refused != (life > 0) {
+					t.Errorf("a message of the day before, after %d restores: %v", life, err)
+				}
+				time.Sleep(time.Second)
+				restores = append(restores, time.Now())
+			}
+		})
+	}
+}

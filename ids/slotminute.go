@@ -86,11 +86,16 @@ func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Contex
 		}
 		places := g.places
 		places.key += "/" + strconv.FormatInt(number, 10)
-		places.opens = time.Unix(number*secondsMinute-slotZone, 0).Add(-MessageAheadMax - claimLead)
+		places.minute = time.Unix(number*secondsMinute-slotZone, 0)
+		places.opens = places.minute.Add(-MessageAheadMax - claimLead)
 		at := m.at
 		first, count, err := places.take(ctx, &at, max(wanted, placesMin))
+		lost, isLost := errors.AsType[*lostMinuteError](err)
+		if isLost {
+			g.lost.Store(lost)
+		}
 		switch {
-		case errors.Is(err, ErrUsedUp):
+		case isLost, errors.Is(err, ErrUsedUp):
 			m = &slotMinute{number: number, places: m.places, runs: m.runs, at: at, full: true}
 		case err != nil:
 			return err

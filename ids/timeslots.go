@@ -20,6 +20,8 @@ type TimeSlots struct {
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsMinute]atomic.Pointer[slotMinute]
 	claims  *claims
+	// lost is set once a claim has found that the cluster was restored.
+	lost atomic.Pointer[lostMinuteError]
 }
 
 // A slot is a second's state in 64 bits: its day (24 bits), the jump to a later second
@@ -79,6 +81,7 @@ func (g *TimeSlots) Node() int { return int(g.node) }
 
 // Next makes an id for a message of the given time. The error is ErrOutOfReach for
 // messages that are too old, and ErrUsedUp if all seconds up to OverflowMax later are full.
+// After a restore of the cluster, the seconds up to the end of that minute count as full.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
 	own := message.Unix() + slotZone
 	second, hops := own, 0
@@ -111,6 +114,12 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 			}
 			return timeSlotID(second, g.node, m.place(taken)), nil
 		case m.full:
+			if lost := g.lost.Load(); lost != nil && second < lost.until.Unix()+slotZone {
+				if second = lost.until.Unix() + slotZone; second-own > int64(OverflowMax/time.Second) {
+					return 0, noSlot(own, fmt.Errorf("%w: %w: use a later time, or another kind of ID", ErrUsedUp, lost))
+				}
+				continue
+			}
 			place.CompareAndSwap(uint64(s), uint64(s.jumping(1)))
 		default:
 			if err := g.claims.await(ctx, m.number, g.claim(m.number, m.places, m.places)); err != nil {
