@@ -22,15 +22,20 @@ func TestChartRefusesBadValues(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for values, want := range map[string]string{
-		"replicas=3":                                      "tls.secretName",
-		"insecure=true,tls.secretName=s":                  "either",
-		"insecure=true,replicas=1":                        "initialReplicas",
-		"insecure=true,arenaMB=4096":                      "at least 4352Mi",
-		"insecure=true,resources.limits.memory=3GB":       "not a quantity",
-		"insecure=true,extraEnv[0].name=SEQ_ARENA_MAX_MB": "overrides",
-		"insecure=true,replica=5":                         "replica",
-		"insecure=true,config.data=/tmp":                  "config.data",
-		"tls.secretName=s,serviceMonitor.enabled=true":    "tokenSecretName",
+		"replicas=3":                                                           "tls.secretName",
+		"insecure=true,tls.secretName=s":                                       "either",
+		"insecure=true,replicas=1":                                             "initialReplicas",
+		"insecure=true,arenaMB=4096":                                           "at least 4352Mi",
+		"insecure=true,resources.limits.memory=3GB":                            "not a quantity",
+		"insecure=true,extraEnv[0].name=SEQ_ARENA_MAX_MB":                      "overrides",
+		"insecure=true,config.stop_timeout=2m":                                 "can take 125 s",
+		"insecure=true,config.stop_linger=30s":                                 "can take 60 s",
+		"insecure=true,config.stop_timeout=soon":                               "invalid duration",
+		"insecure=true,config.store_memory_mb=4000":                            "at least 5024Mi",
+		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1m": "can take 65 s",
+		"insecure=true,replica=5":                                              "replica",
+		"insecure=true,config.data=/tmp":                                       "config.data",
+		"tls.secretName=s,serviceMonitor.enabled=true":                         "tokenSecretName",
 	} {
 		if out, err := helmTemplate(values).CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v, %.300s; want an error about %s", values, err, out, want)
@@ -62,8 +67,18 @@ func TestChartNeverBootstrapsAGrownSingleNode(t *testing.T) {
 	}
 }
 
-// startAPIServer returns a function that runs kubectl against it.
-func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error) {
+func TestChartKeepsPortsOpenWhileEndpointsAreRemoved(t *testing.T) {
+	testenv.Slow(t)
+	need(t, "helm")
+	for version, want := range map[string]string{"1.30.0": "sleep: {seconds: 5}", "1.29.0": "stop_linger: 5s"} {
+		if !strings.Contains(output(t, helmTemplate("insecure=true", "--kube-version", version)), want) {
+			t.Errorf("Kubernetes %s: no %q", version, want)
+		}
+	}
+}
+
+// startAPIServer returns a function that runs kubectl against it, and its kubeconfig file.
+func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error, kubeconfig string) {
 	dir := t.TempDir()
 	etcd, peer, api := listen(t), listen(t), listen(t)
 	must(t, cmp.Or(etcd.Close(), peer.Close(), api.Close()))
@@ -82,9 +97,13 @@ func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) er
 		must(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Wait() })
 	}
+	kubeconfig = write(t, dir+"/kubeconfig", fmt.Sprintf(`
+clusters: [{name: test, cluster: {server: "https://%s", certificate-authority: %q}}]
+users: [{name: test, user: {token: token}}]
+contexts: [{name: test, context: {cluster: test, user: test, namespace: chat}}]
+current-context: test`, api.Addr(), dir+"/apiserver.crt"))
 	kubectl = func(stdin string, args ...string) error {
-		cmd := exec.CommandContext(t.Context(), "kubectl", append(args, "--server=https://"+api.Addr().String(), "--token=token",
-			"--certificate-authority="+dir+"/apiserver.crt", "--namespace=chat", "--warnings-as-errors")...)
+		cmd := exec.CommandContext(t.Context(), "kubectl", append(args, "--kubeconfig="+kubeconfig, "--warnings-as-errors")...)
 		cmd.Stdin, cmd.Env = strings.NewReader(stdin), []string{"HOME=" + dir}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -92,7 +111,7 @@ func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) er
 		return nil
 	}
 	retry(t, func() error { return kubectl("", "get", "--raw", "/readyz") })
-	return kubectl
+	return kubectl, kubeconfig
 }
 
 func TestChartPassesAPIServerValidation(t *testing.T) {
@@ -101,7 +120,7 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 		need(t, program)
 	}
 	t.Parallel()
-	kubectl := startAPIServer(t)
+	kubectl, kubeconfig := startAPIServer(t)
 	must(t, kubectl("", "create", "namespace", "chat"))
 	must(t, kubectl("", "label", "namespace", "chat", "pod-security.kubernetes.io/warn=restricted"))
 	var manifests string
@@ -120,6 +139,7 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 	if kubectl(strings.ReplaceAll(manifests, "readinessProbe", "readyProbe"), "apply", "--validate=strict", "--filename=-") == nil {
 		t.Error("the API server accepts an unknown field")
 	}
+	t.Run("upgrade keeps the quorum", func(t *testing.T) { checkUpgrades(t, kubeconfig) })
 }
 
 type podContainer struct {

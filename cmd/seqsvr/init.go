@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
 )
@@ -126,7 +127,7 @@ type sharedOptions struct {
 
 func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	path := filepath.Join(p.out, caDir, optionsFile)
-	text, err := os.ReadFile(path)
+	text, err := files.ReadSettings(path)
 	if len(p.join) == 0 || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

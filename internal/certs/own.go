@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // Files are PEM files: a certificate, its key, and the authority that others must be
@@ -66,7 +68,7 @@ func (f *Files) stamps() (s [3]stamp, err error) {
 }
 
 func (o *Own) load() (*loaded, error) {
-	cert, err := tls.LoadX509KeyPair(o.files.Cert, o.files.Key)
+	cert, err := LoadPair(o.files.Cert, o.files.Key)
 	if err != nil {
 		return nil, fmt.Errorf("certificate %s with key %s: %w", o.files.Cert, o.files.Key, err)
 	}
@@ -105,7 +107,7 @@ func (o *Own) fits(l *loaded) error {
 
 // Roots reads the certificates of authorities.
 func Roots(file string) (*x509.CertPool, error) {
-	b, err := os.ReadFile(file)
+	b, err := files.ReadSettings(file)
 	if err != nil {
 		return nil, fmt.Errorf("CA certificate: %w", err)
 	}

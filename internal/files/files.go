@@ -3,6 +3,8 @@ package files
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 )
@@ -34,4 +36,21 @@ func Replace(path string, b []byte, mode os.FileMode) (err error) {
 		return err
 	}
 	return os.Rename(f.Name(), path)
+}
+
+// SettingsMax bounds configuration, token, certificate and key files.
+const SettingsMax = 4 << 20
+
+// ReadSettings reads a file of at most SettingsMax bytes. It also ends on a device or a pipe.
+func ReadSettings(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, SettingsMax+1))
+	if err == nil && len(b) > SettingsMax {
+		return nil, fmt.Errorf("%s is larger than the limit of %d MiB: check that it is the right file", path, SettingsMax>>20)
+	}
+	return b, err
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"sort"
@@ -14,6 +13,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // Keys are the declared settings of a program and where each value came from.
@@ -87,7 +88,7 @@ func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 }
 
 func (k *Keys) loadFile(file string) []error {
-	b, err := os.ReadFile(file)
+	b, err := files.ReadSettings(file)
 	if err != nil {
 		return []error{fmt.Errorf("configuration file: %w", err)}
 	}

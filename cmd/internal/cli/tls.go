@@ -35,7 +35,7 @@ func (t *TLS) Config() (*tls.Config, error) {
 	}
 	c := &tls.Config{RootCAs: roots}
 	if t.Cert != "" {
-		pair, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		pair, err := certs.LoadPair(t.Cert, t.Key)
 		if err != nil {
 			return nil, Usagef("--cert and --key: %w", err)
 		}

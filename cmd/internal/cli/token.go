@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // TokenVariable has the token to log in with, if no file is named.
@@ -15,7 +17,7 @@ func Token(file string) (string, error) {
 	if file == "" {
 		return os.Getenv(TokenVariable), nil
 	}
-	b, err := os.ReadFile(file)
+	b, err := files.ReadSettings(file)
 	if err != nil {
 		return "", Usagef("--token-file: %w", err)
 	}

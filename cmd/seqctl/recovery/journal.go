@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
@@ -57,7 +57,7 @@ func readJournal(backups []string) (j journal, err error) {
 }
 
 func readEntries(path string) (entries []journalEntry, err error) {
-	text, err := os.ReadFile(path)
+	text, err := files.ReadSettings(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

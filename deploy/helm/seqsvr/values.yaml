@@ -26,7 +26,7 @@ persistence:
   backups: {size: 10Gi, storageClass: ""}
 
 # Memory for active counters and request IDs. It counts against the memory limit,
-# which must be at least 256 MiB higher; add store_memory_mb (400) for a store with millions of keys.
+# which must be higher by 256 MiB, or by config.store_memory_mb if that is set.
 arenaMB: 1024
 # No CPU limit: throttling delays lease renewals.
 resources:
@@ -41,7 +41,10 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 priorityClassName: ""
+# It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service.
 terminationGracePeriodSeconds: 45
+# With OnDelete, an upgrade restarts nothing, and you delete the pods one at a time.
+updateStrategy: RollingUpdate
 
 service:
   type: ClusterIP

@@ -112,7 +112,7 @@ const readyPoll = 5 * time.Millisecond
 const ballastBytes = 32 << 20
 
 // fullPause is between two tries to start again when the disk was full.
-const fullPause = 5 * time.Second
+const fullPause = time.Second
 
 func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) error {
 	first, second, release := cli.Signals(c.Context())
@@ -129,6 +129,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	for {
 		restarts, handsBack, failure := waitForEnd(first, r, func() {
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\n", r.ReadyLine)
+			notifySystemd(log, "READY=1")
 			if os.Getenv(stopVariable) != "" {
 				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
 			}
@@ -140,6 +141,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			log.Error("stopping after a fatal error", zap.Error(failure))
 		} else {
 			log.Info("stopping")
+			notifySystemd(log, "STOPPING=1")
 		}
 		err := stop(second, r, *stopTimeout)
 		if !errors.Is(failure, syscall.ENOSPC) || second.Err() != nil {

@@ -23,6 +23,57 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- divf (mulf $number $unit) 0x1p20 | int64 }}
 {{- end }}
 
+{{/* The value of a setting from extraEnv or config, given (list ROOT KEY DEFAULT). */}}
+{{- define "seqsvr.setting" -}}
+{{- $root := index . 0 }}
+{{- $key := index . 1 }}
+{{- $value := ternary (get $root.Values.config $key) (index . 2) (hasKey $root.Values.config $key) }}
+{{- range $root.Values.extraEnv }}
+  {{- if and (eq .name (print "SEQ_" (upper $key))) .value }}{{ $value = .value }}{{ end }}
+{{- end }}
+{{- ternary (int64 $value) $value (kindIs "float64" $value) }}
+{{- end }}
+
+{{/* A Go duration in whole seconds. */}}
+{{- define "seqsvr.seconds" -}}
+{{ toDate "2006-01-02Z07:00" "1970-01-01Z" | mustDateModify . | unixEpoch }}
+{{- end }}
+
+{{/* How long a terminating pod serves on, while Kubernetes removes it from the Service. */}}
+{{- define "seqsvr.stopDelay" -}}5{{- end }}
+
+{{/* Not empty if the cluster has the sleep action for hooks. The image has no sleep command. */}}
+{{- define "seqsvr.hasSleepAction" -}}
+{{ if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
+{{- end }}
+
+{{/*
+A rolling update replaces the highest-numbered pod even while others are down, and
+disruption budgets do not apply to it. So refuse an upgrade that could take the quorum.
+*/}}
+{{- define "seqsvr.checkUpgrade" -}}
+{{- if and .Release.IsUpgrade (ne (toString .Values.updateStrategy) "OnDelete") }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+  {{- $members := min .spec.replicas $.Values.replicas }}
+  {{- $down := list }}
+  {{- /* The last pod is replaced first, so an upgrade can repair it. */}}
+  {{- $checked := ternary $members (sub $members 1) (gt (int $.Values.replicas) (int .spec.replicas)) }}
+  {{- range until (int $checked) }}
+    {{- $name := printf "%s-%d" $.Release.Name . }}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}
+    {{- $ready := false }}
+    {{- range ($pod.status).conditions }}
+      {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $ready = true }}{{ end }}
+    {{- end }}
+    {{- if not $ready }}{{ $down = append $down $name }}{{ end }}
+  {{- end }}
+  {{- if and $down (ge (len $down) (div (sub $members 1) 2)) }}
+    {{- fail (printf "%s is not ready, so restarting another pod would take the quorum: repair it first, or set updateStrategy=OnDelete and delete the pods yourself, the unready ones first" (join ", " $down)) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The settings that all pods share. */}}
 {{- define "seqsvr.config" -}}
 {{- if eq .Values.insecure (not (empty .Values.tls.secretName)) }}
@@ -32,10 +83,18 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   {{- fail "replicas is below initialReplicas, and bootstrap waits for all initial pods: set both for a single node" }}
 {{- end }}
 {{- with ((.Values.resources).limits).memory }}
-  {{- $needed := add $.Values.arenaMB 256 }}
+  {{- $process := max 256 (include "seqsvr.setting" (list $ "store_memory_mb" 0)) }}
+  {{- $needed := add $.Values.arenaMB $process }}
   {{- if lt (include "seqsvr.mebibytes" . | int64) $needed }}
-    {{- fail (printf "resources.limits.memory is %v, but arenaMB and 256 MiB for the process need at least %dMi: raise the limit or lower arenaMB" . $needed) }}
+    {{- fail (printf "resources.limits.memory is %v, but arenaMB and %d MiB for the process need at least %dMi: raise the limit, or lower arenaMB or store_memory_mb" . $process $needed) }}
   {{- end }}
+{{- end }}
+{{- $stop := include "seqsvr.stopDelay" . }}
+{{- range $key, $default := dict "stop_timeout" "25s" "stop_linger" "0s" }}
+  {{- $stop = add $stop (include "seqsvr.seconds" (include "seqsvr.setting" (list $ $key $default))) }}
+{{- end }}
+{{- if lt (int .Values.terminationGracePeriodSeconds) $stop }}
+  {{- fail (printf "terminationGracePeriodSeconds is %v, but a stop can take %d s with this stop_timeout and stop_linger: raise it to %d" .Values.terminationGracePeriodSeconds $stop (add $stop 15)) }}
 {{- end }}
 {{- range $key := list "node" "peers" "join" "advertise_host" "listen" "http" "redis" "data" "backup_dir" "arena_dir" "arena_max_mb" "tls_dir" "insecure" }}
   {{- if hasKey $.Values.config . }}{{ fail (printf "config.%s is set by the chart: see values.yaml" .) }}{{ end }}
@@ -45,6 +104,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
+{{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}
 {{- /* The server already accepts the Service's other names. */}}
 {{- $hosts := prepend (.Values.config.http_allowed_hosts | default list) (printf "%s.%s" .Release.Name .Release.Namespace) }}
 {{- mergeOverwrite $config .Values.config (dict "http_allowed_hosts" $hosts) | toYaml }}

@@ -1,3 +1,4 @@
+{{- include "seqsvr.checkUpgrade" . }}
 {{- $scheme := ternary "HTTP" "HTTPS" .Values.insecure }}
 {{- $apart := dict "topologyKey" .Values.antiAffinity.topologyKey "labelSelector" (dict "matchLabels" (include "seqsvr.selector" . | fromYaml)) }}
 apiVersion: apps/v1
@@ -10,6 +11,7 @@ spec:
   serviceName: {{ .Release.Name }}-nodes
   # No pod is ready without a quorum, so all must start together.
   podManagementPolicy: Parallel
+  updateStrategy: {type: {{ .Values.updateStrategy | default "RollingUpdate" }}}
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
@@ -74,6 +76,11 @@ spec:
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 2
+          {{- if include "seqsvr.hasSleepAction" . }}
+          lifecycle:
+            preStop:
+              sleep: {seconds: {{ include "seqsvr.stopDelay" . }}}
+          {{- end }}
           resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
