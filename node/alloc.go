@@ -70,11 +70,11 @@ type Alloc struct {
 
 // StartAlloc starts and returns at once; see Server.Ready.
 func StartAlloc(cfg AllocConfig) (*Alloc, error) {
-	return startAlloc(cfg, func() error { return nil })
+	return startAlloc(cfg, func() error { return nil }, nil)
 }
 
-// startAlloc also reports the readiness and metrics of the rest of the process.
-func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometheus.Collector) (_ *Alloc, err error) {
+// startAlloc also reports the readiness and metrics of the rest of the process. admission may be nil.
+func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission, collectors ...prometheus.Collector) (_ *Alloc, err error) {
 	a := &Alloc{}
 	ready := func() error { return errors.Join(othersReady(), a.Ready()) }
 	undo := newUndo()
@@ -91,7 +91,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, collectors ...prometh
 	go func() { defer close(warmed); rpc.WarmSession() }()
 	defer func() { <-warmed }()
 	dialer := dialerOf(cfg.Certs)
-	cfg.Dial = dialStore(dialer)
+	cfg.Dial = admission.gate(dialStore(dialer))
 	cfg.DialPeer = func(addr string) (allocsvr.PeerConn, error) { return dialer.Peer(addr) }
 	cfg.Certificate = cfg.Certs
 	cfg.Version = buildinfo.Get().String()

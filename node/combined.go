@@ -25,8 +25,10 @@ const (
 // Combined is a StoreSvr and an AllocSvr in one process. The AllocSvr's HTTP port
 // reports the metrics and the readiness of both.
 type Combined struct {
-	store *Store
-	alloc *Alloc
+	store       *Store
+	alloc       *Alloc
+	admission   *admission
+	storeFailed atomic.Bool
 	// member is set once the store has caught up as a voter. It stays set, so that
 	// an election does not take all nodes out of a load balancer.
 	member atomic.Bool
@@ -35,8 +37,8 @@ type Combined struct {
 	wg     sync.WaitGroup
 }
 
-// StartCombined starts both tiers and returns at once. Without store.Bootstrap, a new
-// store adds itself to the Set of alloc.Stores. It owns the listeners, also if it fails.
+// StartCombined starts both tiers and returns at once. A new store adds itself to the Set
+// of alloc.Stores if that exists and lacks its name. It owns the listeners, also if it fails.
 func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
 	n := &Combined{failed: make(chan error, 1)}
 	if store.Logger == nil {
@@ -46,19 +48,32 @@ func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
 		return nil, err
 	}
-	if n.alloc, err = startAlloc(alloc, n.storeReady, withoutExpiry{n.store.Collector()}); err != nil {
+	if err := checkPeers(&store, n.store.Standing()); err != nil {
+		n.store.Kill()
+		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
+		return nil, err
+	}
+	n.admission = &admission{
+		cfg: &store, store: n.store, dialer: dialerOf(store.Certs), contacts: alloc.Stores,
+		surveyed: make(chan struct{}), refused: notify.NewFailure(),
+	}
+	if n.alloc, err = startAlloc(alloc, n.storeReady, n.admission, withoutExpiry{n.store.Collector()}); err != nil {
 		n.store.Kill()
 		return nil, err
 	}
 	var ctx context.Context
 	ctx, n.cancel = context.WithCancel(context.Background())
+	n.wg.Go(func() { n.admission.run(ctx, n.alloc.Leader) })
 	n.wg.Go(func() { n.awaitMembership(ctx, &store) })
 	n.wg.Go(func() {
 		select {
 		case err := <-n.store.Failed():
+			n.storeFailed.Store(true)
 			n.failed <- err
 		case err := <-n.alloc.Failed():
 			n.failed <- err
+		case <-n.admission.refused.Done():
+			n.failed <- n.admission.refused.Err()
 		case <-ctx.Done():
 		}
 	})
@@ -79,9 +94,10 @@ func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 		case recorded && votes && n.store.Ready() == nil:
 			n.member.Store(true)
 			warnAboutSingleNode(cfg, stores)
+			n.warnAboutPeers(cfg)
 			return
-		case cfg.Bootstrap, recorded, n.alloc.Leader() == "":
-		case listed, stores == 0: // A store that was removed has state but is not listed, and stays out.
+		case !n.admission.admitted.Load(), n.admission.refused.Err() != nil, n.alloc.Leader() == "":
+		case n.admission.mustJoin.Load(), !cfg.Bootstrap && !recorded && (listed || stores == 0):
 			if err := n.join(ctx, cfg); err != nil && ctx.Err() == nil {
 				cfg.Logger.Warn("could not join the cluster; retrying", zap.Error(err))
 			}
@@ -107,6 +123,21 @@ func warnAboutSingleNode(cfg *StoreConfig, stores int) {
 	}
 }
 
+// warnAboutPeers names the peers that are not members, as after a replacement.
+func (n *Combined) warnAboutPeers(cfg *StoreConfig) {
+	var strangers []string
+	_ = n.store.Inspect(func(_ uint64, st *state.State) {
+		for _, p := range cfg.Peers {
+			if _, member := st.Meta.Stores[p.ID]; !member {
+				strangers = append(strangers, p.ID)
+			}
+		}
+	})
+	if strangers != nil {
+		cfg.Logger.Warn("peers lists nodes that are not members; the recorded membership applies", zap.Strings("nodes", strangers))
+	}
+}
+
 func (n *Combined) storeReady() error {
 	if n.member.Load() {
 		return nil
@@ -127,7 +158,14 @@ func (n *Combined) Failed() <-chan error { return n.failed }
 func (n *Combined) Stop(ctx context.Context) error {
 	n.cancel()
 	n.wg.Wait()
-	err := n.alloc.Stop(ctx)
+	release := ctx
+	if n.storeFailed.Load() {
+		// The cause, such as a full disk, may have stopped the other stores too.
+		var cancel context.CancelFunc
+		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
+		defer cancel()
+	}
+	err := n.alloc.Stop(release)
 	if storeErr := n.store.Shutdown(ctx); storeErr != nil {
 		return errors.Join(err, fmt.Errorf("store: %w", storeErr))
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/node"
@@ -39,6 +41,14 @@ func runCommand() *cobra.Command {
 			stopTimeout = c.Alloc.StopTimeout + c.Alloc.StopLinger + storeStopTimeout
 			return startNode(c, log)
 		})
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		err := run(cmd, args)
+		if errors.Is(err, node.ErrRefused) {
+			return cli.Usage(err) // as for a refused configuration, which supervisors do not retry
+		}
+		return err
+	}
 	cmd.Use = "run {--config FILE | --data DIR}"
 	cmd.Long += "\nRelative paths in the file are relative to the file."
 	file := cmd.Flags().Lookup("config")

@@ -270,7 +270,7 @@ func (s *inspection) checkLost() {
 	for _, n := range s.Lost {
 		start, remove := startTier("allocsvr"), fmt.Sprintf(`"seqctl nodes remove-alloc %s"`, n.Id)
 		if s.combined(n.Id) {
-			start, remove = startNode, fmt.Sprintf(`"seqctl nodes remove-store %s" and %s`, n.Id, remove)
+			start, remove = startNode, fmt.Sprintf(`"seqctl nodes remove %s"`, n.Id)
 		}
 		s.add(Problem{
 			Kind: AllocLost, Node: n.Id, Command: start,

@@ -36,7 +36,12 @@ func (s members) Announce() {
 		if !changed || s.leader.Leading() != nil {
 			continue
 		}
-		if r, err := conns.Call(via, true, s.announceTo); err == nil && r == nil {
+		r, err := conns.Call(via, true, s.announceTo)
+		if errors.Is(err, errOldCopy) || errors.Is(err, errNoMember) {
+			s.log.Error("the new addresses are not announced", zap.Error(err))
+			t.Reset(time.Minute)
+		}
+		if err == nil && r == nil {
 			s.log.Info("new addresses announced", zap.String("rpc", s.cfg.Self.RPCAddr), zap.String("raft", s.cfg.Self.RaftAddr))
 		}
 	}
@@ -60,7 +65,10 @@ func (s members) newAddress() (via []string, changed bool) {
 	return via, changed
 }
 
-var errNoMember = errors.New("this store is no longer a member")
+var (
+	errNoMember = errors.New("this store is no longer a member")
+	errOldCopy  = errors.New("this store has an old copy of a member's directory: give it its own name and an empty directory")
+)
 
 // announceTo asks first whether we are still a member: one that was removed must
 // not add itself again.
@@ -71,20 +79,24 @@ func (s members) announceTo(c Conn) (*seqpb.Refusal, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !listsStore(rep, s.cfg.Self.ID) {
+	listed := findStore(rep, s.cfg.Self.ID)
+	if listed == nil {
 		return nil, errNoMember
+	}
+	if listed.RaftAddr != s.cfg.Self.RaftAddr && !s.group.HasGeneration(listed.Generation) {
+		return nil, errOldCopy
 	}
 	r, err := c.AddStore(ctx, &seqpb.AddStoreRequest{Id: s.cfg.Self.ID, RaftAddr: s.cfg.Self.RaftAddr, Addr: s.cfg.Self.RPCAddr})
 	return r.GetRefusal(), err
 }
 
-func listsStore(rep *seqpb.StatusReply, id string) bool {
+func findStore(rep *seqpb.StatusReply, id string) *seqpb.StoreStatus {
 	for _, set := range rep.Sets {
 		for _, s := range set.Stores {
 			if s.Id == id {
-				return true
+				return s
 			}
 		}
 	}
-	return false
+	return nil
 }

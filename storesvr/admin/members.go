@@ -76,7 +76,7 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 	}
 	for _, m := range s.group.Members() {
 		switch {
-		case m.ID == q.Id && m.RaftAddr != q.RaftAddr && m.Silent == 0:
+		case m.ID == q.Id && m.RaftAddr != q.RaftAddr && m.Silent == 0 && s.group.ReachedAt(m.ID) != q.RaftAddr:
 			return status.Invalidf("store %q is a member at %s and answers there: stop it first", q.Id, m.RaftAddr)
 		case m.ID != q.Id && m.RaftAddr == q.RaftAddr:
 			return status.Invalidf("raft address %s is used by store %q", q.RaftAddr, m.ID)

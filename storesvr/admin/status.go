@@ -123,7 +123,7 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 	for _, member := range o.group.Members() {
 		s := &seqpb.StoreStatus{
 			Id: member.ID, Addr: m.Stores[member.ID].RPCAddr, RaftAddr: member.RaftAddr,
-			Role: "follower", Voter: member.Voter,
+			Role: "follower", Voter: member.Voter, Generation: o.group.GenerationOf(member.ID),
 		}
 		self := member.ID == o.cfg.Self.ID
 		switch {

@@ -158,10 +158,19 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// Founding answers of which founding this store is, whoever leads.
+// Founding answers of which founding this store is, whoever leads. The leader adds its members.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
-	rep := &seqpb.FoundingReply{}
+	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr}
+	if raft := l.group.Status(); raft.Leads {
+		rep.Members = &seqpb.MemberList{Term: raft.Term}
+		for _, m := range l.group.Members() {
+			rep.Members.List = append(rep.Members.List, &seqpb.Member{Id: m.ID, RaftAddr: m.RaftAddr, Voter: m.Voter, Generation: l.group.GenerationOf(m.ID)})
+		}
+	}
 	err := l.group.Read(func(st *state.State) {
+		for _, m := range rep.GetMembers().GetList() {
+			m.Addr = st.Meta.Stores[m.Id].RPCAddr
+		}
 		if g := &st.Meta.Genesis; g.Sections != 0 {
 			rep.ClusterId, rep.Set, rep.Founding = g.ClusterID, g.Set, g.Founding
 		}

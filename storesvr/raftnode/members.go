@@ -2,10 +2,14 @@ package raftnode
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
 // configTimeout bounds the wait for an earlier membership change to be committed.
@@ -77,4 +81,26 @@ func (c *calls) change(ctx context.Context, f func() raft.IndexFuture) error {
 		}
 		return nil
 	})
+}
+
+// GenerationOf returns the newest generation token that this node has seen of a member's directory.
+func (g *Group) GenerationOf(id string) string {
+	seen := g.st.Identity.Identity().Seen[id]
+	return fmt.Sprint(seen.Number, " ", seen.ID)
+}
+
+// HasGeneration reports whether this node has caught up on a directory that is at least as
+// new as a token from GenerationOf. Releases up to 06685e6 send none.
+func (g *Group) HasGeneration(token string) bool {
+	var seen disk.Mark
+	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)
+	return !g.Joining() && g.st.Identity.Identity().Marks.Remember(seen)
+}
+
+// ReachedAt returns the Raft address at which a member last answered, or "".
+func (g *Group) ReachedAt(id string) string {
+	if tr, ok := g.introducer.(*raftnet.Transport); ok {
+		return tr.ReachedAt(id)
+	}
+	return ""
 }

@@ -52,6 +52,7 @@ func NodesCommand(a *app.App) *cobra.Command {
 		Short: "List, add and remove nodes",
 		Example: `  seqctl nodes
   seqctl nodes --output json
+  seqctl nodes remove n3
   seqctl nodes add-store s4 --raft 10.0.0.4:7120 --addr 10.0.0.4:7110
   seqctl nodes remove-store s1`,
 		Args: cobra.NoArgs,
@@ -64,7 +65,7 @@ func NodesCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
-	c.AddCommand(addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a))
+	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a))
 	return c
 }
 

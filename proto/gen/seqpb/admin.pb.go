@@ -352,6 +352,9 @@ type StoreStatus struct {
 	// The Set has no leader, and the answering store could not reach this one.
 	Unreachable bool        `protobuf:"varint,9,opt,name=unreachable" json:"unreachable,omitempty"`
 	Report      *NodeReport `protobuf:"bytes,10,opt,name=report" json:"report,omitempty"`
+
+	// As in Member.
+	Generation string `protobuf:"bytes,20,opt,name=generation" json:"generation,omitempty"`
 }
 
 func (x *StoreStatus) Reset() { *x = StoreStatus{} }
@@ -428,6 +431,13 @@ func (x *StoreStatus) GetReport() *NodeReport {
 		return x.Report
 	}
 	return nil
+}
+
+func (x *StoreStatus) GetGeneration() string {
+	if x != nil {
+		return x.Generation
+	}
+	return ""
 }
 
 type AllocStatus struct {

@@ -637,6 +637,9 @@ func (x *User) GetHasToken() bool {
 
 type UserAddRequest struct {
 	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
+
+	// Instead of user: change an existing one. Releases up to 06685e6 refuse such a request.
+	Update *UserUpdate `protobuf:"bytes,2,opt,name=update" json:"update,omitempty"`
 }
 
 func (x *UserAddRequest) Reset() { *x = UserAddRequest{} }
@@ -648,6 +651,41 @@ func (x *UserAddRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in
 func (x *UserAddRequest) GetUser() *User {
 	if x != nil {
 		return x.User
+	}
+	return nil
+}
+
+func (x *UserAddRequest) GetUpdate() *UserUpdate {
+	if x != nil {
+		return x.Update
+	}
+	return nil
+}
+
+type UserUpdate struct {
+	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
+
+	// Which of role, space, prefix, rate and token_hash to take from user. After a change of
+	// token_hash the former token stays valid, as the user NAME.old-token.
+	Fields []string `protobuf:"bytes,2,rep,name=fields" json:"fields,omitempty"`
+}
+
+func (x *UserUpdate) Reset() { *x = UserUpdate{} }
+
+func (x *UserUpdate) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *UserUpdate) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *UserUpdate) GetUser() *User {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+func (x *UserUpdate) GetFields() []string {
+	if x != nil {
+		return x.Fields
 	}
 	return nil
 }

@@ -1360,6 +1360,13 @@ type FoundingReply struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
 	Founding  string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+
+	// The answering store. Releases up to 06685e6 leave these empty.
+	Node     string `protobuf:"bytes,10,opt,name=node" json:"node,omitempty"`
+	RaftAddr string `protobuf:"bytes,11,opt,name=raft_addr" json:"raft_addr,omitempty"`
+
+	// Set only by the leader.
+	Members *MemberList `protobuf:"bytes,12,opt,name=members" json:"members,omitempty"`
 }
 
 func (x *FoundingReply) Reset() { *x = FoundingReply{} }
@@ -1385,6 +1392,104 @@ func (x *FoundingReply) GetSet() string {
 func (x *FoundingReply) GetFounding() string {
 	if x != nil {
 		return x.Founding
+	}
+	return ""
+}
+
+func (x *FoundingReply) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *FoundingReply) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
+func (x *FoundingReply) GetMembers() *MemberList {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// MemberList is the Raft configuration of a leader's term.
+type MemberList struct {
+	Term uint64    `protobuf:"varint,1,opt,name=term" json:"term,omitempty"`
+	List []*Member `protobuf:"bytes,2,rep,name=list" json:"list,omitempty"`
+}
+
+func (x *MemberList) Reset() { *x = MemberList{} }
+
+func (x *MemberList) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *MemberList) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *MemberList) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *MemberList) GetList() []*Member {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+type Member struct {
+	Id       string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
+	RaftAddr string `protobuf:"bytes,2,opt,name=raft_addr" json:"raft_addr,omitempty"`
+	Addr     string `protobuf:"bytes,3,opt,name=addr" json:"addr,omitempty"`
+	Voter    bool   `protobuf:"varint,4,opt,name=voter" json:"voter,omitempty"`
+
+	// The newest generation token of its data directory that the leader has seen.
+	Generation string `protobuf:"bytes,5,opt,name=generation" json:"generation,omitempty"`
+}
+
+func (x *Member) Reset() { *x = Member{} }
+
+func (x *Member) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *Member) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *Member) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Member) GetRaftAddr() string {
+	if x != nil {
+		return x.RaftAddr
+	}
+	return ""
+}
+
+func (x *Member) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *Member) GetVoter() bool {
+	if x != nil {
+		return x.Voter
+	}
+	return false
+}
+
+func (x *Member) GetGeneration() string {
+	if x != nil {
+		return x.Generation
 	}
 	return ""
 }

@@ -89,7 +89,7 @@ func (t *Transport) SetHost(h Host) { t.layer.setHost(h) }
 
 // Visit exchanges preambles with a node.
 func (t *Transport) Visit(node, raftAddr string) (Preamble, error) {
-	c, p, err := t.layer.dial(node, raftAddr, handshakeTimeout)
+	c, p, err := t.layer.dialMember(node, raftAddr, handshakeTimeout)
 	if err == nil {
 		c.Close()
 	}
@@ -118,13 +118,15 @@ type streamLayer struct {
 	host  Host
 	open  map[net.Conn]bool
 	calls calls
+	// reached has the address at which each node last answered.
+	reached map[string]string
 }
 
 func newStreamLayer(ln net.Listener, advertised raft.ServerAddress, cfg *TransportConfig) *streamLayer {
 	l := &streamLayer{
 		ln: ln, advertised: advertised, resolve: cfg.Resolve, certs: cfg.Certs, log: cfg.Logger.Named("transport"),
 		accepted: make(chan net.Conn),
-		open:     map[net.Conn]bool{}, calls: calls{},
+		open:     map[net.Conn]bool{}, calls: calls{}, reached: map[string]string{},
 	}
 	l.greeting = crowd.New(crowd.Limits{All: handshakesMax, Strangers: handshakesMax}, l.log)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
@@ -261,7 +263,7 @@ func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.
 	if err != nil {
 		return nil, err
 	}
-	c, _, err := l.dial(h.NodeAt(string(addr)), string(addr), timeout)
+	c, _, err := l.dialMember(h.NodeAt(string(addr)), string(addr), timeout)
 	return c, err
 }
 
@@ -287,20 +289,22 @@ func (l *streamLayer) connect(addr string, timeout time.Duration) (net.Conn, err
 }
 
 // dial connects to a node, whose id may not be known, and exchanges preambles.
-func (l *streamLayer) dial(node, addr string, timeout time.Duration) (net.Conn, Preamble, error) {
+// check, if not nil, can refuse the peer before the host learns anything from it.
+func (l *streamLayer) dial(node, addr string, timeout time.Duration, check func(own, peer *Preamble) error) (net.Conn, Preamble, error) {
 	c, err := l.connect(addr, timeout)
 	if err != nil {
 		return nil, Preamble{}, err
 	}
-	p, err := l.introduce(c, node, timeout)
+	p, err := l.introduce(c, node, timeout, check)
 	if err != nil {
 		l.drop(c)
 		return nil, p, &PreambleError{Peer: addr, Reason: "handshake failed", Err: err}
 	}
+	l.noteReached(p.Node, addr)
 	return &trackedConn{Conn: c, layer: l}, p, nil
 }
 
-func (l *streamLayer) introduce(c net.Conn, node string, timeout time.Duration) (p Preamble, err error) {
+func (l *streamLayer) introduce(c net.Conn, node string, timeout time.Duration, check func(own, peer *Preamble) error) (p Preamble, err error) {
 	h, err := l.speaker()
 	if err != nil {
 		return p, err
@@ -318,6 +322,11 @@ func (l *streamLayer) introduce(c net.Conn, node string, timeout time.Duration) 
 	}
 	if p, err = l.hear(c); err != nil {
 		return p, err
+	}
+	if check != nil {
+		if err := check(&own, &p); err != nil {
+			return p, err
+		}
 	}
 	if err := h.Meet(p); err != nil {
 		return p, err

@@ -1,0 +1,151 @@
+package deploytest_test
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+const plainPeers = "--peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3"
+
+// plain is the command line of a node without TLS on machine 10.0.0.host.
+func plain(host int, name, flags string) string {
+	return on(fmt.Sprint("10.0.0.", host), fmt.Sprintf("seqsvr run --insecure --data /var/lib/data --node %s --advertise-host 10.0.0.%d %s", name, host, flags))
+}
+
+func (n *network) startPlain(flags string) {
+	for i := 1; i <= 3; i++ {
+		n.nodes = append(n.nodes, n.start(plain(i, fmt.Sprint("n", i), plainPeers+" "+flags)))
+	}
+	awaitReady(n.nodes...)
+}
+
+// refused expects a node to end by itself with status 2, without having registered.
+func (n *network) refused(line, want string) {
+	n.Helper()
+	if out := n.run("timeout 60 "+line+" || test $? = 2", "this node is refused", want); strings.Contains(out, "session attached") {
+		n.Fatalf("%s registered before it was refused:\n%s", line, out)
+	}
+}
+
+const plainCtl = "seqctl --timeout 30s --server " + allNodes + " "
+
+func TestOnlyMembersServe(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.run("mkdir aside")
+		single := n.start(plain(1, "n1", ""))
+		awaitReady(single)
+		stop(single)
+		n.refused(plain(1, "n1", plainPeers), "holds the data of a single node")
+		n.run("mv 10.0.0.1/lib/data aside/single")
+
+		n.startPlain("")
+		k, c := counters{s: n.shell}, n.dial(allNodes)
+		k.next(c, "the start")
+		const join = "--join 10.0.0.1,10.0.0.2"
+		stranger := func(name, flags, want string) {
+			t.Helper()
+			n.refused(plain(4, name, flags), want)
+			n.run("rm -r 10.0.0.4/lib/data")
+		}
+		stranger("n4", join+" --set s2 --directory 10.0.0.1:7110", "a node of Set s1")
+		stranger("n3", join, "another node named n3")
+
+		stop(n.nodes[2])
+		stranger("n3", join, "seqctl nodes remove n3")
+		stranger("n3", "--peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.4", "seqctl nodes remove n3")
+		n.run("cp -a 10.0.0.3/lib/data 10.0.0.4/lib")
+		startAll(n.nodes[2])
+		stop(n.nodes[2])
+		stranger("n3", join, "does not have its latest data")
+
+		n.run(plainCtl + "nodes remove n3")
+		n.refused(n.nodes[2].line, "n3 was removed")
+		replacement := n.start(plain(4, "n3", join))
+		awaitReady(replacement)
+		n.refused(n.nodes[2].line, "another node named n3")
+		k.next(c, "the replacement")
+
+		n.run(plainCtl + "nodes remove n3")
+		if _ = replacement.cmd.Wait(); replacement.cmd.ProcessState.ExitCode() != 2 {
+			t.Errorf("a running node that is removed ends with %v", replacement.cmd.ProcessState)
+		}
+		n.run("rm -r 10.0.0.3/lib/data")
+		startAll(n.nodes[2]) // It has peers, not join.
+		k.next(c, "the return")
+		n.eventually(plainCtl + "status --check")
+	})
+}
+
+func TestAllAddressesChange(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.startPlain("")
+		k := counters{s: n.shell}
+		k.next(n.dial(allNodes), "the start")
+		stop(n.nodes...)
+		for i, p := range n.nodes {
+			n.run(fmt.Sprintf("ip -n 10.0.0.%d addr flush eth0; ip -n 10.0.0.%[1]d addr add 10.0.0.1%[1]d/24 dev eth0", i+1))
+			p.line = strings.NewReplacer("=10.0.0.", "=10.0.0.1", "host 10.0.0.", "host 10.0.0.1").Replace(p.line)
+		}
+		startAll(n.nodes...)
+		const moved = "10.0.0.11:7100,10.0.0.12:7100,10.0.0.13:7100"
+		k.next(n.dial(moved), "the move")
+		n.eventually("seqctl --server " + moved + ` nodes -o json | grep -c '"raft_addr":"10.0.0.1[123]:' | grep 3`)
+		n.eventually("seqctl --server " + moved + " status --check")
+	})
+}
+
+func TestStatusReportsBackupsAndDeletedFilesOfEveryStore(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.startPlain("--backup-dir /var/lib/backups")
+		problem := func(kind string, node int) {
+			t.Helper()
+			n.eventually(fmt.Sprintf(`! %sstatus --check -o json > out; grep '"kind":"%s","node":"n%d"' out`, plainCtl, kind, node))
+		}
+		for i := 1; i <= 3; i++ {
+			n.eventually(fmt.Sprintf("ls 10.0.0.%d/lib/backups/*.seqbackup", i))
+			n.run(fmt.Sprintf("cd 10.0.0.%d/lib; mv backups away; touch backups", i))
+			problem("backup_failing", i)
+		}
+		n.run("rm */lib/backups")
+		n.eventually(plainCtl + "status --check")
+		n.run("rm -r */lib/data")
+		for i := 1; i <= 3; i++ {
+			problem("data_deleted", i)
+		}
+		n.run(plainCtl + "backup saved") // the remedy that status gives
+	})
+}
+
+func TestNodesRecoverFromFullDisksWithoutWaitingForTheStopTimeout(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.run("for h in 1 2 3; do mount -t tmpfs -o size=48m none 10.0.0.$h/lib; done")
+		n.Cleanup(func() {
+			for h := 1; h <= 3; h++ {
+				n.must(syscall.Unmount(fmt.Sprintf("%s/10.0.0.%d/lib", n.dir, h), syscall.MNT_DETACH))
+			}
+		})
+		n.startPlain("--stop-timeout 1h")
+		c := n.dial(allNodes)
+		before := n.allocate(c, client.UID(1))
+		n.run("for h in 1 2 3; do ! cat /dev/zero > 10.0.0.$h/lib/filler; done")
+		cold := 0
+		n.await("two stores to find their disks full", func() bool {
+			cold += 1000
+			_, _ = n.try(fmt.Sprintf("seqctl --timeout 1s --server %s alloc $(seq %d %d)", allNodes, cold*1000, cold*1000+500))
+			full := 0
+			for _, p := range n.nodes {
+				full += min(1, strings.Count(p.log.String(), "the disk is full"))
+			}
+			return full >= 2
+		})
+		n.run("rm */lib/filler")
+		if after := n.allocate(c, client.UID(1)); after <= before {
+			t.Errorf("got %d after %d", after, before)
+		}
+		n.eventually(plainCtl + "status --check")
+	})
+}

@@ -1,0 +1,225 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr"
+)
+
+const (
+	// surveyEvery is how soon a running node notices that it was removed or replaced.
+	surveyEvery = 2 * time.Second
+	// surveyTimeout bounds the wait for a store that is down.
+	surveyTimeout = 300 * time.Millisecond
+)
+
+// ErrRefused is wrapped by the error of a node that may not be a member of its Set.
+// Restarting it does not help until an operator has acted.
+var ErrRefused = errors.New("this node is refused")
+
+func refusedf(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// admission compares a combined node with what the stores of its Set say. It keeps the
+// node's AllocSvr from registering until the leader's member list has a place for its store.
+type admission struct {
+	cfg    *StoreConfig
+	store  *Store
+	dialer rpc.Dialer
+	// contacts are the store addresses from the configuration.
+	contacts []string
+	// surveyed is closed once all contacts have been asked.
+	surveyed chan struct{}
+	refused  *notify.Failure
+	// admitted stays set, so that a node that is removed later can still release its sections.
+	admitted atomic.Bool
+	// mustJoin: the leader does not list this store as a voter at its current addresses.
+	mustJoin atomic.Bool
+}
+
+// checkPeers refuses to ignore a cluster's peers in favour of the data of a single node.
+func checkPeers(cfg *StoreConfig, own storesvr.Standing) error {
+	if !cfg.Bootstrap || len(cfg.Peers) < 2 || !own.AlwaysAlone || status.Recovered(own.BootstrapID) {
+		return nil
+	}
+	return refusedf("peers lists %d nodes, but %s holds the data of a single node: to keep its counters, remove peers here and "+
+		"let the other nodes join; to start a new cluster, move that directory and its backups aside", len(cfg.Peers), cfg.Dir)
+}
+
+// run surveys the stores until ctx ends or the node is refused.
+func (a *admission) run(ctx context.Context, leader func() string) {
+	first := sync.OnceFunc(func() { close(a.surveyed) })
+	defer first()
+	for {
+		own := a.store.Standing()
+		replies := a.survey(ctx, leader())
+		// A successor's word comes first: stores from before a recovery may have elected a leader.
+		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
+			replies = replies[i : i+1]
+		}
+		for _, reply := range replies {
+			if a.judge(ctx, own, reply) != nil {
+				return
+			}
+		}
+		if first(); !notify.Pause(ctx, surveyEvery) {
+			return
+		}
+	}
+}
+
+// survey asks the contacts and one more store at once. Those that do not answer are nil.
+func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingReply {
+	addrs := a.contacts
+	if also != "" && !slices.Contains(addrs, also) {
+		addrs = append(slices.Clip(addrs), also)
+	}
+	replies := make([]*seqpb.FoundingReply, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() { replies[i] = a.ask(ctx, addr) })
+	}
+	wg.Wait()
+	return replies
+}
+
+func (a *admission) ask(ctx context.Context, addr string) *seqpb.FoundingReply {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	conn, err := a.dialer.Store(addr)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	reply, err := conn.Founding(ctx, &seqpb.FoundingRequest{})
+	if err != nil {
+		return nil
+	}
+	return reply
+}
+
+// judge records and returns the refusal that follows from a store's reply, if any. own must
+// have been read before the question was asked: a store may be added and filled meanwhile.
+func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
+	cfg := a.cfg
+	switch {
+	case reply.GetFounding() == "":
+	case status.Supersedes(reply.Founding, own.BootstrapID):
+		err = refusedf("its Set was recovered without it, so its data is out of date: move %s aside and start it again, and it joins as a new member", cfg.Dir)
+	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
+		// A store of another cluster or bootstrap has no say. The AllocSvr reports it.
+	case reply.Set != cfg.Set:
+		err = refusedf("it has set: %s, but peers or join name a node of Set %s: correct set, or create a new Set with seqsvr init --set", cfg.Set, reply.Set)
+	case reply.Node == "":
+		a.admitted.Store(true) // Releases up to 06685e6 do not list their members.
+	case reply.Members != nil && reply.Members.Term >= own.Term:
+		if err = a.findPlace(ctx, own, reply.Members.List); err == nil {
+			a.admitted.Store(true)
+		}
+	}
+	if err != nil {
+		a.refused.Set(err)
+	}
+	return err
+}
+
+// findPlace looks for this node in the leader's member list.
+func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
+	cfg := a.cfg
+	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
+	if i < 0 && own.BootstrapID != "" {
+		return refusedf("%s was removed from Set %s: to add it again, move %s aside and start it", cfg.ID, cfg.Set, cfg.Dir)
+	}
+	if i < 0 {
+		a.mustJoin.Store(true)
+		return nil
+	}
+	m := members[i]
+	if m.RaftAddr != cfg.RaftAddr {
+		if there := a.ask(ctx, m.Addr); there.GetNode() == cfg.ID && there.RaftAddr != cfg.RaftAddr {
+			return refusedf("another node named %s is running at %s: give this one its own name", cfg.ID, m.Addr)
+		}
+		if !a.store.HasGeneration(m.Generation) {
+			return refusedf("%s is a member at %s, and this node does not have its latest data: give this one its own name or, "+
+				"to replace that member, run seqctl nodes remove %[1]s and start this one on an empty directory", cfg.ID, m.Addr)
+		}
+	}
+	a.mustJoin.Store(!m.Voter || m.RaftAddr != cfg.RaftAddr)
+	return nil
+}
+
+type storeDialer = func(addr string) (allocsvr.StoreConn, error)
+
+// gate wraps the AllocSvr's connections to the stores. A nil admission lets everything pass.
+func (a *admission) gate(dial storeDialer) storeDialer {
+	if a == nil {
+		return dial
+	}
+	return func(addr string) (allocsvr.StoreConn, error) {
+		conn, err := dial(addr)
+		if err != nil {
+			return nil, err
+		}
+		return gatedConn{conn, a}, nil
+	}
+}
+
+type gatedConn struct {
+	allocsvr.StoreConn
+	admission *admission
+}
+
+// Session opens a stream unless the store's answer refuses this node. A follower gives
+// no such answer, but it only names the leader, which is then asked in turn.
+func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
+	a := c.admission
+	select {
+	case <-a.surveyed:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if !a.admitted.Load() {
+		own := a.store.Standing()
+		reply, err := c.Founding(ctx, &seqpb.FoundingRequest{})
+		if err == nil {
+			err = cmp.Or(a.refused.Err(), a.judge(ctx, own, reply))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return c.StoreConn.Session(ctx)
+}
+
+// untilLeaderless returns a context that ends once no store has led for a while.
+func (a *admission) untilLeaderless(ctx context.Context, leader func() string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	leads := func(r *seqpb.FoundingReply) bool { return r.GetMembers() != nil }
+	go func() {
+		defer cancel()
+		for seen := time.Now(); time.Since(seen) < surveyEvery && notify.Pause(ctx, surveyTimeout); {
+			if slices.ContainsFunc(a.survey(ctx, leader()), leads) {
+				seen = time.Now()
+			}
+		}
+		if ctx.Err() == nil {
+			a.cfg.Logger.Warn("no leader can take the sections back, so they stay in the arena", zap.String("set", a.cfg.Set))
+		}
+	}()
+	return ctx, cancel
+}

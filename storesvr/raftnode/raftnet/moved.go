@@ -1,0 +1,67 @@
+package raftnet
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+)
+
+// Raft records a member's address, and can change it only with a quorum. So that members
+// find each other after a majority has moved, the transport also tries the addresses from
+// peers and from other members. Whoever answers there must have the member's latest data:
+// each data directory then has one vote, wherever it runs.
+
+// dialMember connects to a member at its recorded address, or wherever it has moved.
+func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (net.Conn, Preamble, error) {
+	h, err := l.speaker()
+	if err != nil {
+		return nil, Preamble{}, err
+	}
+	others, open := h.Whereabouts(node)
+	others = slices.DeleteFunc(others, func(addr string) bool { return addr == recorded })
+	if open || len(others) == 0 {
+		return l.dial(node, recorded, timeout, nil)
+	}
+	addrs := append([]string{recorded}, others...)
+	if i := slices.Index(addrs, l.reachedAt(node)); i > 0 {
+		addrs[0], addrs[i] = addrs[i], addrs[0]
+	}
+	var errs []error
+	for _, addr := range addrs {
+		check := checkLatest
+		if addr == recorded {
+			check = nil
+		}
+		conn, p, err := l.dial(node, addr, min(timeout, 2*askTimeout), check)
+		if err == nil {
+			return conn, p, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, Preamble{}, errors.Join(errs...)
+}
+
+// checkLatest refuses a peer that does not have the directory that this node last met.
+func checkLatest(own, peer *Preamble) error {
+	if peer.Idle || peer.Founding == "" || !peer.Marks.Remember(own.Seen) {
+		return fmt.Errorf("%s is recorded at another address, and the node at this one does not have its latest data", peer.Node)
+	}
+	return nil
+}
+
+// ReachedAt returns the Raft address at which a member last answered, or "".
+func (t *Transport) ReachedAt(node string) string { return t.layer.reachedAt(node) }
+
+func (l *streamLayer) reachedAt(node string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.reached[node]
+}
+
+func (l *streamLayer) noteReached(node, addr string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reached[node] = addr
+}
