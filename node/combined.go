@@ -94,7 +94,6 @@ func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 		case recorded && votes && n.store.Ready() == nil:
 			n.member.Store(true)
 			warnAboutSingleNode(cfg, stores)
-			n.warnAboutPeers(cfg)
 			return
 		case !n.admission.admitted.Load(), n.admission.refused.Err() != nil, n.alloc.Leader() == "":
 		case n.admission.mustJoin.Load(), !cfg.Bootstrap && !recorded && (listed || stores == 0):
@@ -120,21 +119,6 @@ func warnAboutSingleNode(cfg *StoreConfig, stores int) {
 		cfg.Logger.Warn("this node has the only copy of the counters and makes no backups: set backup_dir, or add nodes")
 	case stores > 1 && len(cfg.Peers) == 1:
 		cfg.Logger.Warn("the cluster has grown, but this node would bootstrap a new one after losing its disk: set join to the other nodes")
-	}
-}
-
-// warnAboutPeers names the peers that are not members, as after a replacement.
-func (n *Combined) warnAboutPeers(cfg *StoreConfig) {
-	var strangers []string
-	_ = n.store.Inspect(func(_ uint64, st *state.State) {
-		for _, p := range cfg.Peers {
-			if _, member := st.Meta.Stores[p.ID]; !member {
-				strangers = append(strangers, p.ID)
-			}
-		}
-	})
-	if strangers != nil {
-		cfg.Logger.Warn("peers lists nodes that are not members; the recorded membership applies", zap.Strings("nodes", strangers))
 	}
 }
 

@@ -128,8 +128,8 @@ func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seq
 	case reply.Node == "":
 		a.admitted.Store(true) // Releases up to 06685e6 do not list their members.
 	case reply.Members != nil && reply.Members.Term >= own.Term:
-		if err = a.findPlace(ctx, own, reply.Members.List); err == nil {
-			a.admitted.Store(true)
+		if err = a.findPlace(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
+			a.warnAboutPeers(reply.Members.List)
 		}
 	}
 	if err != nil {
@@ -161,6 +161,15 @@ func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, member
 	}
 	a.mustJoin.Store(!m.Voter || m.RaftAddr != cfg.RaftAddr)
 	return nil
+}
+
+// warnAboutPeers names the other peers that are not members, as after a replacement.
+func (a *admission) warnAboutPeers(members []*seqpb.Member) {
+	for _, p := range a.cfg.Peers {
+		if p.ID != a.cfg.ID && !slices.ContainsFunc(members, func(m *seqpb.Member) bool { return m.Id == p.ID }) {
+			a.cfg.Logger.Warn("peers lists a node that is not a member; the recorded membership applies", zap.String("node", p.ID))
+		}
+	}
 }
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)

@@ -209,8 +209,9 @@ func (s *inspection) checkFiles() {
 	for _, n := range s.Stores {
 		if path := n.Report.GetDataMissing(); path != "" {
 			s.add(Problem{
-				Kind: DataDeleted, Node: n.Id, Bad: true, Command: "seqctl backup FILE",
-				Why: "Its copy of the counters is lost when it stops. Take a backup now, then restart it on an empty directory, one store at a time.",
+				Kind: DataDeleted, Node: n.Id, Bad: true, Command: s.startCommand("storesvr"),
+				Why: "It fails at its next flush or backup. Restart it on an empty directory, one store at a time, and it copies the data from the others. " +
+					`If all are affected, stop the writers and follow "All stores are lost" in the recovery guide.`,
 			}, "Store %s runs on deleted data: %s is gone", n.Id, path)
 		}
 	}

@@ -62,6 +62,10 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
+	// A leader records itself in two steps, and may have been deposed between them.
+	for _, m := range s.group.Members() {
+		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
+	}
 	return via, changed
 }
 

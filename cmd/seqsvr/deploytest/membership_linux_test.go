@@ -112,11 +112,14 @@ func TestStatusReportsBackupsAndDeletedFilesOfEveryStore(t *testing.T) {
 		}
 		n.run("rm */lib/backups")
 		n.eventually(plainCtl + "status --check")
-		n.run("rm -r */lib/data")
-		for i := 1; i <= 3; i++ {
-			problem("data_deleted", i)
+		for i, p := range n.nodes {
+			n.run(fmt.Sprintf("rm 10.0.0.%d/lib/data/raft.db", i+1))
+			problem("data_deleted", i+1)
+			stop(p)
+			n.run(fmt.Sprintf("rm -r 10.0.0.%d/lib/data", i+1))
+			startAll(p)
 		}
-		n.run(plainCtl + "backup saved") // the remedy that status gives
+		n.eventually(plainCtl + "status --check")
 	})
 }
 
