@@ -119,6 +119,9 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 		for _, opt := range opts {
 			opt(&o)
 		}
+		if o.badRequestID != nil {
+			return Result{}, invalid(key, "%v", o.badRequestID)
+		}
 		if o.hasRequestID && o.requestID == ([16]byte{}) {
 			return Result{}, invalid(key, "the request id is zero: use the UUID of the message")
 		}

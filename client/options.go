@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
@@ -57,12 +58,18 @@ func defaults() options {
 func WithTransport(t Transport) Option { return func(o *options) { o.transport = t } }
 
 // WithToken logs in at clusters that have users (docs/operate/security.md). Keep tokens in files
-// or the environment, not in code.
+// or the environment, not in code. Whitespace around the token is ignored.
 func WithToken(token string) Option { return WithTokenSource(func() string { return token }) }
 
 // WithTokenSource is WithToken for a token that may change: it is asked for each
 // call, so it must answer at once.
-func WithTokenSource(token func() string) Option { return func(o *options) { o.frames.token = token } }
+func WithTokenSource(token func() string) Option {
+	return func(o *options) {
+		if o.frames.token = token; token != nil {
+			o.frames.token = func() string { return access.TrimToken(token()) }
+		}
+	}
+}
 
 // WithTLS secures the connections, as servers with certificates want it. RootCAs must
 // have the cluster's authority; Certificates are for users who log in by one. Unless
@@ -141,6 +148,7 @@ type CallOption func(*callOptions)
 type callOptions struct {
 	requestID    [16]byte
 	hasRequestID bool
+	badRequestID error
 }
 
 // WithRequestID makes a call repeatable: within the server's window (20 minutes
@@ -148,9 +156,10 @@ type callOptions struct {
 // set. With another count it is refused. An id belongs to its key: for another key
 // it is another request, so that one id may serve for all keys of an AllocMany. The
 // client then also repeats the call itself when its outcome is unknown.
-// Use the UUID of what the number is for; it must not be zero.
+// Use the UUID of what the number is for; it must not be zero. For other identifiers,
+// see WithRequestIDText.
 func WithRequestID(id [16]byte) CallOption {
-	return func(o *callOptions) { o.requestID, o.hasRequestID = id, true }
+	return func(o *callOptions) { o.requestID, o.hasRequestID, o.badRequestID = id, true, nil }
 }
 
 // lockedRand is a source of randomness for several goroutines.

@@ -23,9 +23,14 @@ func NewToken() string {
 	return "seq_" + strings.ToLower(tokenText.EncodeToString(b[:]))
 }
 
-// HashToken is what is kept of a token; zero for none.
+// TrimToken removes what editors and files put around a token: whitespace and a byte order mark.
+func TrimToken(token string) string {
+	return strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
+}
+
+// HashToken is what is kept of a token, after TrimToken; zero for none.
 func HashToken(token string) TokenHash {
-	if token == "" {
+	if token = TrimToken(token); token == "" {
 		return TokenHash{}
 	}
 	return sha256.Sum256([]byte(token))

@@ -29,7 +29,7 @@ func (l *link) identified(ctx context.Context) context.Context {
 	if l.token != nil {
 		t = cmp.Or(l.token(), t)
 	}
-	if t != "" {
+	if t = access.TrimToken(t); t != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, tokenHeader, bearer+t)
 	}
 	if c := access.From(ctx); c.Addr != "" && c.Node == "" {

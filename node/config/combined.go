@@ -25,6 +25,7 @@ type Combined struct {
 	InitialAdmin string
 
 	advertiseHost, listenHost string
+	redisAdvertise            string
 	peers                     []string
 	arenaDir, tlsDir          string
 	// storeFlags are the store's own keys, including those that mirror the AllocSvr's.

@@ -19,6 +19,7 @@ func (c *Combined) declareAddresses(fs *pflag.FlagSet) {
 	fs.StringVar(&c.listenHost, "listen-host", "", "host to listen on where only a port is given (default: the host in listen; otherwise all interfaces, unless advertise_host is loopback)")
 	fs.StringVar(&a.RPCListen, "listen", strconv.Itoa(nodeaddr.ClientPort), "[HOST:]PORT for the SDK, gRPC clients and seqctl")
 	fs.StringVar(&a.RedisListen, "redis", strconv.Itoa(nodeaddr.RedisPort), "[HOST:]PORT for Redis clients; empty for none")
+	fs.StringVar(&c.redisAdvertise, "redis-advertise", "", "HOST:PORT that Redis Cluster and Sentinel clients are told to use, behind a port mapping (default: advertise_host and the Redis port)")
 	fs.StringVar(&a.HTTPListen, "http", strconv.Itoa(nodeaddr.HTTPPort), "[HOST:]PORT for the HTTP API, console, metrics and health checks; empty for none")
 	fs.StringVar(&s.RPCListen, "store-listen", "", "[HOST:]PORT of the store, for other nodes (default: the client port + 10)")
 	fs.StringVar(&s.RaftListen, "raft-listen", "", "[HOST:]PORT for Raft (default: the client port + 20)")
@@ -79,6 +80,7 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 		}
 		*l.listen, *l.advertise = net.JoinHostPort(host, strconv.Itoa(port)), net.JoinHostPort(c.advertiseHost, strconv.Itoa(port))
 	}
+	a.RedisAdvertise = cmp.Or(c.redisAdvertise, a.RedisAdvertise)
 	if s.Bootstrap = len(c.Join) == 0; s.Bootstrap && len(c.peers) == 0 {
 		s.Peers = []string{a.Node + "=" + s.RaftAdvertise + "/" + s.RPCAdvertise}
 	}

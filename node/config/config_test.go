@@ -229,3 +229,20 @@ spaces:
 		t.Errorf("the node itself: uids %+v, names %+v", uids, names)
 	}
 }
+
+func TestCombinedNodeReadsLeadingZerosAndAMappedRedisAddress(t *testing.T) {
+	c := &Combined{}
+	keys, _, err := load(t, c, "data: "+t.TempDir()+"\nstep: 010000\nredis_advertise: edge.example.org:16379\n", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(keys.Effective(), "\nstep: 10000 ") {
+		t.Errorf("step is not 10000:\n%s", keys.Effective())
+	}
+	if a := c.Alloc; a.RedisAdvertise != "edge.example.org:16379" || a.RedisListen != "127.0.0.1:7379" {
+		t.Errorf("listens on %s and advertises %s", a.RedisListen, a.RedisAdvertise)
+	}
+	if _, _, err := load(t, &Combined{}, "data: "+t.TempDir()+"\nredis_advertise: 0.0.0.0:1\n", nil); err == nil || !strings.Contains(err.Error(), "redis_advertise") {
+		t.Errorf("a wildcard: got %v", err)
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/seqsvr/seqsvr/internal/decimalflag"
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
@@ -34,6 +35,7 @@ const secretAnnotation = "secret"
 func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	declare(own)
+	decimalflag.Apply(own)
 	fs.AddFlagSet(own)
 	return &Keys{fs: own, source: map[string]string{}, warnings: new([]error)}
 }

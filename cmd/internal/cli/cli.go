@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/internal/decimalflag"
 )
 
 // Exit codes.
@@ -94,7 +96,10 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stderr io.Writ
 }
 
 // prepare notes when a command begins to run, so that what fails before is wrong usage.
+// It also makes integer flags decimal.
 func prepare(c *cobra.Command, ran *bool) {
+	decimalflag.Apply(c.Flags())
+	decimalflag.Apply(c.PersistentFlags())
 	for _, sub := range c.Commands() {
 		prepare(sub, ran)
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
@@ -15,13 +16,13 @@ const TokenVariable = "SEQ_TOKEN"
 // everybody on a machine can read its command lines.
 func Token(file string) (string, error) {
 	if file == "" {
-		return os.Getenv(TokenVariable), nil
+		return access.TrimToken(os.Getenv(TokenVariable)), nil
 	}
 	b, err := files.ReadSettings(file)
 	if err != nil {
 		return "", Usagef("--token-file: %w", err)
 	}
-	token := strings.TrimSpace(string(b))
+	token := access.TrimToken(string(b))
 	if token == "" || strings.ContainsAny(token, " \r\n") {
 		return "", Usagef("--token-file %s: %w", file, errNoToken)
 	}

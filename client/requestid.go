@@ -1,0 +1,50 @@
+package client
+
+import (
+	"crypto/sha1"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// MaxRequestIDLength is the longest text, in bytes, that ParseRequestID accepts.
+const MaxRequestIDLength = 255
+
+// requestIDNamespace is the UUID 5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65. It must never change.
+const requestIDNamespace = "\x5e\x95\x1d\x00\x7a\x3c\x4b\x6e\x9f\x12\xc8\x4d\x0b\x7e\x2a\x65"
+
+const hyphenatedUUID = `[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}`
+
+var uuidText = regexp.MustCompile(`^(?:([[:xdigit:]]{32})|(?i:urn:uuid:)?(` + hyphenatedUUID + `)|\{(` + hyphenatedUUID + `)\})$`)
+
+// ParseRequestID maps an application's own identifier, such as a ULID, an order number or an
+// integer in decimal, to a request ID, as the HTTP API and seqctl do. A UUID stands for itself.
+// Any other text becomes its version 5 UUID in the namespace 5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65.
+// Empty text, text above MaxRequestIDLength and the nil UUID are errors.
+func ParseRequestID(text string) ([16]byte, error) {
+	var id [16]byte
+	if text == "" || len(text) > MaxRequestIDLength {
+		return id, fmt.Errorf("the request ID has %d bytes: want 1 to %d", len(text), MaxRequestIDLength)
+	}
+	m := uuidText.FindStringSubmatch(text)
+	if m == nil {
+		sum := sha1.Sum([]byte(requestIDNamespace + text))
+		copy(id[:], sum[:])
+		id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80 // version and variant
+		return id, nil
+	}
+	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the pattern has checked it
+	if id == [16]byte{} {
+		return id, errors.New("the request ID is the nil UUID: use the ID of the message")
+	}
+	return id, nil
+}
+
+// WithRequestIDText is WithRequestID for text. The call fails with ErrInvalidArgument if
+// ParseRequestID refuses the text.
+func WithRequestIDText(text string) CallOption {
+	id, err := ParseRequestID(text)
+	return func(o *callOptions) { o.requestID, o.hasRequestID, o.badRequestID = id, true, err }
+}
