@@ -136,6 +136,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		if a.redis, err = redis.Serve(cfg.Redis, redis.Config{
 			TLS: portTLS(cfg.Certs), Guard: a.Guard(),
 			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword, Databases: cfg.RedisDatabases,
+			Cluster: cfg.Cluster, Ready: a.Ready, Replicas: a.durableReplicas,
 			Version: cfg.Version, Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
@@ -209,6 +210,20 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 		}
 	}
 	return nodes
+}
+
+// durableReplicas is how many stores besides the leader a commit needs at least, in any Set.
+// Rounding down allows for a store that has joined and does not vote yet.
+func (a *Alloc) durableReplicas() int {
+	t := a.Routes().Load()
+	if t == nil || len(t.Sets) == 0 {
+		return 0
+	}
+	stores := len(t.Sets[0].Stores)
+	for _, set := range t.Sets {
+		stores = min(stores, len(set.Stores))
+	}
+	return max(0, stores-1) / 2
 }
 
 // closeClient ends what this node does as a client of the cluster.

@@ -29,6 +29,8 @@ type client struct {
 	parser parser
 	t      *turn // while commands are carried out
 	held   int   // what hold has counted
+
+	subscriptions []subscription
 }
 
 // letIn tells whether it may do anything that needs a login.
@@ -135,6 +137,12 @@ func (c *client) commands(in []byte) (used int, v verdict) {
 		case len(args) == 0:
 			used += n
 			continue
+		}
+		if c.id < c.s.disconnectBelow.Load() && !c.tx.runs {
+			if !c.settle() {
+				return used, waiting
+			}
+			return len(in), quit
 		}
 		if c.tx.open {
 			v = c.queue(args, in[used:used+n])

@@ -106,6 +106,15 @@ func init() {
 		"WATCH":   {run: now(watch), least: 1, most: -1, kind: atOnce | keys},
 		"UNWATCH": {run: now(unwatch)},
 
+		"WAIT":    {run: now(wait), least: 2, most: 2},
+		"WAITAOF": {run: now(waitAOF), least: 3, most: 3},
+
+		"SENTINEL":     {run: now(sentinel), least: 1, most: 2, kind: alone},
+		"SUBSCRIBE":    {run: now(subscribe("subscribe", false)), refuses: otherChannels, least: 1, most: channelsMax, kind: alone},
+		"PSUBSCRIBE":   {run: now(subscribe("psubscribe", true)), refuses: otherChannels, least: 1, most: channelsMax, kind: alone},
+		"UNSUBSCRIBE":  {run: now(unsubscribe("unsubscribe", false)), refuses: otherChannels, most: channelsMax, kind: alone},
+		"PUNSUBSCRIBE": {run: now(unsubscribe("punsubscribe", true)), refuses: otherChannels, most: channelsMax, kind: alone},
+
 		"READONLY":  {run: now(acknowledge)},
 		"READWRITE": {run: now(acknowledge)},
 

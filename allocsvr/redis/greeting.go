@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha1"
 	"crypto/subtle"
@@ -19,6 +20,12 @@ import (
 // What clients say on connecting, before they come to counters.
 
 func ping(c *client, a [][]byte) {
+	if len(c.subscriptions) > 0 && c.resp == 2 {
+		c.t.w.array(2)
+		c.t.w.text("pong")
+		c.t.w.bulk(bytes.Join(a, nil))
+		return
+	}
 	if len(a) == 1 {
 		c.t.w.bulk(a[0])
 		return
@@ -51,6 +58,10 @@ func (s *Server) databases() int {
 
 func auth(c *client, a [][]byte) {
 	if !c.s.takesLogins() {
+		if len(a) == 2 && string(a[0]) == defaultUser { // as in Redis, it then has any password
+			c.t.w.simple("OK")
+			return
+		}
 		c.t.w.error("ERR Client sent AUTH, but no password is set. Did you mean AUTH <username> <password>?")
 		return
 	}
@@ -63,18 +74,21 @@ func auth(c *client, a [][]byte) {
 
 func (s *Server) takesLogins() bool { return s.cfg.Password != "" || s.cfg.Guard.HasUsers() }
 
-// login takes [password] or [user password]. A user's token is a password, also without the
-// name; that of the node is one of the user "default", who has not logged in.
+// defaultUser is the name that clients send when they were given only a password.
+const defaultUser = "default"
+
+// login takes [password] or [user password]. The password is a user's token or, for the default
+// user, also the node's own password, which logs nobody in.
 func (c *client) login(a [][]byte) bool {
-	user, password := "default", a[len(a)-1]
+	user, password := defaultUser, a[len(a)-1]
 	if len(a) == 2 {
 		user = string(a[0])
 	}
-	if who := c.who.WithToken(string(password)); c.s.cfg.Guard.HasUsers() && who.User() != "" && (len(a) == 1 || user == who.User()) {
+	if who := c.who.WithToken(string(password)); c.s.cfg.Guard.HasUsers() && who.User() != "" && (user == defaultUser || user == who.User()) {
 		c.who, c.authed = who, true
 		return true
 	}
-	if c.s.cfg.Password == "" || user != "default" || subtle.ConstantTimeCompare(password, []byte(c.s.cfg.Password)) != 1 {
+	if c.s.cfg.Password == "" || user != defaultUser || subtle.ConstantTimeCompare(password, []byte(c.s.cfg.Password)) != 1 {
 		return false
 	}
 	c.authed = true

@@ -40,6 +40,12 @@ type Config struct {
 	// cluster find another one when theirs is gone. nil: only this one.
 	Node  string
 	Nodes func() []Node
+	// Cluster is a master name for Sentinel clients.
+	Cluster string
+	// Ready reports why this node cannot serve, so that Sentinel clients go elsewhere. nil: it always can.
+	Ready func() error
+	// Replicas is how many stores besides the leader have a reservation before it is used. nil: none.
+	Replicas func() int
 	// Password that clients must give, unless they log in as a user; "" for none.
 	Password string
 	// Guard says what clients may do; nil: everything.
@@ -78,6 +84,10 @@ type Server struct {
 	crowd *crowd.Crowd
 	ids   atomic.Int64
 	held  atomic.Int64 // bytes that client.hold has counted
+
+	// sentinelOnce starts disconnectWhenUnready, which ends the clients whose id is less than disconnectBelow.
+	sentinelOnce    sync.Once
+	disconnectBelow atomic.Int64
 
 	// serving ends when no new commands are taken, ctx when those under way need not be
 	// answered either.

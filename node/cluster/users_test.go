@@ -177,6 +177,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 	t.Run("Redis", func(t *testing.T) {
 		for name, o := range map[string]goredis.Options{
 			"AUTH token": {Password: im, Protocol: 2}, "AUTH user token": {Username: "im", Password: im, Protocol: 2}, "HELLO AUTH": {Username: "im", Password: im, Protocol: 3},
+			"default user": {Username: "default", Password: im, Protocol: 3}, "newline": {Password: im + "\r\n", Protocol: 2},
 		} {
 			o.Addr, o.DB, o.MaxRetries = at.Redis, 1, -1
 			r := goredis.NewClient(&o)

@@ -1,0 +1,47 @@
+package redis
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// A number is issued only after its reservation is on the disks of a majority of the stores,
+// so WAIT and WAITAOF have nothing to wait for. They report that majority.
+
+// wait answers WAIT replicas timeout.
+func wait(c *client, a [][]byte) {
+	if replicas, ok := c.durableReplicas(a); ok {
+		c.t.w.int(replicas)
+	}
+}
+
+// waitAOF answers WAITAOF local replicas timeout. The Raft leader is the local copy.
+func waitAOF(c *client, a [][]byte) {
+	if replicas, ok := c.durableReplicas(a); ok {
+		c.t.w.array(2)
+		c.t.w.int(1)
+		c.t.w.int(replicas)
+	}
+}
+
+// durableReplicas writes an error unless the arguments, which end with replicas and timeout, can be answered.
+func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
+	var wanted, timeout int64
+	for _, arg := range args {
+		n, err := strconv.ParseInt(string(arg), 10, 64)
+		if err != nil || n < 0 {
+			c.t.w.error(notInteger)
+			return 0, false
+		}
+		wanted, timeout = timeout, n
+	}
+	if c.s.cfg.Replicas != nil {
+		replicas = int64(c.s.cfg.Replicas())
+	}
+	// Redis would block forever, so the caller may take any number as success.
+	if wanted > replicas && timeout == 0 {
+		c.t.w.error(fmt.Sprintf("ERR a reservation is confirmed on %d replicas, never on %d: ask for fewer, or add stores", replicas, wanted))
+		return 0, false
+	}
+	return replicas, true
+}
