@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -25,8 +23,10 @@ type keyList struct {
 type allocRequest struct {
 	keyList
 	// N is how many numbers of each key, one by default.
-	N         json.Number `json:"n"`
-	RequestID string      `json:"request_id"`
+	N json.Number `json:"n"`
+	// RequestID is for all keys, and RequestIDs has one for each.
+	RequestID  idText   `json:"request_id"`
+	RequestIDs []idText `json:"request_ids"`
 }
 
 type advanceRequest struct {
@@ -115,20 +115,15 @@ func (a *API) alloc(x *exchange) (any, error) {
 	if err != nil {
 		return nil, badRequest("n is %.40s: want an integer from 1 to the server's limit", q.N)
 	}
-	var id *dispatch.RequestID
-	if q.RequestID != "" {
-		parsed, err := uuid.Parse(q.RequestID)
-		if err != nil {
-			return nil, badRequest("request_id %.80q: want a UUID", q.RequestID)
-		}
-		id = (*dispatch.RequestID)(&parsed)
-	}
 	keys, err := x.bodyKeys(q.keyList)
 	if err != nil {
 		return nil, err
 	}
 	for i := range x.Items {
-		x.Items[i].N, x.Items[i].ID = uint32(n), id
+		x.Items[i].N = uint32(n)
+	}
+	if err := x.setRequestIDs(&q); err != nil {
+		return nil, err
 	}
 	return x.run(keys, q.Key != "", allocated)
 }

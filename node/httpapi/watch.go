@@ -11,19 +11,20 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-const (
-	// watchPulse is how often a silent stream shows that it lives.
-	watchPulse = 10 * time.Second
-	// watchWrite is how long a reader may take nothing before it is given up.
-	watchWrite = 10 * time.Second
-)
+// watchWrite is how long a reader may take nothing before it is given up.
+const watchWrite = 10 * time.Second
 
 // watch streams server-sent events: one for each key that has moved on, and one of
-// the type "problem" for a key that cannot be watched for now.
+// the type "problem" for a key that cannot be watched for now. An idle stream has a
+// heartbeat every second: a comment or, on request, an event, because EventSource hides comments.
 func (a *API) watch(x *exchange) (any, error) {
 	keys, err := x.queryKeys()
 	if err != nil {
 		return nil, err
+	}
+	heartbeat, ok := heartbeats[x.query.Get("heartbeat")]
+	if !ok {
+		return nil, badRequest("heartbeat=%.40q: want comment or event", x.query.Get("heartbeat"))
 	}
 	select {
 	case a.watches <- struct{}{}:
@@ -34,17 +35,20 @@ func (a *API) watch(x *exchange) (any, error) {
 			Detail: fmt.Sprintf("this node has reached its limit of %d watch streams", watchesMax), Remedy: "watch several keys in one stream, or use another node",
 		}
 	}
-	s := &eventStream{exchange: x, keys: keys}
+	s := &eventStream{exchange: x, keys: keys, heartbeat: heartbeat}
 	if err := x.Watch(0, s.send); s.lastWrite.IsZero() {
 		return nil, err
 	}
 	return nil, nil // the status has been sent, so the stream can only end
 }
 
+var heartbeats = map[string]string{"": ":\n\n", "comment": ":\n\n", "event": "event: heartbeat\ndata: {}\n\n"}
+
 // eventStream encodes a watch as server-sent events.
 type eventStream struct {
 	*exchange
 	keys      []string
+	heartbeat string
 	lastWrite time.Time
 }
 
@@ -63,10 +67,7 @@ func (s *eventStream) send(m *seqpb.KeyValues) error {
 		text = fmt.Appendf(text, "event: problem\ndata: %s\n\n", s.encode(failed))
 	}
 	if len(text) == 0 {
-		if time.Since(s.lastWrite) < watchPulse {
-			return nil
-		}
-		text = []byte(":\n\n")
+		text = []byte(s.heartbeat)
 	}
 	s.lastWrite = time.Now()
 	control := http.NewResponseController(s.w)

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -26,26 +25,6 @@ func (n *Count) Set(text string) error {
 		return fmt.Errorf("want a whole number from 1 to %d", uint32(math.MaxUint32))
 	}
 	*n = Count(v)
-	return nil
-}
-
-// RequestID makes a call repeatable; zero for none.
-type RequestID [16]byte
-
-func (id *RequestID) String() string {
-	if *id == (RequestID{}) {
-		return ""
-	}
-	return uuid.UUID(*id).String()
-}
-
-func (id *RequestID) Type() string { return "UUID" }
-func (id *RequestID) Set(text string) error {
-	u, err := uuid.Parse(text)
-	if err != nil || u == uuid.Nil {
-		return fmt.Errorf("want a UUID other than zero, like 6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11")
-	}
-	*id = RequestID(u)
 	return nil
 }
 

@@ -8,32 +8,39 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
 func AllocCommand(a *app.App) *cobra.Command {
 	n := app.Count(1)
-	var id app.RequestID
+	var idTexts []string
 	c := &cobra.Command{
-		Use:   "alloc KEY… [-n COUNT] [--request-id UUID]",
+		Use:   "alloc KEY… [-n COUNT] [--request-id ID]",
 		Short: "Allocate the next number, or COUNT consecutive ones, of each key",
 		Long: `Allocate the next number, or COUNT consecutive ones, of each key.
 
 With --request-id the call is idempotent: the same request ID and key return the
 same numbers, and a different COUNT is an error. Request IDs are scoped to their
-key. Use the UUID of the message that the number is for.`,
+key. Use the ID of the message that the number is for: a UUID, or any other text
+of up to 255 bytes. Give one for all keys, or repeat the flag for each key.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100
   seqctl alloc 1 2 3 --output json
   seqctl --space conv alloc si_1001_1002 --request-id 6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11
+  seqctl --space conv alloc invoices --request-id order-2026-17
   seqctl --space conv alloc -- -a-name-with-a-dash`,
 		Args: app.SomeKeys,
 		RunE: func(c *cobra.Command, args []string) error {
+			ids, err := requestIDs(idTexts, len(args))
+			if err != nil {
+				return err
+			}
 			return a.WithClient(c.Context(), args, func(ctx context.Context, cl *client.Client, keys []client.Key) error {
 				var reqs []client.Request
-				for _, k := range keys {
-					reqs = append(reqs, client.Request{Key: k, N: int64(n), RequestID: id})
+				for i, k := range keys {
+					reqs = append(reqs, client.Request{Key: k, N: int64(n), RequestID: ids[i]})
 				}
 				results, err := cl.AllocMany(ctx, reqs)
 				if len(results) == 0 {
@@ -44,8 +51,22 @@ key. Use the UUID of the message that the number is for.`,
 		},
 	}
 	c.Flags().VarP(&n, "count", "n", "how many consecutive numbers of each key")
-	c.Flags().Var(&id, "request-id", "request ID; a retry with the same ID returns the same numbers")
+	c.Flags().StringArrayVar(&idTexts, "request-id", nil, "request `ID`; a retry with the same ID returns the same numbers")
 	return c
+}
+
+// requestIDs returns an ID for each key, which is zero without --request-id.
+func requestIDs(texts []string, keys int) (ids [][16]byte, err error) {
+	if len(texts) > 1 && len(texts) != keys {
+		return nil, cli.Usagef("%d request IDs for %d keys: give one for all, or one each", len(texts), keys)
+	}
+	ids = make([][16]byte, keys)
+	for i := 0; i < keys && len(texts) > 0; i++ {
+		if ids[i], err = client.ParseRequestID(texts[i%len(texts)]); err != nil {
+			return nil, cli.Usagef("--request-id: %w", err)
+		}
+	}
+	return ids, nil
 }
 
 func noteOf(j *answers.Allocated) string {

@@ -18,7 +18,7 @@ const underWay = `{
 	const ask = fetch;
 	fetch = async (path, o) => {
 		const a = await ask(path, o);
-		if (!path.startsWith("/v1/status")) return a;
+		if (!path.startsWith("v1/status")) return a;
 		const s = await a.json();
 		s.moves = [{id: "7", from: "s1", to: "s2", ranges: ["uid:0-1000"], state: "copying", keys: 500, keys_total: 1000, eta_seconds: 9}];
 		return Response.json(s);
@@ -37,7 +37,7 @@ func TestAMoveIsShownAndStoppedFromThePage(t *testing.T) {
 func TestAnActionWithoutAnAnswerIsNotCalledDone(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "served")
-	p.run(`{ const ask = fetch; fetch = (path, o) => path.startsWith("/v1/admin/") ? Promise.reject(new Error("cut off")) : ask(path, o); }`)
+	p.run(`{ const ask = fetch; fetch = (path, o) => path.startsWith("v1/admin/") ? Promise.reject(new Error("cut off")) : ask(path, o); }`)
 	p.click(`[data-alloc="a1"] button`)
 	p.click("#ask .main")
 	p.sees("#done", "may or may not have been done")

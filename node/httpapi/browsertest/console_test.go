@@ -255,7 +255,7 @@ func TestANodeIsDrainedAndUndrainedFromThePage(t *testing.T) {
 func withLog(events string) string {
 	return `{
 		const ask = fetch, log = ` + events + `.map(([ago, event, about], i) => ({number: i + 1, time: new Date(Date.now() - ago * 6e4), event, about, set: "s1"}));
-		fetch = (path, o) => path.startsWith("/v1/events") ? Promise.resolve(Response.json({events: path.endsWith("=0") ? log : []})) : ask(path, o);
+		fetch = (path, o) => path.startsWith("v1/events") ? Promise.resolve(Response.json({events: path.endsWith("=0") ? log : []})) : ask(path, o);
 	}`
 }
 
@@ -309,6 +309,10 @@ func TestWhoMustLogInIsAskedForAToken(t *testing.T) {
 	t.Cleanup(func() { seqctl(t, token, "user", "remove", "ann") })
 	p := open(t, "#overview")
 	p.sees("#login p", "needs a login")
+	p.sees("#login-help", "seqctl user add")
+	p.do(chromedp.SendKeys("#login input", "wrong", chromedp.ByQuery))
+	p.click("#login button")
+	p.sees("#login p", "matches no user")
 	p.do(chromedp.SendKeys("#login input", token, chromedp.ByQuery))
 	p.click("#login button")
 	p.sees("#verdict", "served")

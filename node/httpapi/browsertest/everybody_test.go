@@ -39,7 +39,7 @@ const noQuorum = `{
 	const ask = fetch;
 	fetch = async (path, o) => {
 		const a = await ask(path, o);
-		if (!path.startsWith("/v1/status")) return a;
+		if (!path.startsWith("v1/status")) return a;
 		const s = await a.json(), set = s.sets[0];
 		set.served = false;
 		for (const n of set.stores) { n.role = "follower"; n.silent = n !== set.stores[0]; }

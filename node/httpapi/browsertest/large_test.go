@@ -20,7 +20,7 @@ const large = `{
 		allocs: Array.from({length: 10}, (_, n) => ({id: "a" + (i * 10 + n), addr: "10.0.0.1:7100", state: "serving",
 			sections: 102 + (t + n) % 2, keys: 1e5 + t, rate: 1e4 + (t * 7919 + n * 104729) % 1000, lease_ms: 1800})),
 	}))});
-	fetch = (path, o) => path.startsWith("/v1/status") ? Promise.resolve(Response.json(status())) : ask(path, o);
+	fetch = (path, o) => path.startsWith("v1/status") ? Promise.resolve(Response.json(status())) : ask(path, o);
 }`
 
 // looked is what a large cluster's page took of the processor: all Sets closed, and then all

@@ -13,6 +13,6 @@ func TestOverviewPlotsTrafficFromBeforeThePageOpened(t *testing.T) {
 	for _, field := range []string{"requests_per_second", "errors_per_second", "p99_ms"} {
 		p.do(chromedp.WaitReady(`[data-plot="`+field+`"] svg:not([aria-label$="peak 0/s"], [aria-label$="peak 0 ms"]) path[d^="M"]`, chromedp.ByQuery))
 	}
-	p.run(`{ const ask = fetch; fetch = (path, o) => path === "/v1/traffic" ? Promise.reject(new Error("cut off")) : ask(path, o); }`)
+	p.run(`{ const ask = fetch; fetch = (path, o) => path === "v1/traffic" ? Promise.reject(new Error("cut off")) : ask(path, o); }`)
 	p.sees("#plots-note", "could not be updated")
 }

@@ -1,5 +1,5 @@
 // What changes the cluster. Each asks first: what it leads to, what it costs, and its command.
-import { $, api, clock, cluster, cmd, esc, put } from "./lib.js";
+import { $, api, clock, cluster, cmd, esc, operand, put } from "./lib.js";
 import { bar } from "./bar.js";
 
 const ask = $("#ask");
@@ -29,7 +29,7 @@ function tell(text) { for (const el of [$("#done"), $("#say")]) if (!el.closest(
 async function carryOut(path, body, done) {
   try {
     tell(`${path[0].toUpperCase() + path.slice(1)} in progress …`);
-    const text = done(await api("/v1/admin/" + path, body, 60e3));
+    const text = done(await api("v1/admin/" + path, body, 60e3));
     tell(`${clock(Date.now())}  ${text}`);      // it may not be so any more when it is read
   } catch (e) {
     tell(e.remedy ? `${e.message}: ${e.remedy}.` : "No answer: it may or may not have been done.");
@@ -43,14 +43,14 @@ export async function drain(id) {
   const set = cluster.status.sets.find(s => s.allocs.some(n => n.id === id)), node = set.allocs.find(n => n.id === id);
   const open = set.allocs.filter(n => n !== node && takes(n));
   if (await question({
-    set, open, title: `Drain ${id}?`, text: `Its ${node.sections} sections move to ${names(open)}. It gets none back until you undrain it.`, cmd: `seqctl drain ${id}`, go: `Drain ${id}`,
+    set, open, title: `Drain ${id}?`, text: `Its ${node.sections} sections move to ${names(open)}. It gets none back until you undrain it.`, cmd: `seqctl drain ${operand(id)}`, go: `Drain ${id}`,
   })) await carryOut("drain", { node: id }, r => `${id} is drained: ${r.moved} sections moved in ${r.ms} ms, ${r.lost ? r.lost + " of them with gaps" : "no number lost"}.`);
 }
 
 export async function undrain(id) {
   const set = cluster.status.sets.find(s => s.allocs.some(n => n.id === id)), node = set.allocs.find(n => n.id === id);
   if (await question({
-    set, open: set.allocs.filter(n => n === node || takes(n)), title: `Undrain ${id}?`, text: "It gradually regains its share of the sections.", cmd: `seqctl undrain ${id}`, go: `Undrain ${id}`,
+    set, open: set.allocs.filter(n => n === node || takes(n)), title: `Undrain ${id}?`, text: "It gradually regains its share of the sections.", cmd: `seqctl undrain ${operand(id)}`, go: `Undrain ${id}`,
   })) await carryOut("undrain", { node: id }, () => `${id} takes sections again.`);
 }
 
@@ -64,6 +64,6 @@ export async function rebalance(name) {
 
 export async function abort(id) {
   if (await question({
-    title: `Abort move ${id}?`, text: "The current chunk is rolled back. Completed chunks stay in the target Set.", cmd: `seqctl set abort ${id}`, go: "Abort",
+    title: `Abort move ${id}?`, text: "The current chunk is rolled back. Completed chunks stay in the target Set.", cmd: `seqctl set abort ${operand(id)}`, go: "Abort",
   })) await carryOut("abort", { id }, () => `Move ${id} is aborting.`);
 }

@@ -1,5 +1,5 @@
 // The frame: which view is shown, and the one question a second that feeds them all.
-import { $, $$, api, cluster, cmd, put, sleep } from "./lib.js";
+import { $, $$, api, cluster, cmd, operand, put, shellWord, sleep } from "./lib.js";
 import * as admin from "./admin.js";
 import * as events from "./events.js";
 import * as key from "./key.js";
@@ -27,11 +27,11 @@ function paint() {
   document.documentElement.classList.toggle("stale", cluster.stale);
   put($("#pulse"), !cluster.at ? "Connecting" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
   put($("#cluster"), cluster.status?.cluster ?? "");
-  if (view === "overview") { overview.paint(); events.paint(); }
+  if (view === "overview") { overview.paint(); events.paint(); plots.paint(); }
   if (view === "key") key.paint();
   if (view === "try") trial.drawService();
   const k = key.shown();
-  const same = { overview: "seqctl status", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${k.space} `}route ${k.name}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
+  const same = { overview: "seqctl status", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${shellWord(k.space)} `}route ${operand(k.name)}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
   const html = same ? `<span>Equivalent command</span>${cmd(same)}${view === "try" ? `<a href="#key/conv/${trial.conversation}">Key details</a>` : ""}` : "";
   if ($("#same").filled !== html) { $("#same").filled = html; $("#same").innerHTML = html; }
 }
@@ -40,7 +40,7 @@ async function look() {
   for (;;) {
     if (!document.hidden) {
       try {
-        const status = await api("/v1/status", undefined, staleAfter);
+        const status = await api("v1/status", undefined, staleAfter);
         Object.assign(cluster, { status, at: Date.now(), stale: false });
         if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "key") key.refresh();

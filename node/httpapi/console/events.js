@@ -29,7 +29,7 @@ export async function refresh() {
   asking = true;
   if (of !== cluster.status.cluster_id) [log, of, at] = [[], cluster.status.cluster_id, 0];     // a new cluster counts from 1
   try {
-    const { events } = await api(`/v1/events?after=${log.at(-1)?.number ?? 0}`);
+    const { events } = await api(`v1/events?after=${log.at(-1)?.number ?? 0}`);
     log = [...log, ...events].slice(-1000);
     [at, failure] = [Date.now(), ""];
   } catch (e) {

@@ -30,7 +30,7 @@ export function open(text) {
 const query = k => `space=${encodeURIComponent(k.space)}&key=${encodeURIComponent(k.name)}`;
 
 function watch(k) {
-  events = new EventSource("/v1/watch?" + query(k));
+  events = new EventSource("v1/watch?" + query(k));
   events.onmessage = e => {
     const { current } = JSON.parse(e.data);
     if (k !== key || current === k.current) return;
@@ -46,9 +46,9 @@ export async function refresh() {
   if (!k || k.asking) return;
   k.asking = true;      // answers can take seconds where nobody serves the key
   try {
-    k.route = await api("/v1/route?" + query(k));
+    k.route = await api("v1/route?" + query(k));
     if (k === key) paint();
-    k.gaps = (await api("/v1/gaps?" + query(k))).gaps;
+    k.gaps = (await api("v1/gaps?" + query(k))).gaps;
   } catch (e) {
     if (e.kind === "invalid_argument" && k === key) {
       close();

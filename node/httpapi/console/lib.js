@@ -15,10 +15,29 @@ export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 export const cluster = { status: null, at: 0, stale: false };
 export const allocs = () => cluster.status?.sets.flatMap(s => s.allocs.map(n => ({ ...n, set: s }))) ?? [];
 
+/**
+ * Quotes text as one word for a POSIX shell. Control characters become escapes, because a terminal acts on them when they are pasted.
+ * @param {string} text
+ * @returns {string}
+ */
+export function shellWord(text) {
+  if (/^[\w@+:,./-]+$/.test(text)) return text;
+  const quote = (/** @type {string} */ part) => `'${part.replaceAll("'", "'\\''")}'`;
+  const escape = (/** @type {string} */ part) => `$'${[...new TextEncoder().encode(part)].map(b => "\\" + b.toString(8).padStart(3, "0")).join("")}'`;
+  return text.split(/(\p{Cc}+)/u).map((part, i) => i % 2 ? escape(part) : quote(part)).join("");
+}
+
+/**
+ * Quotes a positional argument, and keeps it from being read as a flag.
+ * @param {string} text
+ * @returns {string}
+ */
+export const operand = text => (text.startsWith("-") ? "-- " : "") + shellWord(text);
+
 // seqctl asks 127.0.0.1:7100 if nobody says otherwise.
 function withServer(line) {
   const nodes = allocs().filter(n => n.state !== "silent"), plain = !nodes.length || nodes.some(n => n.addr === "127.0.0.1:7100");
-  return plain ? line : line.replace(/^seqctl /, `seqctl --server ${nodes[0].addr} `);
+  return plain ? line : line.replace(/^seqctl /, () => `seqctl --server ${shellWord(nodes[0].addr)} `);
 }
 export const cmd = line => {
   const full = esc(withServer(line));
@@ -26,19 +45,21 @@ export const cmd = line => {
 };
 
 // Whoever must log in is asked for a token. The node gives a cookie for it, and the page forgets it.
-let login, declined = false;
+let login, declined = false, rejected = false;
 function logIn(why) {
   if (declined) return false;         // until the page is loaded again
   return login ??= new Promise(done => {
     const ask = $("#login");
-    put($("p", ask), why);
+    put($("p", ask), rejected ? "That token matches no user." : why);
     ask.showModal();
     ask.addEventListener("close", async () => {
       const token = $("input", ask).value.trim();
       $("input", ask).value = "";
       login = undefined;
       declined = token === "";
-      done(token !== "" && (await fetch("/v1/login", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ token }) })).ok);
+      const accepted = token !== "" && (await fetch("v1/login", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ token }) })).ok;
+      rejected = !accepted;
+      done(accepted);
     }, { once: true });
   });
 }

@@ -1,6 +1,6 @@
 // @ts-check
 // The overview's plots of request rate, error rate and p99 latency.
-import { $, api, clock, fill, num, put, sleep } from "./lib.js";
+import { $, api, clock, cluster, fill, num, put, sleep } from "./lib.js";
 
 /** @typedef {"requests_per_second" | "errors_per_second" | "p99_ms"} Field */
 /** @typedef {{time_ms: number} & Partial<Record<Field, number>>} Point */
@@ -14,7 +14,9 @@ const plots = [
   { field: "p99_ms", title: "p99 latency", unit: " ms" },
 ];
 const refreshMS = 2500;
-let loading = false;
+let loading = false, failed = false;
+/** @type {Traffic | undefined} */
+let latestTraffic;
 
 /** @param {number} value */
 const format = value => value >= 100 ? num(Math.round(value)) : String(Number(value.toPrecision(2)));
@@ -44,6 +46,12 @@ function line({ points, time_ms, window_ms }, field, top) {
   }).join("");
 }
 
+/** The nodes count only the calls that reach them, so zero errors mean nothing during an outage. */
+function outage() {
+  const status = /** @type {{sets: {served: boolean, unowned: number, allocs: {state: string, sections: number}[]}[]} | null} */ (cluster.status);
+  return cluster.stale || (status?.sets ?? []).some(set => !set.served || set.unowned > 0 || set.allocs.some(n => n.state === "silent" && n.sections > 0));
+}
+
 /**
  * @param {Traffic} traffic
  * @param {Plot} plot
@@ -51,25 +59,38 @@ function line({ points, time_ms, window_ms }, field, top) {
 function figure(traffic, { field, title, unit }) {
   const peak = Math.max(0, ...traffic.points.map(point => point[field] ?? 0)), top = axisMax(peak);
   const latest = traffic.points.at(-1)?.[field];
-  return `<figure data-plot="${field}" class="${field === "errors_per_second" && peak > 0 ? "failing" : ""}">
-    <figcaption>${title} <b>${latest === undefined ? "–" : format(latest) + unit}</b></figcaption>
+  const errors = field === "errors_per_second", incomplete = errors && (outage() || failed || traffic.missing.length > 0);
+  let value = latest === undefined ? "–" : format(latest) + unit;
+  if (incomplete) value = latest ? `at least ${value}` : "unknown";
+  if (cluster.stale) value = "unknown";
+  return `<figure data-plot="${field}" class="${errors && (peak > 0 || outage()) ? "failing" : ""}">
+    <figcaption>${title} <b>${value}</b></figcaption>
     <p class="small scale"><span>${format(top)}</span><span>0</span></p>
     <svg viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="${title}: peak ${format(peak)}${unit}"><path d="${line(traffic, field, top)}"/></svg>
     <p class="small times"><time>${clock(traffic.time_ms - traffic.window_ms)}</time><time>${clock(traffic.time_ms)}</time></p></figure>`;
 }
 
-/** Redraws the plots, at most once per refreshMS. */
+/** Draws the last known traffic, with the cluster's current state. */
+export function paint() {
+  const traffic = latestTraffic;
+  if (traffic) fill($("#plots"), plots.map(plot => figure(traffic, plot)).join(""));
+  put($("#plots-note"), [
+    failed ? "The plots could not be updated." : traffic?.missing.length ? `No data from ${traffic.missing.join(", ")}.` : "",
+    outage() ? "Calls that fail before they reach a node are not counted." : "",
+  ].join(" ").trim());
+}
+
+/** Loads the traffic, at most once per refreshMS. */
 export async function refresh() {
   if (loading) return;
   loading = true;
   try {
-    /** @type {Traffic} */
-    const traffic = await api("/v1/traffic");
-    fill($("#plots"), plots.map(plot => figure(traffic, plot)).join(""));
-    put($("#plots-note"), traffic.missing.length ? `No data from ${traffic.missing.join(", ")}.` : "");
+    latestTraffic = await api("v1/traffic");
+    failed = false;
   } catch {
-    put($("#plots-note"), "The plots could not be updated.");
+    failed = true;
   }
+  paint();
   await sleep(refreshMS);
   loading = false;
 }

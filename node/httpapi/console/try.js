@@ -18,7 +18,7 @@ const say = text => put($("#say"), text);
 async function number(id) {
   for (;;) {
     try {
-      return await api("/v1/alloc", { space: "conv", key: conversation, request_id: id });
+      return await api("v1/alloc", { space: "conv", key: conversation, request_id: id });
     } catch (e) {
       if (e.kind === "invalid_argument") throw e;
       say("No answer. Retrying with the same request ID, so the message cannot get two numbers.");
@@ -112,7 +112,7 @@ export async function refresh() {
   if (asking) return;
   asking = true;
   try {
-    owner = (await api(`/v1/route?space=conv&key=${conversation}`)).owner || owner;
+    owner = (await api(`v1/route?space=conv&key=${conversation}`)).owner || owner;
   } catch { /* the page says that it is stale */ }
   asking = false;
   drawService();
@@ -152,7 +152,7 @@ const faults = {
     lost = { id: owner, is: "killed", until: Infinity };
     drawService();
     say(`The process on ${owner} is dead. Its counters are still in shared memory.`);
-    const back = Promise.all([api("/v1/dev/kill", { node: owner }, 60e3), sleep(1800)]).finally(() => { lost = null; drawService(); });
+    const back = Promise.all([api("v1/dev/kill", { node: owner }, 60e3), sleep(1800)]).finally(() => { lost = null; drawService(); });
     await sleep(100);
     const [m, [{ ms }]] = await Promise.all([send(phones[1], line(phones[1]), false, back), back]);
     say(m.hole ? `That took longer than its lease. ${declared(m)}` : `The new process resumed at ${num(m.n)}, ${took(ms)} later. Nothing is lost.`);
@@ -163,7 +163,7 @@ const faults = {
     lost = { id, is: "no power", lease, until: Infinity };
     drawService();
     say(`${id} is off, and its memory is gone. Now its lease has to expire.`);
-    const { ms } = await api("/v1/dev/unplug", { node: id });
+    const { ms } = await api("v1/dev/unplug", { node: id });
     lost.until = began + ms;
     const moved = (async () => { while (owner === id) { await sleep(100); await refresh(); } return Date.now() - began; })();
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
