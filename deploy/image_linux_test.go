@@ -116,6 +116,13 @@ func (c *container) expectNext(server string, want int) {
 	}
 }
 
+func TestImageHasCARoots(t *testing.T) {
+	roots, err := os.ReadFile(filepath.Join(unpackImage(t).root, "etc/ssl/certs/ca-certificates.crt"))
+	if n := strings.Count(string(roots), "BEGIN CERTIFICATE"); err != nil || n < 50 {
+		t.Errorf("%d certificates, %v", n, err)
+	}
+}
+
 func TestImageRunsASingleNode(t *testing.T) {
 	c := unpackImage(t).containers(t, "node")[0]
 	if c.Config.User != "65532:65532" {

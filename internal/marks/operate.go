@@ -7,7 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
 // What seqctl needs to guide a cut-over.
@@ -129,8 +132,20 @@ const scanCount = 1000
 
 // scan hands the keys of the cut-over to each, in pages. A key may come twice.
 func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error {
+	var scanErr error
+	err := redispin.Do(ctx, m.c, func(conn *redis.Conn) error {
+		scanErr = m.scanOn(ctx, conn, each)
+		return scanErr
+	})
+	if err != nil && scanErr == nil {
+		return m.failed(err, false)
+	}
+	return err
+}
+
+func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []string) error) error {
 	for cursor := uint64(0); ; {
-		found, next, err := m.c.Scan(ctx, cursor, m.at.Pattern, scanCount).Result()
+		found, next, err := conn.Scan(ctx, cursor, m.at.Pattern, scanCount).Result()
 		if err != nil {
 			return m.failed(err, false)
 		}

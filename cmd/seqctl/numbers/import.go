@@ -81,6 +81,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	}
 	declareKeyFileFlags(&fileFlags, &im.file)
 	fileFlags.StringVar(&im.file.ValueColumn, "value-column", "", "column of the last issued numbers: a header name, or a position from 1")
+	fileFlags.StringVar(&im.file.NextColumn, "next-column", "", "like --value-column, for a column of the numbers to issue next")
 	fileFlags.StringVar(&im.file.DecimalMark, "decimal-mark", "", `"." or ","; the other one separates thousands`)
 	fileFlags.BoolVar(&im.file.RoundUp, "round-up", false, "import a rounded number as its upper bound: 1.2E+15 as 1.3E+15")
 	fileFlags.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the valid rows of a file that has invalid ones")

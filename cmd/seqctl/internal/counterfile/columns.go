@@ -15,6 +15,8 @@ const (
 	unknownRole role = iota
 	keyRole
 	valueRole
+	// nextRole is the number after the last one, such as next_val.
+	nextRole
 	// otherRole is known to be neither the key nor the last number, such as min_seq.
 	otherRole
 )
@@ -23,14 +25,26 @@ var (
 	wordBoundary = regexp.MustCompile(`(\p{Ll})(\p{Lu})`)
 	punctuation  = regexp.MustCompile(`[-_.()*\s]+`)
 	// These match names in lower case, with their words separated by spaces.
-	otherName = regexp.MustCompile(`\b(min|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|remarks?|(member|unread) count)$|最小|已读|备注`)
-	valueName = regexp.MustCompile(`^([a-z ]*(seq|sequence|counter)( ?(no|num|number|value))?|seq ?id|((max|last|latest|current|curr?) ?)((msg|message) )?(id|value|val|number|num|no|issued)?|value|val|number|num|count|n|\p{Han}*(序号|序列号|计数|值))$`)
-	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
+	otherName = regexp.MustCompile(`^(step|increment|cache|cycle)\b|\b(min|minimum|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|remarks?|(member|unread) count)$|最小|已读|备注`)
+	valueName = regexp.MustCompile(`^([a-z ]*(seq|sequence|counter)( ?(no|num|number|value))?|seq ?id|((max|maximum|last|latest|current|curr?|now) ?)((msg|message) )?(id|value|val|number|num|no|issued)?|value|val|number|num|count|n|\p{Han}*(序号|序列号|计数|值))$`)
+	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
+	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)
+
+	// limitName is a sequence's upper limit if the table also has a settingName.
+	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
+	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
+	// clearName is a valueName that is hardly used for anything but the last number.
+	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
+	// counterWord in an unknown name makes its column a rival even of a clearName.
+	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
 	missing  = regexp.MustCompile(`(?i)^(null|nil|none|nan|na|inf|infinity)$`)
 	letter   = regexp.MustCompile(`^\pL`)
 )
+
+// mariaDBNext is the only next value with a certain meaning. Some ORMs keep the last one in next_val.
+const mariaDBNext = "next not cached value"
 
 func normalize(name string) string {
 	return strings.TrimSpace(punctuation.ReplaceAllString(strings.ToLower(wordBoundary.ReplaceAllString(name, "$1 $2")), " "))
@@ -38,6 +52,10 @@ func normalize(name string) string {
 
 func roleOf(name string) role {
 	switch name = normalize(name); {
+	case name == mariaDBNext:
+		return valueRole
+	case nextName.MatchString(name):
+		return nextRole
 	case otherName.MatchString(name):
 		return otherRole
 	case valueName.MatchString(name):
@@ -90,7 +108,7 @@ func (r *Reader) chooseColumns(first record) (err error) {
 			keys = without(used, values)
 		case named(left, valueRole) && named(right, keyRole), r.header.cells != nil && !isText(left) && isText(right) && !named(left, keyRole):
 			keys = used[1:]
-		case isText(left), !named(left, valueRole) && !named(left, otherRole) && !named(right, keyRole):
+		case isText(left), !named(left, valueRole) && !named(left, otherRole) && !named(left, nextRole) && !named(right, keyRole):
 			keys = used[:1]
 		default:
 			keys = used
@@ -115,8 +133,38 @@ func (r *Reader) chooseColumns(first record) (err error) {
 	if o.KeysOnly {
 		return nil
 	}
-	r.value, err = r.single("value", without(values, keys), used)
-	return err
+	values = without(values, keys)
+	if o.ValueColumn != "" {
+		r.value, err = r.single("value", values, used)
+		return err
+	}
+	values = r.possibleCounters(values, without(used, keys), first)
+	next := slices.IndexFunc(values, func(i int) bool { return roleOf(r.header.at(i).text) == nextRole })
+	if r.value, err = r.single("value", values, used); next < 0 {
+		r.isNext = err == nil && normalize(r.header.at(r.value).text) == mariaDBNext
+		return err
+	}
+	advice := fmt.Sprintf("if %.40q has the number to issue next, pass --next-column %d", r.header.at(values[next]).text, values[next]+1)
+	if err != nil {
+		return fmt.Errorf("%w; %s", err, advice)
+	}
+	return fmt.Errorf("line %d: %s; if it has the last issued number, pass --value-column %d", r.shape.number, advice, r.value+1)
+}
+
+// possibleCounters returns every column that could be the counter: those named like one, except a
+// sequence's upper limit, and their rivals among the others.
+func (r *Reader) possibleCounters(named, columns []int, first record) []int {
+	name := func(i int) string { return normalize(r.header.at(i).text) }
+	if slices.ContainsFunc(columns, func(i int) bool { return settingName.MatchString(name(i)) }) {
+		named = slices.DeleteFunc(named, func(i int) bool { return limitName.MatchString(name(i)) })
+	}
+	vague := slices.ContainsFunc(named, func(i int) bool { return !clearName.MatchString(name(i)) && name(i) != mariaDBNext })
+	return slices.DeleteFunc(columns, func(i int) bool {
+		role, text := roleOf(r.header.at(i).text), first.at(i).text
+		numeric := text == "" || numberLike.MatchString(text) || missing.MatchString(text)
+		rival := len(named) > 0 && role == unknownRole && name(i) != "" && i != r.field && numeric && (vague || counterWord.MatchString(name(i)))
+		return !slices.Contains(named, i) && role != nextRole && !rival
+	})
 }
 
 func without(columns, drop []int) []int {

@@ -159,6 +159,9 @@ func (r *Reader) Describe() string {
 		header = fmt.Sprintf("header on line %d", r.header.number)
 	}
 	text := fmt.Sprintf("%s, %s-separated, %s; keys in %s, numbers in %s", r.encoding, delimiterNames[r.delimiter], header, column(r.key), column(r.value))
+	if r.isNext {
+		text += ", read as the next numbers to issue"
+	}
 	if r.padded {
 		text += "; spaces around keys removed"
 	}

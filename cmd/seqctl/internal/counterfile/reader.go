@@ -22,6 +22,8 @@ import (
 type Options struct {
 	Encoding, Delimiter    string
 	KeyColumn, ValueColumn string
+	// NextColumn replaces ValueColumn for a column of the numbers to issue next.
+	NextColumn             string
 	KeyFormat, DecimalMark string
 	SkipLines              uint
 	NoQuotes, RoundUp      bool
@@ -35,6 +37,8 @@ func (o Options) Check() error {
 	switch {
 	case unknown != nil && o.Encoding != "" && o.Encoding != binaryEncoding:
 		return fmt.Errorf("--encoding %q: want a name such as utf-8, utf-16le, gbk, big5, windows-1252 or binary", o.Encoding)
+	case o.NextColumn != "" && o.ValueColumn != "":
+		return errors.New("want either --value-column or --next-column")
 	case o.Delimiter != "" && delimiterOf(o.Delimiter) == "":
 		return fmt.Errorf("--delimiter %q: want comma, tab, semicolon or pipe", o.Delimiter)
 	case !slices.Contains([]string{"", textKeys, integerKeys, escapedKeys}, o.KeyFormat):
@@ -72,6 +76,8 @@ type Reader struct {
 	key, field, value int
 	// wide: there are more than two columns. exported: the header is Writer's.
 	wide, exported, quotesUnusual bool
+	// isNext: the value column has the number after the last one.
+	isNext bool
 	// aligned: the table has horizontal rules, as printed by psql.
 	aligned bool
 
@@ -86,6 +92,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 		return nil, err
 	}
 	r := &Reader{options: o, encoding: encoding, lines: newLines(text, encoding == binaryEncoding), field: -1, value: -1}
+	r.options.ValueColumn, r.isNext = cmp.Or(o.NextColumn, o.ValueColumn), o.NextColumn != ""
 	r.dialect = dialect{"\n", !o.NoQuotes && o.KeyFormat != escapedKeys, o.KeysOnly}
 	for range o.SkipLines {
 		if _, ok := r.lines.next(); !ok {
@@ -178,7 +185,9 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && r.options.KeyFormat != textKeys && !(exported && key.quoted) {
 		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or pass --key-format text if it is a key", row.Key)
 	}
-	r.sum += row.Number
+	if r.sum += row.Number; r.isNext {
+		row.Number = max(0, row.Number-1)
+	}
 	return row, nil
 }
 

@@ -56,6 +56,9 @@ var equivalentFiles = []string{
 	"conversation_id,min_seq,max_seq,member_count\na,1,1200,3\nb,,7,\n",
 	",key,seq\n0,a,1200\n1,b,7\n",
 	"seq,slug\n1200,a\n7,b\n",
+	"biz_tag,max_id,step,description\na,1200,2000,x\nb,7,2000,\n",
+	"conversation_id,type,max_seq\na,1,1200\nb,2,7\n",
+	"name,max_value\na,1200\nb,7\n",
 	"slug,last_id\na,1200\nb,7\n",
 	"room,position\na,1200\nb,7\n",
 	"会话ID,最大序号\na,1200\nb,7\n",
@@ -82,6 +85,26 @@ func TestOutputOfDatabaseClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectRows(t, string(text), Options{}, "si_1_2=1200 群 7=9007199254740993 a,b;c=0 42=57")
+	}
+}
+
+// The files are the unedited output of PostgreSQL 15 and MariaDB 10.11.
+func TestSequencesOfDatabases(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("testdata/sequences/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	expectRows(t, read("pg_sequences.txt"), Options{}, "invoices=1200 orders=20")
+	expectRows(t, read("pg_sequences.csv"), Options{}, "invoices=1200 orders=20")
+	expectRows(t, read("mariadb-B.txt"), Options{}, "invoices=1000 orders=2")
+	expectRows(t, read("mariadb-t.txt"), Options{}, "invoices=1000 orders=2")
+	for name, want := range map[string]string{"pg_sequences-unused.txt": `line 5: key "unused"`, "mariadb-unnamed.txt": "which column has the key"} {
+		if rows, err := readAll(strings.NewReader(read(name)), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, %v; want %q", name, rows, err, want)
+		}
 	}
 }
 
@@ -134,6 +157,16 @@ var ambiguousFiles = []struct {
 	{"max_seq,min_seq\n5,1", 1, "--key-column", Options{KeyColumn: "min_seq"}, "1=5"},
 	{"5,a", 1, "--key-column 2", Options{KeyColumn: "2"}, "a=5"},
 	{"key,seq,max_seq\na,1,5", 1, "--value-column", Options{ValueColumn: "max_seq"}, "a=5"},
+	{"name,next_value,max_value\na,58,999999", 1, "--next-column 2", Options{NextColumn: "next_value"}, "a=57"},
+	{"name,nextval,max_value\na,58,999999", 1, "--next-column 2", Options{NextColumn: "2"}, "a=57"},
+	{"name,max_value,next_id\na,999999,1", 1, "--next-column 3", Options{NextColumn: "next_id"}, "a=0"},
+	{"name,next_number,min_value,max_value\na,58,1,999999", 1, "--next-column 2", Options{NextColumn: "2"}, "a=57"},
+	{"sequence_name,next_val\na,58", 1, "--value-column 2", Options{ValueColumn: "next_val"}, "a=58"},
+	{"TABLE_NAME\tAUTO_INCREMENT\na\t58", 1, "--next-column 2", Options{NextColumn: "auto_increment"}, "a=57"},
+	{"name,now_value,max_value\na,57,999999", 1, "--value-column", Options{ValueColumn: "2"}, "a=57"},
+	{"name,stand,max_value\na,57,999999", 1, "--value-column", Options{ValueColumn: "stand"}, "a=57"},
+	{"name,position,max_seq\na,57,999999", 1, "--value-column", Options{ValueColumn: "2"}, "a=57"},
+	{"name,min_value,max_value\na,1,999999", 1, "--value-column", Options{ValueColumn: "3"}, "a=999999"},
 	{"key,min_seq\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
 	{"key,member_count\na,5", 1, "--value-column", Options{ValueColumn: "2"}, "a=5"},
 	{"a,1,5", 1, "--value-column", Options{KeyColumn: "1", ValueColumn: "3"}, "a=5"},

@@ -30,6 +30,7 @@ type Source struct {
 // newClient returns a client that needs nothing but basic commands.
 func newClient(o redis.Options) *redis.Client {
 	o.Protocol, o.DisableIdentity, o.ContextTimeoutEnabled, o.DialerRetries = 2, true, true, 1
+	o.MaxRetries = -1 // a retry on a pinned connection only hides the first error
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	return redis.NewClient(&o)
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
 // scanCount is how many keys or fields Redis examines for one reply.
@@ -48,8 +51,15 @@ func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.
 				otherDBs = append(otherDBs, "--db "+n)
 			}
 		}
-		sc.client = s.dial(addr, s.Options.DB)
-		if err := errors.Join(sc.scan(ctx), sc.client.Close()); err != nil {
+		c := s.dial(addr, s.Options.DB)
+		err = redispin.Do(ctx, c, func(conn *redis.Conn) error {
+			sc.client = conn
+			return sc.scan(ctx)
+		})
+		if errors.Is(err, io.EOF) || errors.As(err, new(*net.OpError)) {
+			err = fmt.Errorf("%w: the connection was lost, and a scan cannot continue on another: run the import again", err)
+		}
+		if err := errors.Join(err, c.Close()); err != nil {
 			return "", fmt.Errorf("reading %s: %w", addr, err)
 		}
 	}
@@ -75,7 +85,7 @@ func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.
 
 type scanner struct {
 	Selection
-	client  *redis.Client
+	client  *redis.Conn
 	visit   func(counterfile.Row) error
 	matched int
 	// skipped counts by reason.
