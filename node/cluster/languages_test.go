@@ -15,9 +15,7 @@ import (
 
 // runs says what carries out a program that is in FILE, by the mark of its language.
 var runs = map[string]string{
-	"python": "python3 FILE",
 	"js":     "node FILE",
-	"java":   "java FILE",
 	"ruby":   "ruby FILE",
 	"php":    "php FILE",
 	"csharp": "mcs -r:System.Net.Http.dll -out:FILE.exe FILE && mono FILE.exe",
@@ -31,7 +29,7 @@ func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
 		t.Fatal(err)
 	}
 	programs := regexp.MustCompile("(?s)\n## ([^\n]+)\n[^#]*?```([a-z]+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	if len(programs) != 7 {
+	if len(programs) != 4 {
 		t.Fatalf("%d programs on the page", len(programs))
 	}
 	o := unhurried(2)

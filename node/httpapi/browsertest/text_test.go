@@ -35,7 +35,7 @@ func TestCopiedCommandsKeepAKeyAsOneArgument(t *testing.T) {
 		p.run(`location.hash = "#key/conv/` + url.PathEscape(name) + `"`)
 		p.sees("#same", "route")
 		var line string
-		p.do(chromedp.Poll(`document.title.startsWith(decodeURIComponent("`+url.PathEscape(name)+`")) && document.querySelector("#same [data-copy]").dataset.copy`, &line))
+		p.do(chromedp.Poll(`document.querySelector("#q").value === decodeURIComponent("conv `+url.PathEscape(name)+`") && document.querySelector("#same [data-copy]").dataset.copy`, &line))
 		out, err := exec.Command("bash", "-c", `seqctl() { printf '<%s>' "$@"; }; `+line).Output()
 		want := "<route><" + name + ">"
 		if name[0] == '-' {

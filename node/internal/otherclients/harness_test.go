@@ -1,0 +1,107 @@
+// Package otherclients runs Redis client libraries and the HTTP examples against a cluster whose nodes fail.
+package otherclients
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// patience is for a machine that is busy with other tests.
+const patience = 90 * time.Second
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func needs(t *testing.T, command ...string) {
+	t.Helper()
+	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Skipf("needs %q: %v %s", command, err, out)
+	}
+}
+
+// addUser makes the cluster require a login, and returns the token.
+func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
+	t.Helper()
+	admin, err := dialer.Admin(addr)
+	must(t, err)
+	defer admin.Close()
+	token := access.NewToken()
+	hash := access.HashToken(token)
+	rep, err := admin.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: "app", Role: "admin", TokenHash: hash[:]}})
+	if err != nil || rep.Refusal != nil {
+		t.Fatalf("adding a user: %v, %v", rep.GetRefusal(), err)
+	}
+	return token
+}
+
+// startProcesses returns three AllocSvrs and a token for them.
+func startProcesses(t *testing.T) ([]*cluster.Process, string) {
+	t.Helper()
+	bin := t.TempDir()
+	must(t, cluster.BuildPrograms(t.Context(), bin, "storesvr", "allocsvr"))
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Allocs: 3, Sections: 16, Redis: true})
+	must(t, err)
+	t.Cleanup(p.Stop)
+	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
+}
+
+// faults each get clients of their own, which start on a node of their own.
+var faults = []struct {
+	name         string
+	inject, heal func(*cluster.Process) error
+}{
+	{"frozen", (*cluster.Process).Pause, (*cluster.Process).Resume},
+	{"killed", (*cluster.Process).Kill, (*cluster.Process).Start},
+}
+
+// run starts a program that ends with the test, and passes each line of its output to printed.
+func run(t *testing.T, env []string, printed func(line string), command ...string) (stdin io.Writer) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	var stderr bytes.Buffer
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), env...), &stderr, cluster.ChildAttr()
+	stdin, err := cmd.StdinPipe()
+	must(t, err)
+	stdout, err := cmd.StdoutPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			printed(lines.Text())
+		}
+	})
+	t.Cleanup(func() {
+		reading.Wait()
+		_ = cmd.Wait() // it was killed
+		if t.Failed() {
+			t.Logf("%q: %s", command, stderr.Bytes()[max(0, stderr.Len()-3000):])
+		}
+	})
+	return stdin
+}
+
+func build(t *testing.T, command ...string) {
+	t.Helper()
+	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%q: %v\n%s", command, err, out)
+	}
+}
