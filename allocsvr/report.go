@@ -26,6 +26,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	for running := true; running; running = notify.Pause(ctx, reportEvery) {
 		r := &seqpb.NodeReport{ArenaDeleted: s.arena.Deleted(), ArenaLimitBytes: s.arena.RefreshLimit()}
 		r.CertExpiryMs, r.CaExpiryMs = s.cfg.Certificate.ExpiryMillis()
+		r.CertRefused = s.cfg.Certificate.Refused()
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()

@@ -157,6 +157,9 @@ func (s *Server) ClusterID() string {
 	return ""
 }
 
+// NodeName is Config.Node.
+func (s *Server) NodeName() string { return s.cfg.Node }
+
 // SetVersion is the version of the routes of this node's Set; 0 while it has none.
 func (s *Server) SetVersion() uint64 {
 	_, version, _ := routeSource{s}.Versions(0, 0)

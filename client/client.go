@@ -47,9 +47,11 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	}
 	c := &Client{opts: &o}
 	if o.transport == nil {
-		o.frames.cluster = func() string { return c.routes.expectedID() }
 		o.frames.dialer = o.relayDialer(servers)
 		o.transport = o.frames
+	}
+	if t, ok := o.transport.(clusterTransport); ok {
+		o.transport = t.ForCluster(func() string { return c.routes.expectedID() })
 	}
 	if err := o.validate(); err != nil {
 		return nil, err

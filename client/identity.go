@@ -16,6 +16,17 @@ func WithClusterID(id string) Option { return WithClusterIDSource(func() string 
 // While it returns "", the option has no effect.
 func WithClusterIDSource(id func() string) Option { return func(o *options) { o.clusterID = id } }
 
+// clusterTransport is a Transport that can keep calls from nodes of other clusters.
+type clusterTransport interface {
+	// ForCluster returns a Transport whose calls, except those for routes, run only in the cluster that id names.
+	ForCluster(id func() string) Transport
+}
+
+func (t framesTransport) ForCluster(id func() string) Transport {
+	t.cluster = id
+	return t
+}
+
 // pinnedID is the cluster ID that the user demands; empty for none.
 func (o *options) pinnedID() string {
 	if o.clusterID == nil {

@@ -94,6 +94,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	cfg.Dial = admission.gate(dialStore(dialer))
 	cfg.DialPeer = func(addr string) (allocsvr.PeerConn, error) { return dialer.Peer(addr) }
 	cfg.Certificate = cfg.Certs
+	cfg.Certs.KeepCovering(cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr)
 	cfg.Version = buildinfo.Get().String()
 	if a.Server, err = allocsvr.Start(cfg.Config); err != nil {
 		return nil, err

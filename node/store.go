@@ -69,6 +69,8 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as.Token = cfg.Guard.Key
 	toSets := as // The Sets service checks the cluster itself, and explains a mismatch.
 	as.Cluster = identity
+	cfg.Probe = prober{as}.probe
+	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
 	cfg.DialAdmin = func(addr string) (admin.Conn, error) { return as.Admin(addr) }
 	cfg.DialAlloc = func(addr string) (admin.AllocConn, error) { return as.Peer(addr) }
 	cfg.DialSets = func(addr string) (moves.Conn, error) { return toSets.Sets(addr) }
@@ -121,6 +123,9 @@ func (i *storeIdentity) ClusterID() string {
 	}
 	return ""
 }
+
+// NodeName is not a valid name, so that a store never passes for the AllocSvr of its process.
+func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
 // SetVersion accepts any routes, because a store serves no numbers.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }

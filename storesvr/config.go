@@ -91,6 +91,8 @@ type Config struct {
 	DialAdmin func(addr string) (admin.Conn, error)
 	// DialAlloc connects to an AllocSvr. Nil: none can be restarted.
 	DialAlloc func(addr string) (admin.AllocConn, error)
+	// Probe checks the advertised addresses of AllocSvrs. Nil: all count as reachable.
+	Probe leader.Probe
 	// DialSets connects to StoreSvrs of other Sets. Nil: there are none.
 	DialSets func(addr string) (moves.Conn, error)
 	// Placement has the knobs of balancing; zero fields have their defaults.

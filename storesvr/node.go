@@ -81,7 +81,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Dir: cfg.BackupDir, Every: cfg.BackupEvery, Keep: cfg.BackupKeep, Set: cfg.Set, Node: cfg.ID, Logger: cfg.Logger,
 	}, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
-		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, NewerBackup: n.backups.NewerThan,
+		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.backups.NewerThan,
 	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()
@@ -104,7 +104,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {
-		n.leader.Run(n.founding, append(n.moves.Duties(), n.raiseVersion, n.recordGrowth, n.updateRaftAddress)...)
+		n.leader.Run(n.founding, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.raiseVersion, n.recordGrowth, n.updateRaftAddress)...)
 	})
 	n.wg.Go(n.tellFailure)
 	if cfg.Guard != nil {

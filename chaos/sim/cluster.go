@@ -27,6 +27,8 @@ type Bugs struct {
 	ForgetSync bool
 	// LostIsNotSent: clients are told that a call was not sent when its answer is lost.
 	LostIsNotSent bool
+	// AnyCluster: clients accept numbers from whichever cluster is at an address.
+	AnyCluster bool
 }
 
 const (

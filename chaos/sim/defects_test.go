@@ -23,6 +23,11 @@ type defect struct {
 
 var defects = []defect{
 	{
+		name: "clients trust any node at a member's address", want: "duplicate",
+		bugs:    Bugs{AnyCluster: true},
+		options: Options{Faults: Faults{"foreign-node": 1}},
+	},
+	{
 		name: "old copies of all stores are trusted", want: "duplicate",
 		bugs:    Bugs{Store: state.Bugs{TrustOldStore: true}},
 		options: Options{Faults: Faults{"old-stores": 1}},

@@ -26,6 +26,9 @@
 // leases change their length meanwhile (operator.go). Where a closed Set is the right outcome,
 // the run does what docs/operate/recovery.md tells the operator, and goes on.
 //
+// Single ports are blocked in one direction (faults.go), and another cluster of the same
+// name takes a lost AllocSvr's address (foreign.go).
+//
 // Every fourth seed of the random runs is a cluster of two Sets, with StoreSvrs and
 // AllocSvrs each, between which ranges go there and back beside all other faults
 // (sets.go), some moves being called off.

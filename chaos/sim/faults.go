@@ -112,6 +112,31 @@ var actions = map[string]action{
 		}
 		return ok
 	}},
+	"block-alloc-port": {weight: 3, inject: func(x *nemesis) bool {
+		d := x.r.Between(time.Second, 10*time.Second)
+		id, ok := x.alloc()
+		if ok {
+			x.blockPort(history.Fault{Name: "block-alloc-port", Node: id}, rpcAddr(id), nil, d)
+		}
+		return ok
+	}},
+	"block-leader-port": {weight: 3, inject: func(x *nemesis) bool {
+		d := x.r.Between(time.Second, 10*time.Second)
+		id, ok := x.store(true)
+		if ok { // Leases expire unless the leader hands over first.
+			x.blockPort(history.Fault{Name: "block-leader-port", Node: id}, rpcAddr(id), x.c.setOf(id).allocs, d)
+		}
+		return ok
+	}},
+	"block-raft-port": {weight: 2, inject: func(x *nemesis) bool {
+		d, leader := x.r.Between(600*time.Millisecond, 4*time.Second), x.r.Chance(0.5)
+		id, ok := x.store(leader)
+		if ok {
+			x.blockPort(history.Fault{Name: "block-raft-port", Node: id}, raftAddr(id), nil, d)
+		}
+		return ok
+	}},
+	"foreign-node": {weight: 3, inject: injectForeignNode},
 	"loss-burst": {weight: 4, inject: func(x *nemesis) bool {
 		d := x.r.Between(300*time.Millisecond, 3*time.Second)
 		w := x.c.opt.Weather
@@ -331,6 +356,21 @@ func (x *nemesis) partition(name, id string, others []string, direction int, d t
 	x.later(d, func() {
 		x.c.join(id, others)
 		end()
+	})
+}
+
+// blockPort drops what any node or client sends to one port. atRisk may lose their leases.
+func (x *nemesis) blockPort(f history.Fault, addr string, atRisk []string, d time.Duration) {
+	end, safe := x.begin(f, f.Node), x.c.owners.suffer(atRisk)
+	for _, host := range x.c.everyone() {
+		x.c.net.Cut(host, addr)
+	}
+	x.later(d, func() {
+		for _, host := range x.c.everyone() {
+			x.c.net.Heal(host, addr)
+		}
+		end()
+		safe()
 	})
 }
 

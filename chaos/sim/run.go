@@ -258,7 +258,7 @@ func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	defer cancel()
 	for {
 		cl, err := client.Dial(ctx, servers,
-			client.WithTransport(network.Transport{Net: c.net, From: c.net.Start(host), LostIsNotSent: c.opt.Bugs.LostIsNotSent}),
+			client.WithTransport(network.Transport{Net: c.net, From: c.net.Start(host), LostIsNotSent: c.opt.Bugs.LostIsNotSent, AnyCluster: c.opt.Bugs.AnyCluster}),
 			client.WithCluster(clusterName), client.WithSeed(c.opt.Seed*100+no))
 		if err == nil || ctx.Err() != nil {
 			return cl, err

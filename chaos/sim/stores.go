@@ -87,6 +87,7 @@ func (c *Cluster) tryStore(id string) error {
 		// Not below what a follower may be ahead of what its leader knows: one request.
 		SnapshotThreshold: 200, TrailingLogs: 150,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
+		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
 		DialAdmin: func(addr string) (admin.Conn, error) { return network.AdminConn(c.net.Dial(p, addr)), nil },
 	}
 	if len(c.sets) > 1 {

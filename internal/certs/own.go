@@ -5,7 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +29,9 @@ type Own struct {
 	looked time.Time
 	seen   [3]stamp
 	now    *loaded
+	// hosts are those of the advertised addresses, and refused is why the files are not in use.
+	hosts   []string
+	refused error
 }
 
 // loaded is what the files had at one time.
@@ -133,9 +138,13 @@ func (o *Own) current() *loaded {
 	if err == nil {
 		var l *loaded
 		if l, err = o.load(); err == nil {
+			err = o.keepsHosts(l)
+		}
+		if err == nil {
 			o.now = l
 		}
 	}
+	o.refused = err
 	if seen != o.seen { // what is wrong is said once
 		o.seen = seen
 		if err != nil && o.problem != nil {
@@ -143,6 +152,44 @@ func (o *Own) current() *loaded {
 		}
 	}
 	return o.now
+}
+
+// KeepCovering makes a renewal fail if it drops the host of one of these addresses,
+// because clients would then reject the node. o may be nil, and addresses empty.
+func (o *Own) KeepCovering(addrs ...string) {
+	if o == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, addr := range addrs {
+		if host, _, err := net.SplitHostPort(addr); err == nil {
+			o.hosts = append(o.hosts, host)
+		}
+	}
+}
+
+func (o *Own) keepsHosts(next *loaded) error {
+	for _, host := range o.hosts {
+		if o.now.cert.Leaf.VerifyHostname(host) == nil && next.cert.Leaf.VerifyHostname(host) != nil {
+			return fmt.Errorf("certificate %s does not name %s, which this node advertises", o.files.Cert, host)
+		}
+	}
+	return nil
+}
+
+// Refused says why the files on disk are not in use; empty if they are, or if o is nil.
+func (o *Own) Refused() string {
+	if o == nil {
+		return ""
+	}
+	o.current()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.refused == nil {
+		return ""
+	}
+	return strings.ToValidUTF8(o.refused.Error(), "?")
 }
 
 // verify answers the name of a certificate that the authority has signed.

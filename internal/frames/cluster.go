@@ -3,6 +3,7 @@ package frames
 import (
 	"io"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -25,6 +26,8 @@ const revisionCluster = 1
 type Identity interface {
 	// ClusterID is empty until the stores have confirmed it.
 	ClusterID() string
+	// NodeName is reported to Identify.
+	NodeName() string
 	// SetVersion is the version of the routes of the server's own Set.
 	SetVersion() uint64
 }
@@ -131,6 +134,34 @@ func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 	err = (&Call{reply: &routes}).outcome(h, body)
 	e.server = routes.ClusterId
 	return e, err
+}
+
+// pingIdentify is the argument of a Ping that asks for a Reply with the server's identity.
+const pingIdentify = 1
+
+// Identify asks the server of a new connection for its cluster ID and node name. It needs
+// no login. Both are empty for a server at revision 0.
+func Identify(c net.Conn) (clusterID, node string, err error) {
+	if err := greet(c); err != nil {
+		return "", "", err
+	}
+	_, body, err := exchange(c, Begin(nil, Ping, pingIdentify, 0))
+	clusterID, node, _ = strings.Cut(string(body), "\n")
+	return clusterID, node, err
+}
+
+// pong answers a Ping.
+func (c *ServerConn) pong(ping Head) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch at := len(c.out); {
+	case c.ended:
+	case ping.Arg == pingIdentify && c.Identity != nil:
+		c.out = append(Begin(c.out, Reply, 0, ping.Number), c.Identity.ClusterID()+"\n"+c.Identity.NodeName()...)
+		Finish(c.out, at)
+	default:
+		c.out = Begin(c.out, Pong, revision, ping.Number)
+	}
 }
 
 // exchange writes frames and reads one, on a connection that carries no calls yet.

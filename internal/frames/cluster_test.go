@@ -20,6 +20,7 @@ type identifiedSeq struct {
 }
 
 func (*identifiedSeq) ClusterID() string  { return "ours" }
+func (*identifiedSeq) NodeName() string   { return "a1" }
 func (*identifiedSeq) SetVersion() uint64 { return 5 }
 
 func (s *identifiedSeq) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error) {

@@ -273,7 +273,7 @@ func (c *ServerConn) read() {
 		}
 		switch h.Kind {
 		case Ping:
-			c.pong(h.Number)
+			c.pong(h)
 		case Cancel:
 			c.cancelCall(h.Number)
 		case Taken:
@@ -315,14 +315,6 @@ func (c *ServerConn) begin(number uint64) bool {
 		c.out = Append(c.out, Unprocessed, number)
 	}
 	return false
-}
-
-func (c *ServerConn) pong(number uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.ended {
-		c.out = Begin(c.out, Pong, revision, number)
-	}
 }
 
 // refuse answers a request that was not begun.

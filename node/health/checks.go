@@ -33,12 +33,14 @@ const (
 	NoAllocs            Kind = "no_allocs"
 	SectionsUnowned     Kind = "sections_unowned"
 	AllocUnreachable    Kind = "alloc_unreachable"
+	AddressUnreachable  Kind = "address_unreachable"
 	AllocIdle           Kind = "alloc_idle"
 	AllocLost           Kind = "alloc_lost"
 	ArenaFull           Kind = "arena_full"
 	ArenaDeleted        Kind = "arena_deleted"
 	RequestWindowShort  Kind = "request_window_short"
 	CertificateExpiring Kind = "certificate_expiring"
+	CertificateRefused  Kind = "certificate_refused"
 	CAExpiring          Kind = "ca_expiring"
 	MoveStalled         Kind = "move_stalled"
 	CutoverFailing      Kind = "cutover_failing"
@@ -143,7 +145,7 @@ func (s *inspection) checkQuorum() {
 	if s.Leader() == nil {
 		s.add(Problem{
 			Kind: NoLeader, Bad: true, Command: "seqctl nodes",
-			Why: "An election takes about a second. If this lasts, the stores cannot form a quorum and no key is served: check their logs and Raft ports.",
+			Why: "An election takes about a second. If this lasts, the stores cannot form a quorum and no key is served: check their logs, and their Raft and RPC ports.",
 		}, "Set %s has no leader", s.Name)
 	}
 	for _, id := range down {
@@ -249,6 +251,13 @@ func (s *inspection) checkAllocs() {
 		case n.State == Silent:
 			s.add(Problem{Kind: AllocUnreachable, Node: n.Id, Bad: n.Sections > 0, Command: "seqctl nodes", Why: "Its sections are reassigned when its lease expires. Check that it is running."},
 				"AllocSvr %s is unreachable", n.Id)
+		case n.Unreachable != "":
+			why := "It gets no sections until the leader can connect."
+			if n.Sections > 0 {
+				why = "It keeps its sections until a reachable node can take them."
+			}
+			s.add(Problem{Kind: AddressUnreachable, Node: n.Id, Bad: n.Sections > 0, Command: "seqctl nodes", Why: why + " Check its advertised address, DNS, firewall and certificate."},
+				"The leader cannot reach %s at %s: %s", n.Id, n.Addr, n.Unreachable)
 		case n.State == "idle" && s.Moving == 0:
 			s.add(Problem{Kind: AllocIdle, Node: n.Id, Command: "seqctl rebalance", Why: "A node that failed repeatedly gets none for a few minutes. Rebalance to assign its share now."},
 				"%s has no sections", n.Id)
@@ -310,6 +319,12 @@ func (s *inspection) checkCertificates() {
 			Kind: CertificateExpiring, Node: id, Command: "seqctl certs node " + id + " HOST --dir CA_DIR",
 			Why: "New connections fail after that. Reissue it and overwrite the files; the node reloads them.",
 		}, "The certificate of "+id, r.GetCertExpiryMs())
+		if reason := r.GetCertRefused(); reason != "" {
+			s.add(Problem{
+				Kind: CertificateRefused, Node: id, Command: "seqctl certs node " + id + " HOST --dir CA_DIR",
+				Why: "The previous one stays in use until the node restarts. Replace the files before then.",
+			}, "%s has refused its new certificate: %s", id, reason)
+		}
 		if ms := r.GetCaExpiryMs(); ms != 0 {
 			caExpiries = append(caExpiries, ms)
 		}

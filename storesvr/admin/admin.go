@@ -61,6 +61,10 @@ type AllocConn interface {
 
 // status is what another store says of itself and, if not local, of the others.
 func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.StatusReply, error) {
+	return c.ask(ctx, addr, &seqpb.StatusRequest{Local: local})
+}
+
+func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if c.Dial == nil || addr == "" {
 		return nil, errNobodyToAsk
 	}
@@ -69,7 +73,7 @@ func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.St
 		return nil, err
 	}
 	defer conn.Close()
-	return conn.Status(ctx, &seqpb.StatusRequest{Local: local})
+	return conn.Status(ctx, q)
 }
 
 // Service answers operators. It is the Admin and the SetAdmin service, put together from one type for each subject.

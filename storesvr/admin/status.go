@@ -33,16 +33,24 @@ func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.St
 		}
 		return o.leaderlessStatus(ctx)
 	}
-	return o.localStatus(ctx)
+	rep, err := o.localStatus()
+	if err == nil && !q.GetNoProbes() && o.leader.Leading() != nil {
+		o.probe(ctx, rep.Sets[0].Stores)
+	}
+	return rep, err
 }
 
 // leaderlessStatus is this store's own view, with the stores that it cannot reach.
 func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, error) {
-	rep, err := o.localStatus(ctx)
-	if err != nil || o.cfg.Dial == nil || o.leader.Leading() != nil {
+	rep, err := o.localStatus()
+	if err != nil || o.cfg.Dial == nil {
 		return rep, err
 	}
 	stores := rep.Sets[0].Stores
+	if o.leader.Leading() != nil { // It has won an election meanwhile.
+		o.probe(ctx, stores)
+		return rep, nil
+	}
 	for i, err := range o.probe(ctx, stores) {
 		joining := errors.Is(err, errJoining)
 		stores[i].Unreachable = err != nil && !joining
@@ -55,7 +63,7 @@ func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, err
 	return rep, nil
 }
 
-func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
+func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	var m state.Meta
 	var applied uint64
 	if err := o.group.Read(func(st *state.State) { m, applied = st.Meta.Clone(), st.Applied }); err != nil {
@@ -68,7 +76,7 @@ func (o overview) localStatus(ctx context.Context) (*seqpb.StatusReply, error) {
 	set.PeakRate, set.Directory = o.group.Growth().PeakAt(time.Now()), m.Directory != nil
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
-	set.Stores = o.storeStatuses(ctx, &m, applied)
+	set.Stores = o.storeStatuses(&m, applied)
 	set.Allocs = o.leader.Allocs(&m)
 	for _, n := range m.Lost {
 		set.Lost = append(set.Lost, &seqpb.AllocStatus{Id: n.Node, Addr: n.Addr, State: "lost"})
@@ -101,6 +109,10 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 func (o overview) report() *seqpb.NodeReport {
 	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
+	r.CertRefused = o.cfg.Certs.Refused()
+	if ago, ok := o.leader.SinceRedirect(); ok {
+		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))
+	}
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
@@ -115,8 +127,8 @@ func (o overview) report() *seqpb.NodeReport {
 	return r
 }
 
-// storeStatuses: a leader asks the others how far they are.
-func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint64) []*seqpb.StoreStatus {
+// storeStatuses lists the members as this store knows them.
+func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreStatus {
 	leader := o.group.Status().Leader
 	leads := o.leader.Leading() != nil
 	var out []*seqpb.StoreStatus
@@ -138,9 +150,6 @@ func (o overview) storeStatuses(ctx context.Context, m *state.Meta, applied uint
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 		}
 		out = append(out, s)
-	}
-	if leads {
-		o.probe(ctx, out)
 	}
 	return out
 }
@@ -174,7 +183,7 @@ func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error)
 
 // ownStatus asks another store for its own entry of the status. It reports errJoining for an empty or stale one.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
-	rep, err := c.status(ctx, addr, true)
+	rep, err := c.ask(ctx, addr, &seqpb.StatusRequest{Local: true, NoProbes: true})
 	if status.CodeOf(err) == seqpb.Code_CODE_NOT_READY {
 		return nil, fmt.Errorf("store %s at %s does not know the users: %w", id, addr, errJoining)
 	}

@@ -48,6 +48,7 @@ type situation struct {
 	// attached sessions have an open stream; silent ones are not heard of over it.
 	attached map[terms.SessionID]bool
 	silent   func(terms.SessionID) bool
+	reach    map[terms.SessionID]reach
 	loads    map[terms.SessionID]*load
 	moves    map[terms.Section]move
 	movedAt  map[terms.Section]time.Duration
@@ -101,7 +102,7 @@ func decide(s *situation) decision {
 		return d
 	}
 	d.leave = s.leavers()
-	if !s.awaitsPreviousOwners() {
+	if !s.awaitsPreviousOwners() && !s.awaitsProbes() {
 		s.place(&d)
 	}
 	return d
@@ -169,6 +170,7 @@ func (s *situation) placementInput() placement.Input {
 			HoldOff: !s.force && s.holdOff(ses.Node), Contact: s.contact(ses.ID),
 		})
 	}
+	s.avoidUnreachable(in.Sessions)
 	for i := range s.meta.Sections {
 		st := &s.meta.Sections[i]
 		p := placement.Section{Owner: st.Owner, MovedAt: s.movedAt[terms.Section(i)]}

@@ -51,6 +51,8 @@ type Config struct {
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock
+	// Probe is nil to trust every advertised address.
+	Probe Probe
 	// NewerBackup, which may be nil, returns a file that proves the state to be a stale copy.
 	NewerBackup func(*state.State) string
 }
@@ -71,6 +73,9 @@ type Leader struct {
 	// term is nil while this node does not lead.
 	term   atomic.Pointer[term]
 	counts Counts
+	// contacted is the clock's time of the last hello or heartbeat, or of the start of the term.
+	contacted  atomic.Int64
+	redirected atomic.Pointer[redirect]
 
 	streams  *notify.Gate
 	streamsN chan struct{}

@@ -87,7 +87,7 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	default:
 		return nil, nil, refused(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
 	}
-	st := &stream{term: t, node: h.Node, session: rep.Session.ID, incarnation: rep.Session.Incarnation, maxVersion: h.MaxVersion, poked: make(chan struct{}, 1), held: make(chan []*seqpb.KeyRef)}
+	st := &stream{term: t, node: h.Node, addr: h.Addr, session: rep.Session.ID, incarnation: rep.Session.Incarnation, maxVersion: h.MaxVersion, poked: make(chan struct{}, 1), held: make(chan []*seqpb.KeyRef)}
 	w := t.welcome(&rep.Session, resumed, string(whyNot))
 	st.ttl = time.Duration(w.TtlMs) * time.Millisecond
 	t.enter(st, at)
@@ -107,6 +107,7 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]
+	st.reach = t.firstReach(st.node)
 	t.streams[st.session] = st
 	if _, known := t.adopted[st.session]; !known {
 		t.adopted[st.session] = st.incarnation

@@ -29,7 +29,7 @@ const (
 // state when it can take it.
 type stream struct {
 	term        *term
-	node        string
+	node, addr  string
 	session     terms.SessionID
 	incarnation terms.Incarnation
 	// maxVersion is the highest cluster version that the AllocSvr announced.
@@ -40,6 +40,7 @@ type stream struct {
 	// come since. term.mu guards it.
 	ttl    time.Duration
 	beaten bool
+	reachability
 
 	mu sync.Mutex
 	// ack is the newest verified heartbeat, acked the newest acknowledged one.
@@ -108,6 +109,9 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	}
 	t := l.acting()
 	if t == nil {
+		if raft := l.group.Status(); raft.Leader != "" {
+			l.redirected.Store(&redirect{raft.Term, h.at})
+		}
 		return l.refuse(s, raftnode.ErrNotLeader)
 	}
 	if err := l.checkHello(h.msg.Hello); err != nil {
@@ -121,6 +125,12 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 		return l.refuse(s, err)
 	}
 	defer st.detach()
+	if l.cfg.Probe != nil {
+		var probing sync.WaitGroup
+		probing.Go(func() { st.probe(ctx) })
+		defer probing.Wait()
+		defer cancel()
+	}
 	st.toldVersion = l.group.ClusterVersion()
 	if err := s.Send(&seqpb.SessionDown{Welcome: w, ClusterVersion: st.toldVersion}); err != nil {
 		return err
@@ -148,7 +158,11 @@ type received struct {
 
 func (l *Store) receive(s seqpb.Store_SessionServer) received {
 	m, err := s.Recv()
-	return received{msg: m, at: l.cfg.Clock.Now(), err: err}
+	now := l.cfg.Clock.Now()
+	if err == nil {
+		l.contacted.Store(int64(now))
+	}
+	return received{msg: m, at: now, err: err}
 }
 
 func (l *Store) awaitHello(ctx context.Context, hello <-chan received) received {

@@ -53,8 +53,11 @@ func (t *term) addTo(a *seqpb.AllocStatus) {
 	if ld := t.loads[id]; ld != nil {
 		a.Keys, a.Rate, a.Steps, a.StoreMs, a.Report = ld.keys, ld.rate, ld.steps, ld.storeMS, ld.report
 	}
-	if t.streams[id] == nil {
+	switch st := t.streams[id]; {
+	case st == nil:
 		a.State = "silent"
+	case st.reach == unreachable:
+		a.Unreachable = st.reason
 	}
 }
 

@@ -56,6 +56,8 @@ type term struct {
 	// doomed incarnations are being expired: they get no acknowledgement any more.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
+	// failedProbes says by node name whether its address was doubtful or unreachable when last probed.
+	failedProbes map[string]bool
 	// greeting are nodes whose Hello is being answered.
 	greeting map[string]bool
 	// adopted is the newest incarnation of a session that may have acted.
@@ -100,7 +102,7 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 		moves:    map[terms.Section]move{},
 		movedAt:  map[terms.Section]time.Duration{},
 
-		movedLoad: map[terms.Section]sectionLoad{}, silentStores: map[string]bool{},
+		movedLoad: map[terms.Section]sectionLoad{}, silentStores: map[string]bool{}, failedProbes: map[string]bool{},
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait
@@ -139,6 +141,7 @@ func (t *term) run() {
 	})
 	t.book.Lead(t.l.cfg.Clock.Now())
 	t.mu.Unlock()
+	t.l.contacted.Store(int64(t.l.cfg.Clock.Now()))
 	t.ready.Store(true)
 	t.log.Info("leading")
 	t.l.cfg.Events.Note(state.Event{Kind: "leader elected", About: t.l.cfg.Self.ID, Detail: fmt.Sprintf("term %d", t.number)})
@@ -318,8 +321,13 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 
 // situation is what placement looks at, with t.mu held.
 func (t *term) situation(m *state.Meta, now time.Duration) *situation {
+	reaches := make(map[terms.SessionID]reach, len(t.streams))
+	for id, st := range t.streams {
+		reaches[id] = st.reach
+	}
 	return &situation{
-		now: now, meta: m, attached: t.attached(), loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
+		reach: reaches,
+		now:   now, meta: m, attached: t.attached(), loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
 		silent:  func(id terms.SessionID) bool { return t.pulses.silent(id, now) },
 		holdOff: func(node string) bool { return t.flaps.HoldOff(node, now) },
 		limits:  t.l.cfg.Placement,

@@ -13,10 +13,12 @@ type conn struct {
 	net  *Network
 	From *Process
 	addr string
+	// cluster returns the cluster ID that an SDK expects; nil for any.
+	cluster *func() string
 }
 
 // Dial connects a process to an address, for the type of connection that it is converted to.
-func (n *Network) Dial(from *Process, addr string) conn { return conn{n, from, addr} }
+func (n *Network) Dial(from *Process, addr string) conn { return conn{net: n, From: from, addr: addr} }
 
 // unary calls a method of a service S at whatever process has the connection's address.
 func unary[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c conn, name string, method func(S, context.Context, QP) (RP, error), q QP) (RP, error) {
@@ -25,7 +27,12 @@ func unary[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c
 		if !ok {
 			return nil
 		}
-		return func(ctx context.Context, q QP) (RP, error) { return method(s, ctx, q) }
+		return func(ctx context.Context, q QP) (RP, error) {
+			if err := c.checkCluster(s); err != nil {
+				return nil, err
+			}
+			return method(s, ctx, q)
+		}
 	})
 }
 
@@ -38,6 +45,9 @@ func listen[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, 
 		}
 		return func(stream *serverSide[Q, R, QP, RP]) error {
 			q, err := stream.Recv()
+			if err == nil {
+				err = c.checkCluster(s)
+			}
 			if err != nil {
 				return err
 			}
@@ -71,6 +81,7 @@ func (c SeqConn) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsRep
 }
 
 func (c SeqConn) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
+	c.cluster = nil
 	return unary(ctx, conn(c), "GetRoutes", seqpb.Seq.GetRoutes, q)
 }
 
@@ -82,6 +93,7 @@ type (
 )
 
 func (c SeqConn) watch(ctx context.Context, q *seqpb.RoutesRequest) (*watchClient, error) {
+	c.cluster = nil
 	return listen(ctx, conn(c), "WatchRoutes", func(s seqpb.Seq, q *seqpb.RoutesRequest, stream *watchServer) error { return s.WatchRoutes(q, stream) }, q)
 }
 

@@ -52,6 +52,8 @@ func Rough() Weather {
 // Message is what a hook sees of a request, a reply or a stream's message.
 type Message struct {
 	From, To string
+	// Addr is the host and port that a request goes to; empty on the way back.
+	Addr string
 	// Method is the RPC's name, or "Raft" and the type of the request.
 	Method string
 	// Reply is set for the answer of a unary call.
@@ -237,7 +239,8 @@ func (n *Network) Resume(name string) {
 	}
 }
 
-// Cut stops one direction between two hosts.
+// Cut stops one direction between two hosts. If to is HOST:PORT, it stops only what is sent
+// to that port, as a firewall does: the connections that the host opens itself still work.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -250,6 +253,16 @@ func (n *Network) Heal(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.healLocked(n.linkLocked(from, to))
+}
+
+// cutBetween returns a channel that is closed when one cut on a message's way heals; nil if there is none.
+func (n *Network) cutBetween(from, to, addr string) <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if port := n.links[[2]string{from, addr}]; port != nil && port.cut != nil {
+		return port.cut
+	}
+	return n.linkLocked(from, to).cut
 }
 
 func (n *Network) healLocked(l *link) {
@@ -369,9 +382,7 @@ func (n *Network) carry(m *Message, p plan) bool {
 		return false
 	}
 	for {
-		n.mu.Lock()
-		cut := n.linkLocked(m.From, m.To).cut
-		n.mu.Unlock()
+		cut := n.cutBetween(m.From, m.To, m.Addr)
 		if cut == nil {
 			break
 		}

@@ -15,10 +15,24 @@ type Transport struct {
 	Net           *Network
 	From          *Process
 	LostIsNotSent bool
+	// AnyCluster is a bug: calls do not name the cluster that they are meant for.
+	AnyCluster bool
+	// cluster is set by ForCluster. It is a pointer to keep Transport comparable.
+	cluster *func() string
+}
+
+// ForCluster is how the SDK names the cluster that its calls are meant for.
+func (t Transport) ForCluster(id func() string) client.Transport {
+	if !t.AnyCluster {
+		t.cluster = &id
+	}
+	return t
 }
 
 func (t Transport) Dial(addr string) (client.Conn, error) {
-	return clientConn{SeqConn(t.Net.Dial(t.From, addr)), t.LostIsNotSent}, nil
+	c := t.Net.Dial(t.From, addr)
+	c.cluster = t.cluster
+	return clientConn{SeqConn(c), t.LostIsNotSent}, nil
 }
 
 // clientConn tells the SDK which calls were surely not executed.

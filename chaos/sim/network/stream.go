@@ -63,6 +63,7 @@ type item[P any] struct {
 type lane[T any, P pointer[T]] struct {
 	net        *Network
 	from, to   string
+	addr       string // as in Message
 	method     string
 	sender     *end
 	receiver   *end
@@ -181,9 +182,7 @@ func (l *lane[T, P]) cross() bool {
 	timer := time.NewTimer(l.patience)
 	defer timer.Stop()
 	for {
-		n.mu.Lock()
-		cut := n.linkLocked(l.from, l.to).cut
-		n.mu.Unlock()
+		cut := n.cutBetween(l.from, l.to, l.addr)
 		if cut == nil {
 			return true
 		}
@@ -212,7 +211,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 	c conn, ctx context.Context, method string, handler func(*Process) func(*serverSide[U, D, UP, DP]) error,
 ) (*clientSide[U, D, UP, DP], error) {
 	n, from, addr := c.net, c.From, c.addr
-	dialing := &Message{From: from.Host, To: hostOf(addr), Method: method + " open"}
+	dialing := &Message{From: from.Host, To: hostOf(addr), Addr: addr, Method: method + " open"}
 	p := n.plan(dialing)
 	if p.lost || from.ctx.Err() != nil {
 		n.sleep(p.delay)
@@ -250,6 +249,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 		up:   newLane[U, UP](n, from.Host, srv.Host, method, caller, server),
 		down: newLane[D, DP](n, srv.Host, from.Host, method, server, caller),
 	}
+	s.up.addr = addr
 	s.up.patience, s.down.patience = r.Between(200*time.Millisecond, 4*time.Second), r.Between(200*time.Millisecond, 4*time.Second)
 	s.up.breakAfter, s.down.breakAfter = r.Between(0, 3*time.Second), r.Between(0, 3*time.Second)
 

@@ -54,7 +54,7 @@ func call[Q, R any, QP pointer[Q], RP pointer[R]](
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	m := &Message{From: from.Host, To: hostOf(addr), Method: method, Body: clone[Q, QP](req)}
+	m := &Message{From: from.Host, To: hostOf(addr), Addr: addr, Method: method, Body: clone[Q, QP](req)}
 	p := n.plan(m)
 	done := make(chan answer[RP], 1)
 	deadline, bounded := ctx.Deadline()

@@ -17,6 +17,9 @@ type StatusRequest struct {
 
 	// Between stores: answer only with stopping and joining.
 	Liveness bool `protobuf:"varint,14,opt,name=liveness" json:"liveness,omitempty"`
+
+	// Between stores, with local: ask no other store. Two that both think they lead would ask each other for ever.
+	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -42,6 +45,13 @@ func (x *StatusRequest) GetTraffic() bool {
 func (x *StatusRequest) GetLiveness() bool {
 	if x != nil {
 		return x.Liveness
+	}
+	return false
+}
+
+func (x *StatusRequest) GetNoProbes() bool {
+	if x != nil {
+		return x.NoProbes
 	}
 	return false
 }
@@ -457,6 +467,9 @@ type AllocStatus struct {
 	// How long the store group takes to answer it, as in Heartbeat.
 	StoreMs float64     `protobuf:"fixed64,13,opt,name=store_ms" json:"store_ms,omitempty"`
 	Report  *NodeReport `protobuf:"bytes,14,opt,name=report" json:"report,omitempty"`
+
+	// Why the leader cannot reach it at addr; empty if it can.
+	Unreachable string `protobuf:"bytes,50,opt,name=unreachable" json:"unreachable,omitempty"`
 }
 
 func (x *AllocStatus) Reset() { *x = AllocStatus{} }
@@ -561,6 +574,13 @@ func (x *AllocStatus) GetReport() *NodeReport {
 		return x.Report
 	}
 	return nil
+}
+
+func (x *AllocStatus) GetUnreachable() string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return ""
 }
 
 type DrainRequest struct {

@@ -428,6 +428,12 @@ type NodeReport struct {
 
 	// Store: a file of its data directory that was deleted or replaced while it runs.
 	DataMissing string `protobuf:"bytes,53,opt,name=data_missing" json:"data_missing,omitempty"`
+
+	// Store: how long ago it last sent an AllocSvr to the current leader, at least 1; 0 for never.
+	RedirectedMsAgo uint64 `protobuf:"varint,60,opt,name=redirected_ms_ago" json:"redirected_ms_ago,omitempty"`
+
+	// Why the certificate files on disk were refused; empty if they are in use.
+	CertRefused string `protobuf:"bytes,61,opt,name=cert_refused" json:"cert_refused,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -544,6 +550,20 @@ func (x *NodeReport) GetBackupFailure() string {
 func (x *NodeReport) GetDataMissing() string {
 	if x != nil {
 		return x.DataMissing
+	}
+	return ""
+}
+
+func (x *NodeReport) GetRedirectedMsAgo() uint64 {
+	if x != nil {
+		return x.RedirectedMsAgo
+	}
+	return 0
+}
+
+func (x *NodeReport) GetCertRefused() string {
+	if x != nil {
+		return x.CertRefused
 	}
 	return ""
 }

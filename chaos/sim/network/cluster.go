@@ -1,0 +1,31 @@
+package network
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// identified is an AllocSvr. A StoreSvr's routes have no cluster check, as they name the cluster themselves.
+type identified interface{ ClusterID() string }
+
+// checkCluster stands for the frame server's check of the cluster that a connection expects.
+func (c conn) checkCluster(server any) error {
+	node, ok := server.(identified)
+	if !ok || c.cluster == nil {
+		return nil
+	}
+	if node.ClusterID() == "" {
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not learned its cluster ID from the stores yet")
+	}
+	return status.CheckCluster(node.ClusterID(), (*c.cluster)())
+}
+
+// Probe is a leader's check that an AllocSvr of its cluster answers at an address.
+func (n *Network) Probe(ctx context.Context, from *Process, addr, clusterID string) error {
+	_, err := unary(ctx, n.Dial(from, addr), "Probe", func(node identified, _ context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingRequest, error) {
+		return q, status.CheckCluster(node.ClusterID(), clusterID)
+	}, &seqpb.FoundingRequest{})
+	return err
+}

@@ -1,0 +1,27 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+// A blocked port lasts up to 10 s, so these limits hold only if the cluster works around it.
+func TestKeysAreServedAroundABlockedPort(t *testing.T) {
+	testenv.Slow(t)
+	for fault, limit := range map[string]time.Duration{"block-alloc-port": 7 * time.Second, "block-leader-port": 5 * time.Second} {
+		t.Run(fault, func(t *testing.T) {
+			o := Options{
+				Faults: Faults{fault: 1}, Weather: network.Calm(), Limits: map[string]time.Duration{fault: limit},
+				GapMin: 15 * time.Second, GapMax: 16 * time.Second, Duration: 90 * time.Second, UIDs: 4, Names: 2,
+			}
+			several(t, o, 2, func(t *testing.T, rep Report) {
+				if rep.Faults[fault] < 3 {
+					t.Errorf("only %d faults were injected", rep.Faults[fault])
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/tcp"
+)
+
+// prober checks advertised addresses for a leader.
+type prober struct{ rpc.Dialer }
+
+// probe opens a new connection, because a firewall or a DNS change may spare existing ones.
+func (p prober) probe(ctx context.Context, node, addr string) error {
+	raw, err := tcp.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.Close() })()
+	conn := raw
+	if p.TLS != nil {
+		if conn, err = certs.Secure(ctx, raw, p.TLS, addr); err != nil {
+			return err
+		}
+		// Nodes accept each other by name, but clients verify the host.
+		host, _, _ := net.SplitHostPort(addr)
+		if conn.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname(host) != nil {
+			return fmt.Errorf("its certificate does not name %s", host)
+		}
+	}
+	clusterID, name, err := frames.Identify(conn)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("no answer: %w", ctx.Err())
+	case err != nil:
+		return err
+	case name != "" && name != node:
+		return fmt.Errorf("node %.64q answers there", name)
+	}
+	return status.CheckCluster(clusterID, p.Cluster.ClusterID())
+}

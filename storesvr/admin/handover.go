@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// HandOverIfUnreached is a leader's duty. It transfers leadership when no AllocSvr reaches
+// this store's RPC port, but one reaches a follower. Raft does not notice that fault,
+// because it has its own port. The transfer normally precedes the expiry of the leases.
+func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
+	previous := ""
+	for {
+		ttl := o.cfg.LeaseTTL
+		_ = o.group.Read(func(st *state.State) { ttl = st.Meta.Lease })
+		if !notify.Pause(ctx, ttl/10) {
+			return
+		}
+		successor := ""
+		if o.leader.SinceContact() >= ttl/2 {
+			successor = o.reachedFollower(ctx, ttl/4)
+		}
+		// The second look gives an AllocSvr that was only just redirected time to arrive.
+		if successor != "" && previous != "" {
+			log.Warn("no AllocSvr reaches this leader: transferring leadership", zap.String("addr", o.cfg.Self.RPCAddr), zap.String("to", successor))
+			if err := o.group.TransferTo(ctx, successor); err != nil && ctx.Err() == nil {
+				log.Warn("the leadership transfer failed", zap.Error(err))
+			}
+			notify.Pause(ctx, ttl)
+			successor = ""
+		}
+		previous = successor
+	}
+}
+
+// reachedFollower returns a voter that has redirected an AllocSvr which then failed to arrive; "" for none.
+func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) string {
+	for _, member := range o.group.Members() {
+		if member.ID == o.cfg.Self.ID || !member.Voter || member.Silent > 0 {
+			continue
+		}
+		var addr string
+		_ = o.group.Read(func(st *state.State) { addr = st.Meta.Stores[member.ID].RPCAddr })
+		bounded, cancel := context.WithTimeout(ctx, timeout)
+		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
+		cancel()
+		// The factor allows for the time between a redirect and the hello that followed it.
+		ago := time.Duration(s.GetReport().GetRedirectedMsAgo()) * time.Millisecond
+		if err == nil && ago > 0 && ago < min(o.leader.SinceContact()*3/4, redirectIsRecent) {
+			return member.ID
+		}
+	}
+	return ""
+}
+
+// redirectIsRecent exceeds an AllocSvr's connection timeout. After that it has asked again, or has stopped.
+const redirectIsRecent = 3 * time.Second

@@ -1,0 +1,176 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/placement"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// A heartbeat proves only that an AllocSvr reaches the leader. Clients need the opposite
+// direction, so the leader probes each attached node at its advertised address.
+
+// Probe connects to addr as a client would. It fails unless the named node of this cluster answers.
+type Probe func(ctx context.Context, node, addr string) error
+
+const (
+	probeEvery   = 500 * time.Millisecond
+	probeTimeout = 1500 * time.Millisecond
+	// unreachableAfter is how long probes must fail before a node loses its sections.
+	unreachableAfter = 2 * time.Second
+	// probesToRecover keeps sections from following a link that flaps.
+	probesToRecover = 3
+)
+
+// reach is the leader's opinion of an advertised address.
+type reach uint8
+
+const (
+	// reachable is also the opinion of a leader that does not probe.
+	reachable reach = iota
+	// unchecked lasts until the first probe ends. Placement waits for it.
+	unchecked
+	// doubtful means that no probe has passed yet. The node keeps its sections but gets no more.
+	doubtful
+	// unreachable means that probes keep failing although the node is running.
+	unreachable
+)
+
+// reachability turns the probes of one stream into an opinion. term.mu guards it.
+type reachability struct {
+	reach reach
+	// reason is the error of the last failed probe.
+	reason string
+	// passes counts the consecutive probes that passed.
+	passes int
+	// failing is set while probes fail. The first of them ran from failingSince to firstFailure.
+	failing                    bool
+	failingSince, firstFailure time.Duration
+}
+
+// record takes a probe's result. heard is the last heartbeat before the probe began: a
+// node that is paused or dead is a matter for its lease.
+func (r *reachability) record(err error, began, ended, heard time.Duration) {
+	if err == nil {
+		r.failing = false
+		if r.passes++; r.reach != unreachable || r.passes >= probesToRecover {
+			r.reach = reachable
+		}
+		return
+	}
+	r.passes, r.reason = 0, fmt.Sprintf("%.300s", strings.ToValidUTF8(err.Error(), "?"))
+	if !r.failing {
+		r.failing, r.failingSince, r.firstFailure = true, began, ended
+	}
+	switch {
+	case heard > r.firstFailure && ended-r.failingSince >= unreachableAfter:
+		r.reach = unreachable
+	case r.reach == unchecked:
+		r.reach = doubtful
+	}
+}
+
+// probe checks the stream's node until ctx ends.
+func (st *stream) probe(ctx context.Context) {
+	t := st.term
+	for running := true; running; running = notify.Pause(ctx, probeEvery) {
+		t.mu.Lock()
+		began, heard := t.l.cfg.Clock.Now(), t.pulses.last[st.session]
+		t.mu.Unlock()
+		bounded, cancel := context.WithTimeout(ctx, probeTimeout)
+		err := t.l.cfg.Probe(bounded, st.node, st.addr)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		t.mu.Lock()
+		before := st.reach
+		st.record(err, began, t.l.cfg.Clock.Now(), heard)
+		after := st.reach
+		t.failedProbes[st.node] = after != reachable
+		t.mu.Unlock()
+		if after == before {
+			continue
+		}
+		t.poke()
+		switch {
+		case after == unreachable:
+			t.log.Warn("an AllocSvr is unreachable at its advertised address", zap.String("node", st.node), zap.String("addr", st.addr), zap.Error(err))
+			t.l.cfg.Events.Note(state.Event{Kind: "node unreachable", About: st.node, Detail: "at " + st.addr})
+		case before == unreachable:
+			t.l.cfg.Events.Note(state.Event{Kind: "node reachable", About: st.node, Detail: "at " + st.addr})
+		}
+	}
+}
+
+// firstReach is the opinion of a new stream. A node that failed before is not waited for,
+// so that it cannot hold up placement by reconnecting. It needs t.mu.
+func (t *term) firstReach(node string) reach {
+	switch {
+	case t.l.cfg.Probe == nil:
+		return reachable
+	case t.failedProbes[node]:
+		return doubtful
+	}
+	return unchecked
+}
+
+// awaitsProbes reports whether a node's first probe is under way.
+func (s *situation) awaitsProbes() bool {
+	for _, r := range s.reach {
+		if r == unchecked && !s.releasing {
+			return true
+		}
+	}
+	return false
+}
+
+// avoidUnreachable keeps sections from nodes that fail their probes, provided that another
+// node can take them. If none can, the fault may be the leader's, and all keep serving.
+func (s *situation) avoidUnreachable(sessions []placement.Session) {
+	alternative := false
+	for _, ses := range sessions {
+		alternative = alternative || s.reach[ses.ID] == reachable && ses.Contact == placement.Heard && !ses.Draining && !ses.Leaving
+	}
+	if !alternative {
+		return
+	}
+	for i := range sessions {
+		switch ses := &sessions[i]; s.reach[ses.ID] {
+		case unreachable:
+			ses.Draining = true
+		case doubtful:
+			ses.Contact = max(ses.Contact, placement.Silent)
+		case reachable, unchecked:
+		}
+	}
+}
+
+// redirect records that a follower sent an AllocSvr to the leader of a Raft term.
+type redirect struct {
+	term uint64
+	at   time.Duration
+}
+
+// SinceRedirect is how long ago this store last sent an AllocSvr to the current leader.
+func (l *Leader) SinceRedirect() (ago time.Duration, ok bool) {
+	r := l.redirected.Load()
+	if r == nil || r.term != l.group.Status().Term {
+		return 0, false
+	}
+	return l.cfg.Clock.Now() - r.at, true
+}
+
+// SinceContact is how long this leader has had no hello or heartbeat from any AllocSvr; 0 on a follower.
+func (l *Leader) SinceContact() time.Duration {
+	if l.acting() == nil {
+		return 0
+	}
+	return l.cfg.Clock.Now() - time.Duration(l.contacted.Load())
+}
