@@ -125,7 +125,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	undo.add(func() { stopNow(a.inner.Stop) })
 	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
 	opts.Relay = relayGate{&cfg, a.Guard(), a.Routes(), as}.open
-	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids)}
+	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids), Sync: pipeline.Sync()}
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin = a.admin, a.admin
 	}

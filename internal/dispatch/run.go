@@ -4,16 +4,12 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const (
 	// forwardGrace is the least time for forwarding, unless the caller set a deadline. Without it
 	// a local key that timed out would also fail the keys of healthy Sets in the same request.
 	forwardGrace = time.Second
-	// diffGapsTimeout limits Diff's wait for the stores; its main result does not need them.
-	diffGapsTimeout = time.Second
 )
 
 // Run admits the request and answers every item. An error means that the whole request was
@@ -53,26 +49,6 @@ func (r *Request) Step(op *Operation) error {
 		return err
 	}
 	return r.Err()
-}
-
-// Diff reads the request's only key. It also returns how many of the numbers after last lie in
-// gaps, or -1 if the stores did not answer in time.
-func (r *Request) Diff(last terms.Seq) (current terms.Seq, inGaps int64, err error) {
-	if err := r.Step(Current); err != nil {
-		return 0, 0, err
-	}
-	r.Record(nil)
-	if current = r.Items[0].Value; current <= last {
-		return current, 0, nil
-	}
-	r.Timeout, r.deadline, r.strict = diffGapsTimeout, time.Time{}, true
-	if known := r.Step(Gaps) == nil; !known {
-		return current, -1, nil
-	}
-	for _, g := range r.Items[0].Gaps {
-		inGaps += max(0, int64(min(g.To, current))-int64(max(g.From, last+1))+1)
-	}
-	return current, inGaps, nil
 }
 
 func (r *Request) run(op *Operation) error {

@@ -35,6 +35,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/sets"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/store"
+	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
 
 // Services are what a server offers; nil ones are unknown to callers.
@@ -48,6 +49,7 @@ type Services struct {
 	Sets     seqpb.Sets
 	SetAdmin seqpb.SetAdmin
 	Ids      seqpb.Ids
+	Sync     seqpb.Sync
 }
 
 // Options of a server; the zero value has the defaults.
@@ -197,6 +199,9 @@ func (svc *Services) register(k kitex.Server) error {
 	}
 	if svc.Ids != nil {
 		errs = append(errs, ids.RegisterService(k, svc.Ids))
+	}
+	if svc.Sync != nil {
+		errs = append(errs, syncpb.RegisterService(k, svc.Sync))
 	}
 	return errors.Join(errs...)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/sets"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/store"
+	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
 
 // The generated calls of each service. Those with one reply are what the connections
@@ -21,6 +22,7 @@ type (
 	seqCalls      = seq.Calls
 	storeCalls    = store.Calls
 	setsCalls     = sets.Calls
+	syncCalls     = syncpb.Calls
 	peerCalls     = peer.Calls
 	adminCalls    = admin.Calls
 	setAdminCalls = setadmin.Calls
@@ -47,6 +49,18 @@ func (c *SeqConn) WatchRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*Wat
 // WatchKeys streams until ctx ends, Close of the stream or of the connection.
 func (c *SeqConn) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) (*Watch[seqpb.KeyValues], error) {
 	return watch(ctx, c.link, "WatchKeys", c.seqCalls.WatchKeys, q)
+}
+
+// SyncConn calls the Sync service of one AllocSvr.
+type SyncConn struct {
+	*link
+	*syncCalls
+}
+
+// Sync is as Seq.
+func (d Dialer) Sync(addr string) (*SyncConn, error) {
+	l, c, err := connect(d, addr, false, syncpb.NewServiceInfo())
+	return &SyncConn{l, syncpb.NewCalls(c)}, err
 }
 
 // StoreConn calls the Store service of one StoreSvr.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -91,8 +93,12 @@ func (x *exchange) run(keys []string, single bool, result func(key string, it *d
 	if err := x.Run(); err != nil {
 		return nil, err
 	}
+	return x.results(keys, single, func(i int) any { return result(keys[i], &x.Items[i]) })
+}
+
+func (x *exchange) results(keys []string, single bool, result func(i int) any) (any, error) {
 	if single {
-		return result(keys[0], &x.Items[0]), x.Err()
+		return result(0), x.Err()
 	}
 	all := results{Results: make([]any, len(keys))}
 	for i, key := range keys {
@@ -100,7 +106,7 @@ func (x *exchange) run(keys []string, single bool, result func(key string, it *d
 			all.Results[i] = failedKey{key, problemOf(it.Err)}
 			all.Failed++
 		} else {
-			all.Results[i] = result(key, it)
+			all.Results[i] = result(i)
 		}
 	}
 	return all, nil
@@ -160,37 +166,83 @@ func (a *API) advance(x *exchange) (any, error) {
 	})
 }
 
-func current(x *exchange) (any, error) {
-	keys, err := x.queryKeys()
+// readKeys sets the keys of a read from the query of a GET, or from the body of a POST, which has list in it.
+func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
+	if x.r.Method != http.MethodPost {
+		keys, err = x.queryKeys()
+		return keys, len(keys) == 1, err
+	}
+	if err := cmp.Or(a.readList(x.r, body), x.checkQuery(body)); err != nil {
+		return nil, false, err
+	}
+	keys, err = x.bodyKeys(*list)
+	return keys, list.Key != "", err
+}
+
+func (a *API) current(x *exchange) (any, error) {
+	var q keyList
+	keys, single, err := a.readKeys(x, &q, &q)
 	if err != nil {
 		return nil, err
 	}
-	return x.run(keys, len(keys) == 1, func(key string, it *dispatch.Item) any {
+	return x.run(keys, single, func(key string, it *dispatch.Item) any {
 		return answers.Current{Key: key, Current: int64(it.Value)}
 	})
 }
 
-func diff(x *exchange) (any, error) {
-	key, err := x.queryKey()
-	if err != nil {
-		return nil, err
-	}
-	last, err := strconv.ParseInt(x.query.Get("last"), 10, 64)
-	if err != nil || last < 0 {
-		return nil, badRequest("last %q: want the last number that the reader has, 0 for none", x.query.Get("last"))
-	}
-	value, inGaps, err := x.Diff(terms.Seq(last))
-	now := int64(value)
-	unused := value > 0 && !x.Items[0].Presence.Exists(value)
-	return answers.Difference{Key: key, Last: last, Current: now, Missing: max(0, now-last), InHoles: inGaps, Ahead: max(0, last-now), Unused: unused}, err
+type diffRequest struct {
+	keyList
+	Last numberList `json:"last"`
 }
 
-func gaps(x *exchange) (any, error) {
-	key, err := x.queryKey()
+// numberList is a JSON array of numbers, or one number.
+type numberList []json.Number
+
+func (l *numberList) UnmarshalJSON(b []byte) error {
+	if b[0] != '[' {
+		b = slices.Concat([]byte("["), b, []byte("]"))
+	}
+	return json.Unmarshal(b, (*[]json.Number)(l))
+}
+
+func (a *API) diff(x *exchange) (any, error) {
+	var q diffRequest
+	keys, single, err := a.readKeys(x, &q, &q.keyList)
 	if err != nil {
 		return nil, err
 	}
-	return x.run([]string{key}, true, func(key string, it *dispatch.Item) any {
+	if x.r.Method != http.MethodPost {
+		for _, text := range x.query["last"] {
+			q.Last = append(q.Last, json.Number(text))
+		}
+	}
+	last := make([]uint64, len(q.Last))
+	for i, text := range q.Last {
+		n, err := strconv.ParseInt(text.String(), 10, 64)
+		if err != nil || n < 0 {
+			return nil, badRequest("last %.40q: want the last number that the reader has, 0 for none", text)
+		}
+		last[i] = uint64(n)
+	}
+	found, err := x.Diff(last)
+	if err != nil {
+		return nil, err
+	}
+	return x.results(keys, single, func(i int) any {
+		d := found[i]
+		return answers.Difference{
+			Key: keys[i], Last: int64(last[i]), Current: int64(d.Current), Missing: int64(d.Missing), InHoles: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
+		}
+	})
+}
+
+func (a *API) gaps(x *exchange) (any, error) {
+	var q keyList
+	keys, single, err := a.readKeys(x, &q, &q)
+	if err != nil {
+		return nil, err
+	}
+	return x.run(keys, single, func(key string, it *dispatch.Item) any {
 		found := make([]answers.Gap, len(it.Gaps))
 		for i, g := range it.Gaps {
 			found[i] = answers.Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause}

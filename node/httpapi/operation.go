@@ -44,7 +44,7 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			return err
 		})
 		switch {
-		case err != nil && method == http.MethodGet:
+		case err != nil && (method == http.MethodGet || op == dispatch.Current || op == dispatch.Diff || op == dispatch.Gaps):
 			return notAllocated(err)
 		case err == nil && body != nil:
 			w.Header().Set("Content-Type", "application/json")

@@ -53,6 +53,7 @@ var operations = []operation{
 	{"advance", access.Operate, 900, func(uint64) uint64 { return 900 }, 1},
 	{"current", access.Read, 0, unchanged, 0},
 	{"gaps", access.Read, 0, unchanged, 0},
+	{"diff", access.Read, 0, unchanged, 0},
 	{"watch", access.Read, 0, unchanged, 0},
 }
 
@@ -118,11 +119,11 @@ func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values [
 	}
 }
 
-// each runs a subtest for every operation over every protocol that offers it for so many keys.
-func each(t *testing.T, keys int, test func(*testing.T, protocol, operation)) {
+// each runs a subtest for every operation over every protocol that offers it.
+func each(t *testing.T, test func(*testing.T, protocol, operation)) {
 	for _, op := range operations {
 		for _, p := range protocols {
-			if p.offers(op.name, keys) {
+			if p.offers(op.name) {
 				t.Run(op.name+"/"+p.name, func(t *testing.T) { test(t, p, op) })
 			}
 		}
@@ -146,7 +147,7 @@ func TestConformance(t *testing.T) {
 }
 
 func (f *fixture) testRoles(t *testing.T, at place, space string, n int) {
-	each(t, n, func(t *testing.T, p protocol, op operation) {
+	each(t, func(t *testing.T, p protocol, op operation) {
 		keys, owner := f.keys(t, space, at, n*len(users))
 		values := f.seed(t, space, keys, 100)
 		for i, u := range users {
@@ -158,7 +159,7 @@ func (f *fixture) testRoles(t *testing.T, at place, space string, n int) {
 func (f *fixture) testErrors(t *testing.T, at place) {
 	keys, owner := f.keys(t, "uid", at, 1)
 	f.seed(t, "uid", keys, math.MaxInt64)
-	each(t, 1, func(t *testing.T, p protocol, op operation) {
+	each(t, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
 		if p.name == "redis" {
 			return // Redis keys may be longer; package rediscompat tests them
@@ -173,7 +174,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 }
 
 func (f *fixture) testMixedBatch(t *testing.T) {
-	each(t, 2*len(places), func(t *testing.T, p protocol, op operation) {
+	each(t, func(t *testing.T, p protocol, op operation) {
 		if p.name == "frames" {
 			return // its clients split batches by owner
 		}
@@ -228,13 +229,13 @@ func (f *fixture) testOverTheRate(t *testing.T) {
 	keys, owner := f.keys(t, "uid", local, 1)
 	// One call may exceed the rate; the following ones are refused for a minute.
 	f.expect(t, protocols[0], call{slow, "alloc", "uid", keys, 1000, owner}, outcome{ok, []uint64{1000}, 1000})
-	each(t, 1, func(t *testing.T, p protocol, op operation) {
+	each(t, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{slow, op.name, "uid", keys, op.arg, owner}, outcome{code: busy})
 	})
 }
 
 func (f *fixture) testMetrics(t *testing.T) {
-	each(t, 1, func(t *testing.T, p protocol, op operation) {
+	each(t, func(t *testing.T, p protocol, op operation) {
 		keys, owner := f.keys(t, "uid", local, 1)
 		value := op.after(f.seed(t, "uid", keys, 100)[0])
 		before := f.metrics(t)
@@ -285,7 +286,7 @@ func (f *fixture) testCutover(t *testing.T) {
 	for _, at := range places {
 		keys, owner := f.keys(t, "uid", at, 1)
 		keys[0] = "0" + keys[0] // another spelling of the same uid
-		each(t, 1, func(t *testing.T, p protocol, op operation) {
+		each(t, func(t *testing.T, p protocol, op operation) {
 			want := outcome{code: invalid, cost: max(1, op.costPerKey)}
 			if op.name == "advance" {
 				want = outcome{ok, []uint64{op.arg}, 1}

@@ -35,7 +35,7 @@ type call struct {
 }
 
 // protocol makes a call. It returns one number per key: the counter afterwards, or for gaps the
-// end of the last gap. Errors from the server carry their code; any other reads as unknown_result.
+// end of the last gap, or for diff how many numbers follow 0. Errors from the server carry their code; any other reads as unknown_result.
 type protocol struct {
 	name string
 	do   func(context.Context, *fixture, call) ([]uint64, error)
@@ -43,12 +43,12 @@ type protocol struct {
 
 var protocols = []protocol{{"frames", overFrames}, {"grpc", overGRPC}, {"http", overHTTP}, {"redis", overRedis}}
 
-func (p protocol) offers(op string, keys int) bool {
+func (p protocol) offers(op string) bool {
 	switch p.name {
 	case "redis":
-		return op != "gaps" && op != "watch"
-	case "http":
-		return op != "gaps" || keys == 1
+		return op != "gaps" && op != "watch" && op != "diff"
+	case "frames": // the SDK combines current and gaps
+		return op != "diff"
 	}
 	return true
 }
@@ -94,12 +94,40 @@ func overFrames(ctx context.Context, _ *fixture, c call) ([]uint64, error) {
 }
 
 func overGRPC(ctx context.Context, f *fixture, c call) ([]uint64, error) {
+	if c.op == "diff" {
+		return diffOverGRPC(ctx, f, c)
+	}
 	conn, err := rpc.Dialer{Token: c.user.token}.Seq(f.Endpoints().RPC)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	return overSeq(ctx, c, conn, func(q *seqpb.WatchKeysRequest) (keyStream, error) { return conn.WatchKeys(ctx, q) })
+}
+
+func diffOverGRPC(ctx context.Context, f *fixture, c call) (values []uint64, err error) {
+	conn, err := rpc.Dialer{Token: c.user.token}.Sync(f.Endpoints().RPC)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	uids, names := c.splitKeys()
+	rep, err := conn.Diff(ctx, &seqpb.DiffRequest{Space: c.space, Uids: uids, Names: names, Last: make([]uint64, len(c.keys))})
+	for _, d := range rep.GetDifferences() {
+		values = append(values, d.Missing)
+	}
+	return values, firstFailure(rep.GetFailures(), err)
+}
+
+func (c call) splitKeys() (uids []uint64, names []string) {
+	for _, key := range c.keys {
+		if uid, err := strconv.ParseUint(key, 10, 64); err == nil {
+			uids = append(uids, uid)
+		} else {
+			names = append(names, key)
+		}
+	}
+	return uids, names
 }
 
 func firstFailure(failures []*seqpb.Failure, err error) error {
@@ -110,15 +138,7 @@ func firstFailure(failures []*seqpb.Failure, err error) error {
 }
 
 func overSeq(ctx context.Context, c call, conn seqClient, watch func(*seqpb.WatchKeysRequest) (keyStream, error)) ([]uint64, error) {
-	var uids []uint64
-	var names []string
-	for _, key := range c.keys {
-		if uid, err := strconv.ParseUint(key, 10, 64); err == nil {
-			uids = append(uids, uid)
-		} else {
-			names = append(names, key)
-		}
-	}
+	uids, names := c.splitKeys()
 	values := make([]uint64, len(c.keys))
 	switch c.op {
 	case "alloc":
@@ -181,8 +201,13 @@ func (b *httpBody) collect(keys []string, values []uint64) error {
 
 func overHTTP(ctx context.Context, f *fixture, c call) ([]uint64, error) {
 	method, query, body := http.MethodGet, url.Values{"space": {c.space}, "key": c.keys}.Encode(), []byte(nil)
-	if arg := map[string]string{"alloc": "n", "advance": "to"}[c.op]; arg != "" {
-		fields := map[string]any{"space": c.space, "keys": c.keys, arg: c.arg}
+	if arg := map[string]string{"alloc": "n", "advance": "to"}[c.op]; arg != "" || c.op == "diff" || c.op != "watch" && len(c.keys) > 1 {
+		fields := map[string]any{"space": c.space, "keys": c.keys}
+		if arg != "" {
+			fields[arg] = c.arg
+		} else if c.op == "diff" {
+			fields["last"] = make([]int, len(c.keys))
+		}
 		if len(c.keys) == 1 {
 			fields["key"], fields["keys"] = c.keys[0], nil
 		}
