@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/client/examples/im"
+	"github.com/seqsvr/seqsvr/client/examples/im" //nolint:staticcheck // deprecated, but it must keep working
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )

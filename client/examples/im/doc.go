@@ -41,4 +41,6 @@
 //
 // It has no accounts, delivers no push and draws nothing. One process at a time
 // works on a draft; usually that is who holds the connection of its author.
+//
+// Deprecated: use [github.com/seqsvr/seqsvr/client/msglog], which needs no drafts and works with several servers.
 package im

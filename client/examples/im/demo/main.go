@@ -24,7 +24,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/client/examples/im"
+	"github.com/seqsvr/seqsvr/client/examples/im" //nolint:staticcheck // this is its demonstration
 )
 
 func main() {

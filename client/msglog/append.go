@@ -1,0 +1,139 @@
+package msglog
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// Receipt says where a message is stored.
+type Receipt struct {
+	// Seq is the message's number. It is not a cursor: lower numbers may still be on their way.
+	Seq int64
+	// Duplicate reports that the message was stored already. The first body is kept.
+	Duplicate bool
+}
+
+// numbersMax limits how many numbers one call tries.
+const numbersMax = 16
+
+var (
+	errTaken = errors.New("the number is taken")
+	errEarly = errors.New("too many lower numbers are still absent")
+)
+
+// callerError is an error of AppendWith's function, which is never retried.
+type callerError struct{ error }
+
+// Append stores a message. Its ID, of 1 to 255 bytes, is unique in the conversation until the message is
+// purged. After an error the message may be stored; repeat the call with the same ID.
+func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) (Receipt, error) {
+	return l.AppendWith(ctx, conversation, id, body, nil)
+}
+
+// AppendWith is Append, and also calls with in the transaction that stores the message, to write an
+// outbox for example. An error from it stores nothing. It is not called for a duplicate, and is called
+// again if the commit fails. Keep it short, because the conversation's readers wait for it.
+//
+// The Log owns the transaction because it must roll back to take another number, and must see
+// current rows, which the snapshot of a caller's transaction may hide.
+func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
+	if l.cfg.Numbers == nil {
+		return Receipt{}, errors.New("msglog: appending needs Config.Numbers")
+	}
+	var number client.Result
+	requestID := id
+	for range numbersMax {
+		var err error
+		if number, err = l.cfg.Numbers.Alloc(ctx, client.In(l.cfg.Space, conversation), client.WithRequestIDText(requestID)); err != nil {
+			return Receipt{}, fmt.Errorf("msglog: %w", err)
+		}
+		receipt, err := l.store(ctx, conversation, id, body, &number, with)
+		if err == nil {
+			return receipt, nil
+		} else if !errors.Is(err, errTaken) {
+			return Receipt{}, fmt.Errorf("msglog: appending to %q: %w", conversation, err)
+		}
+		requestID = rand.Text()
+	}
+	return Receipt{}, fmt.Errorf("msglog: %d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
+		numbersMax, conversation, number.First)
+}
+
+// store tries one number until the message is stored or the number is taken. It finds the cause of a
+// failure by querying, because each driver reports conflicts in its own way.
+func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
+	seq := number.First
+	for start, failures := time.Now(), 0; ; {
+		voidGap := number.Discontinuity != nil || time.Since(start) >= l.cfg.Grace
+		failure := l.insert(ctx, conversation, id, body, seq, voidGap, with)
+		if failure == nil {
+			return Receipt{Seq: seq}, nil
+		}
+		if own, ok := errors.AsType[callerError](failure); ok {
+			return Receipt{}, own.error
+		}
+		if !errors.Is(failure, errEarly) {
+			var stored int64
+			err := l.db.QueryRowContext(ctx, l.sql("SELECT seq FROM $T WHERE conversation = ? AND message_id = ?"), conversation, id).Scan(&stored)
+			if err == nil {
+				return Receipt{Seq: stored, Duplicate: true}, nil
+			}
+			if errors.Is(err, sql.ErrNoRows) {
+				if last, _, err := l.covered(ctx, l.db, conversation, seq); err == nil && last >= seq {
+					return Receipt{}, errTaken
+				}
+			}
+			if failures++; failures == failuresMax {
+				return Receipt{}, failure
+			}
+		}
+		if err := pause(ctx, start); err != nil {
+			return Receipt{}, err
+		}
+	}
+}
+
+// insert is one transaction. It reads after it writes: a key that was free only because of a purge
+// then shows in the floor.
+func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
+	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // does nothing after Commit
+	if _, err := tx.ExecContext(ctx, l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) VALUES (?, ?, ?, ?, ?, ?)"),
+		conversation, seq, seq, time.Now().UnixMilli(), id, body); err != nil {
+		return err
+	}
+	last, _, err := l.covered(ctx, tx, conversation, seq-1)
+	switch {
+	case err != nil:
+		return err
+	case last >= seq:
+		return errTaken
+	case seq-last > window && !voidGap:
+		return errEarly
+	case seq-last > window:
+		query, args := l.insertVoids(conversation, following(last, window), seq-1)
+		if _, err := tx.ExecContext(ctx, query, args...); err != nil {
+			return err
+		}
+		if _, floor, err := l.covered(ctx, tx, conversation, 0); err != nil {
+			return err
+		} else if floor > last {
+			return errEarly
+		}
+	}
+	if with != nil {
+		if err := with(tx, seq); err != nil {
+			return callerError{err}
+		}
+	}
+	return tx.Commit()
+}

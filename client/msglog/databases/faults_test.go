@@ -1,0 +1,359 @@
+package databases
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+var seed = flag.Uint64("seed", 1, "seed of the fault test")
+
+const grace = 50 * time.Millisecond
+
+// tables are written at the same time. Each has a space of its name.
+var tables = []struct {
+	name, kind string
+	spaceFlags []string
+	unfenced   bool
+}{
+	{name: "ranged", kind: "name"},
+	{name: "inboxes", kind: "uid"},
+	{name: "unfenced", kind: "name", unfenced: true},
+}
+
+var rooms = []string{"1", "2"}
+
+// appConfig is given to an application process in the environment.
+type appConfig struct {
+	Database database
+	Servers  []string
+}
+
+const appVariable = "MSGLOG_TEST_APP"
+
+// bin has the programs, once programs has built them.
+var bin string
+
+var programs = sync.OnceValue(func() error {
+	build := exec.Command("go", "-C", "../../..", "build", "-o", bin, "./cmd/storesvr", "./cmd/allocsvr", "./cmd/seqctl")
+	build.Stderr = os.Stderr
+	return build.Run()
+})
+
+func TestMain(m *testing.M) {
+	if config := os.Getenv(appVariable); config != "" {
+		log.Fatal(serveApp(config))
+	}
+	var err error
+	if bin, err = os.MkdirTemp("", "msglog"); err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(bin)
+	m.Run()
+}
+
+// afterAlloc is an Allocator that injects a fault between the first allocation and its insert.
+type afterAlloc struct {
+	*client.Client
+	once  sync.Once
+	fault func(seq int64)
+}
+
+func (a *afterAlloc) Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
+	r, err := a.Client.Alloc(ctx, key, opts...)
+	if err == nil {
+		a.once.Do(func() { a.fault(r.First) })
+	}
+	return r, err
+}
+
+// serveApp appends a message for each request on the inherited listener, with the fault that it names.
+func serveApp(config string) error {
+	var cfg appConfig
+	if err := json.Unmarshal([]byte(config), &cfg); err != nil {
+		return err
+	}
+	db, dbErr := sql.Open(cfg.Database.Driver, cfg.Database.Source)
+	numbers, dialErr := client.Dial(context.Background(), cfg.Servers)
+	ln, err := net.FileListener(os.NewFile(3, "listener"))
+	if err := cmp.Or(dbErr, dialErr, err); err != nil {
+		return err
+	}
+	return http.Serve(ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		table, room, id, fault := r.FormValue("table"), r.FormValue("room"), r.FormValue("id"), r.FormValue("fault")
+		dieAt := func(point string) {
+			if fault == point {
+				_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
+				select {}
+			}
+		}
+		allocator := &afterAlloc{Client: numbers, fault: func(seq int64) {
+			dieAt("killed before the insert")
+			// Until a reader has voided the number, which it cannot without a later message.
+			for start := time.Now(); fault == "late" && time.Since(start) < 10*grace; {
+				voided := db.QueryRow(fmt.Sprintf("SELECT seq FROM %s WHERE conversation = '%s' AND seq = %d", table, room, seq)).Scan(&seq) == nil
+				if time.Sleep(grace); voided {
+					break
+				}
+			}
+		}}
+		messages, err := msglog.New(db, msglog.Config{Dialect: cfg.Database.Dialect, Numbers: allocator, Space: table, Table: table, Grace: grace})
+		if err != nil {
+			log.Fatal(err)
+		}
+		receipt, err := messages.AppendWith(r.Context(), room, id, []byte(id), func(*sql.Tx, int64) error {
+			if dieAt("killed before the commit"); fault == "slow commit" {
+				time.Sleep(2 * grace)
+			}
+			return nil
+		})
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		dieAt("killed before the reply")
+		fmt.Fprint(w, receipt.Seq)
+	}))
+}
+
+// startApp keeps an application process running, and returns its URL.
+func startApp(t *testing.T, cfg appConfig, kills *atomic.Int64) string {
+	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	must(t, err)
+	defer ln.Close()
+	socket, err := ln.File()
+	must(t, err)
+	config, err := json.Marshal(cfg)
+	must(t, err)
+	var supervisor sync.WaitGroup
+	t.Cleanup(supervisor.Wait)
+	supervisor.Go(func() {
+		defer socket.Close()
+		for t.Context().Err() == nil {
+			app := exec.CommandContext(t.Context(), os.Args[0])
+			app.Env, app.ExtraFiles, app.Stderr = append(os.Environ(), appVariable+"="+string(config)), []*os.File{socket}, os.Stderr
+			app.SysProcAttr = cluster.ChildAttr()
+			if _ = app.Run(); app.ProcessState != nil && !app.ProcessState.Exited() {
+				kills.Add(1)
+			}
+		}
+	})
+	return "http://" + ln.Addr().String()
+}
+
+func startSeqsvr(t testing.TB, stores, allocs int) *cluster.Processes {
+	must(t, programs())
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Stores: stores, Allocs: allocs, Sections: 16})
+	must(t, err)
+	t.Cleanup(p.Stop)
+	return p
+}
+
+func addSpace(t testing.TB, p *cluster.Processes, args ...string) {
+	args = append([]string{"--server", p.Addrs()[0], "--timeout", "1m", "space", "add"}, args...)
+	if out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput(); err != nil {
+		t.Fatalf("seqctl %q: %v: %s", args, err, out)
+	}
+}
+
+// send retries a message on alternating servers, as a device does, and returns its number.
+func send(ctx context.Context, apps []string, message url.Values) (seq int64, err error) {
+	for i := 0; ctx.Err() == nil; i++ {
+		var reply *http.Response
+		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, apps[i%len(apps)]+"?"+message.Encode(), nil)
+		request.Close = true
+		if reply, err = http.DefaultClient.Do(request); err == nil {
+			body, _ := io.ReadAll(reply.Body)
+			reply.Body.Close()
+			if seq, err = strconv.ParseInt(string(body), 10, 64); err == nil {
+				return seq, nil
+			}
+			err = fmt.Errorf("%s: %s", reply.Status, body)
+		}
+		message.Del("fault")
+	}
+	return 0, cmp.Or(err, ctx.Err())
+}
+
+// follow reads a conversation until it has caught up after the writers have finished.
+func follow(ctx context.Context, messages *msglog.Log, room string, limit int, finished *atomic.Bool) (history []string, err error) {
+	for cursor := int64(0); ; {
+		last := finished.Load()
+		page, err := messages.Read(ctx, room, cursor, limit)
+		if err != nil || last && len(page.Messages) == 0 {
+			return history, err
+		}
+		for _, m := range page.Messages {
+			history = append(history, fmt.Sprint(m.Seq, ":", m.ID))
+		}
+		if cursor = page.Cursor; len(page.Messages) == 0 {
+			time.Sleep(grace)
+		}
+	}
+}
+
+// Devices send through two application processes while readers follow every conversation. Writers
+// are late, slow or killed, and halfway through an AllocSvr is lost with its memory.
+func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
+	const devices, messagesEach, readers = 3, 24, 3
+	onEachDatabase(t, func(t *testing.T, d database) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+		defer cancel()
+		db, seqsvr := d.open(t), startSeqsvr(t, 1, 2)
+		var (
+			mu               sync.Mutex
+			acknowledged     = map[[2]string]map[int64][]string{}
+			histories        = map[[2]string][][]string{}
+			reading, writing sync.WaitGroup
+			finished         atomic.Bool
+			kills            atomic.Int64
+		)
+		defer reading.Wait()
+		defer cancel()
+		for _, table := range tables {
+			addSpace(t, seqsvr, append([]string{table.name + ":" + table.kind}, table.spaceFlags...)...)
+			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Table: table.name, Grace: grace})
+			must(t, err)
+			schema := messages.Schema()
+			if table.unfenced {
+				schema = strings.Replace(schema, "PRIMARY KEY (conversation, seq),", "", 1)
+			}
+			_, err = db.Exec(schema)
+			must(t, err)
+			for i := range readers * len(rooms) {
+				at := [2]string{table.name, rooms[i/readers]}
+				acknowledged[at] = map[int64][]string{}
+				reading.Go(func() {
+					history, err := follow(ctx, messages, at[1], 1+i%readers*20, &finished)
+					if err != nil {
+						t.Error(err)
+					}
+					mu.Lock()
+					defer mu.Unlock()
+					histories[at] = append(histories[at], history)
+				})
+			}
+		}
+		cfg := appConfig{d, seqsvr.Addrs()}
+		apps := []string{startApp(t, cfg, &kills), startApp(t, cfg, &kills)}
+
+		write := func(half int) {
+			for i := range devices * len(tables) {
+				random := rand.New(rand.NewPCG(*seed, uint64(2*i+half)))
+				writing.Go(func() {
+					for n := range messagesEach / 2 {
+						at, id := [2]string{tables[i/devices].name, rooms[n%len(rooms)]}, fmt.Sprintf("m%d.%d.%d", half, i, n)
+						fault := []string{"late", "late", "slow commit", "", "", "", "", ""}[random.IntN(8)]
+						if half == i%2 && n == 2+i%8 {
+							fault = "killed before the " + []string{"insert", "commit", "reply"}[i%3]
+						}
+						first := random.IntN(2)
+						seq, err := send(ctx, []string{apps[first], apps[1-first]}, url.Values{"table": {at[0]}, "room": {at[1]}, "id": {id}, "fault": {fault}})
+						if err != nil {
+							t.Errorf("%s: %v", id, err)
+							return
+						}
+						mu.Lock()
+						acknowledged[at][seq] = append(acknowledged[at][seq], id)
+						mu.Unlock()
+						time.Sleep(time.Duration(random.Int64N(int64(grace))))
+					}
+				})
+			}
+		}
+		defer writing.Wait()
+		write(0)
+		writing.Wait()
+		write(1)
+		loseOwner(t, seqsvr, client.In(tables[0].name, rooms[0]))
+		writing.Wait()
+		finished.Store(true)
+		reading.Wait()
+
+		if kills.Load() == 0 {
+			t.Error("no application process was killed")
+		}
+		for _, table := range tables {
+			var wrong []string
+			for _, room := range rooms {
+				at := [2]string{table.name, room}
+				var want []string
+				for _, seq := range slices.Sorted(maps.Keys(acknowledged[at])) {
+					for _, id := range acknowledged[at][seq] {
+						want = append(want, fmt.Sprint(seq, ":", id))
+					}
+				}
+				for _, history := range histories[at] {
+					if !slices.Equal(history, want) {
+						wrong = append(wrong, fmt.Sprintf("room %s: read %v, acknowledged %v", room, history, want))
+					}
+				}
+			}
+			t.Logf("%s: %d of %d readers have a wrong history", table.name, len(wrong), readers*len(rooms))
+			if (len(wrong) > 0) != table.unfenced {
+				t.Errorf("seed %d, table %s: only a table without its primary key must fail: %q", *seed, table.name, wrong)
+			}
+		}
+	})
+}
+
+// loseOwner ends the AllocSvr that serves a key, as the loss of its machine would.
+func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
+	c, err := client.Dial(t.Context(), p.Addrs())
+	must(t, err)
+	defer c.Close()
+	var owner int
+	eventually(t, "the key has an owner", func() bool {
+		route, _ := c.Route(t.Context(), key)
+		owner = slices.IndexFunc(p.Allocs, func(a *cluster.Process) bool { return a.ID == route.Owner })
+		return owner >= 0
+	})
+	must(t, p.Allocs[owner].Kill())
+	must(t, p.Allocs[owner].RemoveArena())
+}
+
+func TestExample(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "example")
+	if out, err := exec.Command("go", "build", "-o", program, "./example").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	run := func(t *testing.T, args ...string) {
+		out, err := exec.Command(program, args...).CombinedOutput()
+		if text := string(out); err != nil || !strings.HasPrefix(text, "4 unread\n2: ") || strings.Count(text, "Hello") != 4 || !strings.HasSuffix(text, "\n0 unread\n") {
+			t.Errorf("%v:\n%s", err, out)
+		}
+	}
+	t.Run("SQLite", func(t *testing.T) { run(t) })
+	t.Run("PostgreSQL twice", func(t *testing.T) {
+		url := startPostgreSQL(t).Source
+		run(t, "-database", url)
+		run(t, "-database", url)
+	})
+}

@@ -1,0 +1,186 @@
+// Package msglog stores the messages of conversations in PostgreSQL, MySQL, MariaDB or SQLite,
+// numbered by seqsvr, so that a reader who follows a cursor misses none.
+//
+// Allocating, inserting and reading "seq > N" loses messages, because 8 can commit before 7.
+// Here a reader stops at an absent number. After a grace period it inserts a void row under that
+// number, so a late writer conflicts on the primary key and takes a new one. Nothing ever appears
+// at or below a cursor that Read has returned, and clocks affect only the delay.
+//
+// Any number of processes can share a table. Only appending needs seqsvr. Every method needs the
+// database's primary, and a failover that loses commits voids the guarantee.
+package msglog
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// A row covers the numbers from seq to last_seq, and there are three kinds:
+//
+//   - A message, or a void without a message_id, covers one number.
+//   - A long gap is covered by a run of window voids, of which the last extends to the gap's end.
+//   - The row with seq 0 covers what was purged. Its last_seq is the floor.
+//
+// The primary key cannot fence the inside of a long void. So a writer commits only if its number is
+// at most window above the preceding row. Such a writer conflicts with the run of voids. Any other
+// must insert that run itself, and conflicts there.
+
+// window is part of the stored format: all writers of a table must use the same.
+const window = 32
+
+// Dialect is the kind of database.
+type Dialect int
+
+// The supported databases. MySQL includes MariaDB.
+const (
+	PostgreSQL Dialect = iota + 1
+	MySQL
+	SQLite
+)
+
+type dialect struct {
+	text, blob, tableOptions, ignoreConflicts string
+	// isolation lets a transaction see what others commit while it runs. SQLite has one writer at a time.
+	isolation sql.IsolationLevel
+}
+
+var dialects = map[Dialect]dialect{
+	PostgreSQL: {`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted},
+	MySQL:      {"VARBINARY(255)", "LONGBLOB", " ENGINE=InnoDB", "ON DUPLICATE KEY UPDATE seq = seq", sql.LevelReadCommitted},
+	SQLite:     {"TEXT", "BLOB", "", "ON CONFLICT DO NOTHING", sql.LevelDefault},
+}
+
+// Allocator is the part of *client.Client that a Log uses.
+type Allocator interface {
+	Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error)
+}
+
+// Config describes a Log. Only Dialect is required.
+type Config struct {
+	Dialect Dialect
+	// Numbers is the SDK client. A process that does not append can leave it nil.
+	Numbers Allocator
+	// Space has a key for each conversation: its name, or its uid in decimal. The default is "conv".
+	Space string
+	// Table holds the conversations of that one space. The default is "messages".
+	Table string
+	// Grace is how long an absent number is awaited before it is voided. The default is one second.
+	Grace time.Duration
+}
+
+// Log is safe for concurrent use.
+type Log struct {
+	db      *sql.DB
+	cfg     Config
+	dialect dialect
+}
+
+var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
+
+// New returns a Log on a table that Schema has created. It makes no call.
+func New(db *sql.DB, cfg Config) (*Log, error) {
+	cfg.Space, cfg.Table, cfg.Grace = cmp.Or(cfg.Space, "conv"), cmp.Or(cfg.Table, "messages"), cmp.Or(cfg.Grace, time.Second)
+	d, ok := dialects[cfg.Dialect]
+	switch {
+	case !ok:
+		return nil, errors.New("msglog: set Dialect to PostgreSQL, MySQL or SQLite")
+	case !tableName.MatchString(cfg.Table):
+		return nil, fmt.Errorf("msglog: table %q: want NAME or SCHEMA.NAME, of letters, digits and underscores", cfg.Table)
+	case cfg.Grace < 0:
+		return nil, fmt.Errorf("msglog: the grace period %v is negative", cfg.Grace)
+	}
+	return &Log{db, cfg, d}, nil
+}
+
+// Schema returns the statement that creates the table unless it exists. You can add indexes,
+// and columns that have a default.
+func (l *Log) Schema() string {
+	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (
+  conversation %[2]s NOT NULL,
+  seq BIGINT NOT NULL,
+  last_seq BIGINT NOT NULL,
+  created_ms BIGINT NOT NULL,
+  message_id %[2]s,
+  body %s,
+  PRIMARY KEY (conversation, seq),
+  UNIQUE (conversation, message_id)
+)%s`, l.cfg.Table, l.dialect.text, l.dialect.blob, l.dialect.tableOptions)
+}
+
+// sql fills in the table for $T, and adapts the placeholders.
+func (l *Log) sql(query string) string {
+	query = strings.ReplaceAll(query, "$T", l.cfg.Table)
+	if l.cfg.Dialect != PostgreSQL {
+		return query
+	}
+	parts := strings.Split(query, "?")
+	for i := 1; i < len(parts); i++ {
+		parts[i] = strconv.Itoa(i) + parts[i]
+	}
+	return strings.Join(parts, "$")
+}
+
+// querier is a database or a transaction.
+type querier interface {
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// covered returns the floor, and the highest number that the rows up to seq cover.
+func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
+	err = q.QueryRowContext(ctx, l.sql(`SELECT
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq = 0), 0)`),
+		conversation, seq, conversation).Scan(&last, &floor)
+	return max(last, floor), floor, err
+}
+
+// insertVoids returns a statement that voids each of seqs, and extends the last one to end.
+func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query string, args []any) {
+	now := time.Now().UnixMilli()
+	for _, seq := range seqs {
+		args = append(args, conversation, seq, seq, now)
+	}
+	args[len(args)-2] = end
+	return l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES (?, ?, ?, ?)" + strings.Repeat(", (?, ?, ?, ?)", len(seqs)-1)), args
+}
+
+// void inserts voids for the ascending seqs that have no row. It waits for uncommitted writers of them.
+func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err error) {
+	query, args := l.insertVoids(conversation, seqs, seqs[len(seqs)-1])
+	for range failuresMax {
+		if _, err = l.db.ExecContext(ctx, query+" "+l.dialect.ignoreConflicts, args...); err == nil {
+			break
+		}
+	}
+	return err
+}
+
+// failuresMax limits the attempts at a statement, which can be chosen as the victim of a deadlock.
+const failuresMax = 8
+
+// pause waits between polls, for longer as the wait that began at start goes on.
+func pause(ctx context.Context, start time.Time) error {
+	select {
+	case <-time.After(min(time.Millisecond+time.Since(start)/2, 50*time.Millisecond)):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// following returns the n numbers after last.
+func following(last, n int64) (seqs []int64) {
+	for i := range n {
+		seqs = append(seqs, last+1+i)
+	}
+	return seqs
+}
