@@ -3,6 +3,7 @@ package allocsvr
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -173,7 +174,9 @@ func (l *leader) Outdated(reason string) {
 // of numbers that were issued: only an operator can know that they are of no use any more.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	if keys == 0 {
+	// A recovery's margin covers what this arena has issued.
+	successor, _, _ := strings.Cut(foundings, " ")
+	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil
 	}
 	return fmt.Errorf("the arena %s has %d keys from an earlier bootstrap of this set; its stores now have bootstrap "+

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -84,8 +85,10 @@ func (s *Session) askFoundings(ctx context.Context) (f foundings, all bool) {
 			all = false
 		}
 	}
-	for _, at := range f {
+	for name, at := range f {
 		slices.Sort(at)
+		// A store that missed a recovery has no say.
+		maps.DeleteFunc(f, func(other string, _ []string) bool { return status.Supersedes(name, other) })
 	}
 	return f, all
 }

@@ -26,9 +26,12 @@ const maxInitNodes = 9
 // initPlan is what seqsvr init was asked to write.
 type initPlan struct {
 	out, data, cluster string
-	join, hosts        []string
-	days               int
-	nodes              []plannedNode
+	// set is empty for the first Set. directory has the addresses of that Set's nodes.
+	set         string
+	directory   []nodeaddr.Addr
+	join, hosts []string
+	days        int
+	nodes       []plannedNode
 }
 
 type plannedNode struct {
@@ -55,7 +58,8 @@ certificate authority. The cluster requires TLS and a login from its first start
 Existing folders are never overwritten.`,
 		Example: `  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
-  seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later`,
+  seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later
+  seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := p.parseNodes(nodes); err != nil {
@@ -85,7 +89,9 @@ Existing folders are never overwritten.`,
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
+	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")
 	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
+	cmd.MarkFlagsMutuallyExclusive("set", "cluster")
 	return cmd
 }
 
@@ -125,10 +131,13 @@ type sharedOptions struct {
 	Hosts []string `json:"hosts"`
 }
 
+// newCluster is false if the nodes are added to the cluster that --out describes.
+func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
+
 func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	path := filepath.Join(p.out, caDir, optionsFile)
 	text, err := files.ReadSettings(path)
-	if len(p.join) == 0 || errors.Is(err, os.ErrNotExist) {
+	if p.newCluster() || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	var first sharedOptions
@@ -156,6 +165,9 @@ func (p *initPlan) check() error {
 	if err := nodeaddr.CheckName(p.cluster); err != nil {
 		return cli.Usagef("--cluster: %w", err)
 	}
+	if err := p.findDirectory(); err != nil {
+		return err
+	}
 	for i, host := range p.hosts {
 		p.hosts[i] = strings.TrimSpace(host)
 		if err := nodeaddr.CheckHost(strings.TrimPrefix(p.hosts[i], "*.")); err != nil {
@@ -175,6 +187,9 @@ func (p *initPlan) checkReachable() error {
 		}
 		byLoopback[config.Loopback(addr.Host)] = addr.Host
 	}
+	for _, addr := range p.directory {
+		byLoopback[config.Loopback(addr.Host)] = addr.Host
+	}
 	for _, n := range p.nodes {
 		byLoopback[config.Loopback(n.Addr.Host)] = n.Addr.Host
 	}
@@ -191,10 +206,17 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
 	}
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
-	if len(p.join) == 0 {
+	if p.set != "" && len(p.join) == 0 {
+		var stores []string
+		for _, n := range p.nodes {
+			stores = append(stores, n.Addr.Store())
+		}
+		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set move:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
+	}
+	if p.newCluster() {
 		fmt.Fprintf(w, "Create a token for your application:\n\n  seqctl user add app --role allocate > app.token\n\n")
 	}
-	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and to\nrenew the certificates, which expire in %d days.\n", path(caDir), p.days)
+	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {
 		fmt.Fprintf(w, "\nIf the cluster began as a single node, set join in that node's %s afterwards.\n", configFile)
 	}

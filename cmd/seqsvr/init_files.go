@@ -52,7 +52,7 @@ func (f folder) write(dir string) error {
 // place, so that a failed run can be repeated.
 func (p *initPlan) write() (err error) {
 	var names []string
-	if len(p.join) == 0 {
+	if p.newCluster() {
 		names = []string{caDir, adminDir}
 	}
 	for _, n := range p.nodes {
@@ -79,12 +79,15 @@ func (p *initPlan) write() (err error) {
 			return err
 		}
 	}
+	if len(p.join) > 0 && p.set == "" {
+		return p.addServers()
+	}
 	return nil
 }
 
 func (p *initPlan) stage(staging string) error {
 	dir := filepath.Join(p.out, caDir)
-	if len(p.join) == 0 {
+	if p.newCluster() {
 		dir = filepath.Join(staging, caDir)
 		pem, err := certs.NewAuthority(p.cluster, caDays*day)
 		if err != nil {
@@ -99,12 +102,15 @@ func (p *initPlan) stage(staging string) error {
 	if err != nil {
 		return fmt.Errorf("no certificate authority in %s: %w: with --join, --out must be the directory of the first seqsvr init", dir, err)
 	}
+	if err := p.checkCurrent(ca); err != nil {
+		return err
+	}
 	caCert, err := os.ReadFile(filepath.Join(dir, "ca.crt"))
 	if err != nil {
 		return err
 	}
 	folders := map[string]folder{}
-	if len(p.join) == 0 {
+	if p.newCluster() {
 		if folders[adminDir], err = p.adminFolder(ca); err != nil {
 			return err
 		}
@@ -139,7 +145,7 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	var yaml bytes.Buffer
 	err = template.Must(template.New(configFile).Funcs(template.FuncMap{"quote": strconv.Quote}).Parse(configTemplate)).Execute(&yaml, map[string]any{
 		"Cluster": ca.Cluster(), "Name": n.Name, "Addr": n.Addr, "RedisPort": n.RedisPort(), "HTTPPort": n.HTTPPort(),
-		"Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
+		"Set": p.set, "Directory": p.directory, "Peers": peers, "Join": p.joinTargets(n), "Data": filepath.Join(p.data, n.Name), "Backups": filepath.Join(p.data, backupDir),
 	})
 	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
 }

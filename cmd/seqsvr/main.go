@@ -17,6 +17,6 @@ func rootCommand() *cobra.Command {
 		Example: "  seqsvr dev\n  seqsvr run --data ./seq-data\n  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster",
 		Version: buildinfo.Get().String(),
 	}
-	root.AddCommand(devCommand(), initCommand(), runCommand(), healthCommand())
+	root.AddCommand(devCommand(), initCommand(), runCommand(), recoverCommand(), healthCommand())
 	return root
 }

@@ -35,8 +35,15 @@ const runExample = `  seqsvr run --data ./seq-data                     # a durab
 
 func runCommand() *cobra.Command {
 	c := &config.Combined{}
+	cmd := nodeCommand("run", "Run a production node: a StoreSvr and an AllocSvr in one process", runExample, c, c)
+	cmd.Long += "\nRelative paths in the file are relative to the file."
+	return cmd
+}
+
+// nodeCommand makes a command that reads settings into c and runs that node.
+func nodeCommand(name, short, example string, settings daemon.Settings, c *config.Combined) *cobra.Command {
 	var stopTimeout time.Duration
-	cmd := daemon.Server("run", "Run a production node: a StoreSvr and an AllocSvr in one process", runExample, c, &c.Alloc.Log, &stopTimeout,
+	cmd := daemon.Server(name, short, example, settings, &c.Alloc.Log, &stopTimeout,
 		func(log *zap.Logger) (*daemon.Running, error) {
 			stopTimeout = c.Alloc.StopTimeout + c.Alloc.StopLinger + storeStopTimeout
 			return startNode(c, log)
@@ -49,8 +56,7 @@ func runCommand() *cobra.Command {
 		}
 		return err
 	}
-	cmd.Use = "run {--config FILE | --data DIR}"
-	cmd.Long += "\nRelative paths in the file are relative to the file."
+	cmd.Use = name + " {--config FILE | --data DIR}"
 	file := cmd.Flags().Lookup("config")
 	file.Usage += " (also " + configVariable + ")"
 	_ = file.Value.Set(os.Getenv(configVariable))
@@ -78,7 +84,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 		// If all data was lost, an automatic restart must not begin again at 1.
 		store.FoundClosed = true
 		if _, hasData, _ := disk.LoadIdentity(store.Dir); !hasData {
-			log.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore; "+
+			log.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore or seqsvr recover; "+
 				"to start again at 1, remove both directories", zap.String("data", store.Dir), zap.String("backup_dir", store.BackupDir))
 		}
 	}

@@ -58,7 +58,7 @@ func (u Users) Add(user User, key string) (Users, error) {
 	case there && u.List[at] == user:
 		return u, nil
 	case there:
-		return u, fmt.Errorf("there is a user %q already: remove it first, or add one of another name", user.Name)
+		return u, fmt.Errorf("there is a user %q already: change it with seqctl user update, or add one of another name", user.Name)
 	case len(u.List) >= UsersMax:
 		return u, fmt.Errorf("there are %d users, the most there may be: remove one first", UsersMax)
 	case user.Token != (TokenHash{}) && slices.ContainsFunc(u.List, func(o User) bool { return o.Token == user.Token }):

@@ -46,7 +46,7 @@ type Authority struct {
 
 // OpenAuthority reads an authority that NewAuthority has made.
 func OpenAuthority(certFile, keyFile string) (*Authority, error) {
-	pair, err := LoadPair(certFile, keyFile)
+	pair, err := loadSigner(certFile, keyFile)
 	if err != nil {
 		return nil, err
 	}

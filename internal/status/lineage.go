@@ -1,29 +1,32 @@
 package status
 
 import (
-	"slices"
+	"crypto/rand"
+	"fmt"
 	"strings"
+	"time"
 )
 
-// The bootstrap ID of a recovered Set is a new ID followed by those that it supersedes,
-// newest first. Stores that missed the recovery learn of it from any store that has the ID.
-const (
-	lineageSeparator = "~"
-	// lineageMax keeps the ID within the limit for texts.
-	lineageMax = 6
-)
+// The bootstrap ID of a recovered Set is SEQUENCE-RANDOM~ORIGIN, where ORIGIN is the ID of its
+// first bootstrap. Stores that missed a recovery learn of it from any store that has the ID.
+// The sequence is a time, so that it also orders two recoveries from the same backup.
+const lineageSeparator = "~"
 
-// Successor returns the bootstrap ID, starting with id, of a Set that is recovered from previous.
-func Successor(id, previous string) string {
-	all := append([]string{id}, strings.Split(previous, lineageSeparator)...)
-	return strings.Join(all[:min(len(all), lineageMax)], lineageSeparator)
+// Successor returns the bootstrap ID for a Set that is recovered from the one with ID previous.
+func Successor(previous string, now time.Time) string {
+	var sequence int64
+	if Recovered(previous) {
+		_, _ = fmt.Sscanf(previous, "%d-", &sequence)
+	}
+	return fmt.Sprintf("%015d-%.10s%s%s", max(sequence+1, now.UnixMilli()), rand.Text(), lineageSeparator, origin(previous))
 }
+
+func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:] }
 
 // Recovered reports whether a bootstrap ID comes from Successor.
 func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 
-// Supersedes reports whether the Set with bootstrap ID id was recovered from the one with ID old.
+// Supersedes reports whether id is from a later recovery of the Set that had the ID old.
 func Supersedes(id, old string) bool {
-	old, _, _ = strings.Cut(old, lineageSeparator)
-	return old != "" && slices.Contains(strings.Split(id, lineageSeparator)[1:], old)
+	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }

@@ -53,8 +53,8 @@ var (
 
 // drilled are the pages that these tests run.
 var drilled = []string{
-	"Replace a store's disk", "Back up and restore", "All stores are lost", "Two of three stores are lost", "Stores were started from stale data",
-	"A Set is lost", "The first of several Sets is lost", "Replicas have diverged",
+	"Replace a store's disk", "Back up and restore", "Rebuild from a backup", "Rebuild from one store", "Stores were started from stale data",
+	"A Set is lost", "Rebuild a cluster of several Sets", "Replicas have diverged",
 }
 
 func guide(t *testing.T) string {
@@ -213,12 +213,12 @@ func TestDrillsOfLostStores(t *testing.T) {
 	stopAll := func() { d.stop(d.p.all()) }
 	d.steps["stop all storesvr and allocsvr, and remove what is left of their data and arenas"] = func() { stopAll(); d.wipe(d.p.all()) }
 	d.steps["start them with found_closed: true"] = func() { d.startClosed(d.p.all()) }
-	d.run("All stores are lost")
+	d.run("Rebuild from a backup")
 	d.issue(70, 3000)
 
 	d.steps["stop all storesvr and allocsvr"] = stopAll
 	d.steps["remove the data and the arenas, and start all with found_closed: true"] = func() { d.wipe(d.p.all()); d.startClosed(d.p.all()) }
-	d.run("Two of three stores are lost")
+	d.run("Rebuild from one store")
 	d.issue(80, 3000)
 
 	d.run("Replicas have diverged")
@@ -306,6 +306,6 @@ func TestDrillOfALostSet(t *testing.T) {
 	d.wipe(first)
 	d.steps["stop all nodes of all Sets, and remove their data and arenas"] = func() { d.stop(lost); d.wipe(lost) }
 	d.steps["start those of s1 with found_closed: true"] = func() { d.startClosed(first) }
-	d.run("The first of several Sets is lost")
+	d.run("Rebuild a cluster of several Sets")
 	d.issue(90, 3000)
 }

@@ -316,8 +316,8 @@ func (s *inspection) checkCertificates() {
 	var caExpiries []int64
 	node := func(id string, r *seqpb.NodeReport) {
 		s.checkExpiry(Problem{
-			Kind: CertificateExpiring, Node: id, Command: "seqctl certs node " + id + " HOST --dir CA_DIR",
-			Why: "New connections fail after that. Reissue it and overwrite the files; the node reloads them.",
+			Kind: CertificateExpiring, Node: id, Command: "seqctl certs renew DIR",
+			Why: "New connections fail after that. Renew it and copy the files to the node; it reloads them.",
 		}, "The certificate of "+id, r.GetCertExpiryMs())
 		if reason := r.GetCertRefused(); reason != "" {
 			s.add(Problem{
@@ -337,7 +337,7 @@ func (s *inspection) checkCertificates() {
 	}
 	if len(caExpiries) > 0 {
 		s.checkExpiry(Problem{
-			Kind: CAExpiring, Command: "seqctl certs init NEW_DIR --cluster NAME",
+			Kind: CAExpiring, Command: "seqctl certs rotate-ca DIR",
 			Why: `New connections fail after that. Follow "Rotate the CA" in the security guide.`,
 		}, "The CA certificate of Set "+s.Name, slices.Min(caExpiries))
 	}

@@ -121,8 +121,8 @@ func TestCommandsMatchTheDeployment(t *testing.T) {
 				s.Stores[0].Report = &seqpb.NodeReport{CertExpiryMs: 1}
 				s.Allocs[0].Report = s.Stores[0].Report
 			},
-			[]string{"seqctl certs node n1 HOST --dir CA_DIR"},
-			[]string{"seqctl certs node n1 HOST --dir CA_DIR", "seqctl certs node a1 HOST --dir CA_DIR"},
+			[]string{"seqctl certs renew DIR"},
+			[]string{"seqctl certs renew DIR", "seqctl certs renew DIR"},
 		},
 	} {
 		for alloc, want := range map[string][]string{"n1": c.combined, "a1": c.separate} {

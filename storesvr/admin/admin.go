@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -106,6 +107,8 @@ type node struct {
 	moves  *moves.Service
 	// directed counts the calls for the directory that were sent elsewhere.
 	directed atomic.Uint32
+	// users is held during a change of the user list, so that none overwrites another.
+	users sync.Mutex
 }
 
 // leading ends with this leadership; an error if this node does not lead.

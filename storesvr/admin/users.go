@@ -1,7 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -11,6 +15,9 @@ import (
 
 // UserAdd makes a user known.
 func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *seqpb.UserChangeReply, err error) {
+	if q.Update != nil {
+		return d.userUpdate(ctx, q.Update)
+	}
 	rep = &seqpb.UserChangeReply{}
 	defer d.noted(ctx, "add user", q.User.GetName()+" as "+q.User.GetRole(), &rep.Refusal, &err)
 	user, err := userOf(q.User)
@@ -24,22 +31,88 @@ func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *s
 func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.noted(ctx, "remove user", q.Name, &rep.Refusal, &err)
-	return rep, d.changeUsers(ctx, state.DropUser{Name: q.Name}, func(u access.Users) (access.Users, error) { return u.Remove(q.Name) })
+	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+		next, err := m.Users.RemoveWithOldToken(q.Name)
+		if len(next.List) < len(m.Users.List)-1 {
+			return state.RestoreUsers{Users: next}, err
+		}
+		return state.DropUser{Name: q.Name}, err
+	})
+}
+
+// userUpdate replaces the list in one step, so that the user is never missing from it.
+func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
+	rep = &seqpb.UserChangeReply{}
+	defer d.noted(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
+	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+		if m.ClusterVersion() < state.RecoveryVersion {
+			return nil, errors.New("users can be changed once all nodes are upgraded")
+		}
+		var invalid error
+		next, err := m.Users.Update(q.User.GetName(), func(u *access.User) {
+			invalid = cmp.Or(setFields(u, q), m.CheckKeysOf(u))
+		})
+		return state.RestoreUsers{Users: next}, cmp.Or(invalid, err)
+	})
+}
+
+func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
+	for _, field := range q.Fields {
+		switch field {
+		case "role":
+			u.Role, err = access.ParseRole(q.User.Role)
+		case "space":
+			u.Space = q.User.Space
+		case "prefix":
+			u.Prefix = q.User.Prefix
+		case "rate":
+			u.Rate = q.User.Rate
+		case "token_hash":
+			if copy(u.Token[:], q.User.TokenHash); len(q.User.TokenHash) != len(u.Token) {
+				err = errors.New("the token's hash is not a SHA-256 hash")
+			}
+		default:
+			err = fmt.Errorf("a user has no field %.40q", field)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // changeUsers commits a change that tried finds possible: what is refused is not written to the log.
 func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(access.Users) (access.Users, error)) error {
+	return d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
+		_, err := tried(m.Users)
+		return c, err
+	})
+}
+
+// decideUsers commits the command that decide derives from the current list.
+func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
+	d.users.Lock()
+	defer d.users.Unlock()
 	if err := d.directing(); err != nil {
 		return err
 	}
-	var users access.Users
-	if err := d.group.Read(func(st *state.State) { users = st.Meta.Users }); err != nil {
+	leading, err := d.leading()
+	if err != nil {
 		return err
 	}
-	if _, err := tried(users); err != nil {
-		return status.Invalidf("%v", err)
+	var c state.Command
+	var invalid error
+	if err := d.group.Read(func(st *state.State) { c, invalid = decide(&st.Meta) }); err != nil {
+		return err
 	}
-	return d.decree(ctx, c)
+	if invalid != nil {
+		return status.Invalidf("%v", invalid)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	// The lock is held until the outcome is known, even if the caller gives up.
+	return d.decree(leading, c)
 }
 
 func userOf(pb *seqpb.User) (access.User, error) {

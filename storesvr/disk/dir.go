@@ -47,6 +47,9 @@ func OpenDir(path string, want Identity, o Options) (*Dir, error) {
 }
 
 func (d *Dir) open(want Identity, o Options) error {
+	if _, err := finishReplace(d.Path); err != nil {
+		return err
+	}
 	id, known, err := LoadIdentity(d.Path)
 	if err != nil {
 		return err

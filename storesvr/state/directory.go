@@ -320,3 +320,6 @@ func shortened(t string) string {
 	}
 	return t[:n] + dots
 }
+
+// CheckKeysOf refuses a user whose space or prefix does not fit the cluster's spaces.
+func (m *Meta) CheckKeysOf(u *access.User) error { return checkKeysOf(u, m.Spaces()) }

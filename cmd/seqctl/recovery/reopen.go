@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -28,7 +29,7 @@ type reopenJSON struct {
 }
 
 func ReopenCommand(a *app.App) *cobra.Command {
-	var margin marginFlag
+	var margin restores.MarginFlag
 	var age time.Duration
 	var yes bool
 	c := &cobra.Command{
@@ -84,17 +85,17 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		}
 		fmt.Fprintf(a.Err, "warning: set %s was bootstrapped empty: keys that were not restored or imported continue at %d\n", s.Name, margin+1)
 	}
-	assumed := assumption{margin: margin}
+	assumed := restores.Assumption{Margin: margin}
 	if margin == 0 {
-		assumed = estimate(peakRate(list), age)
+		assumed = restores.Estimate(peakRate(list), age)
 	}
-	assumed.announce(a, "the stores' data was current")
+	assumed.Announce(a.Err, "the stores' data was current")
 	fmt.Fprintln(a.Err, "assuming no restore or reopen since then; otherwise numbers and IDs can repeat: "+
 		"before writers return, take a backup and restore it with --close, once for each")
-	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap", strings.Join(names, ", "), assumed.margin)); err != nil {
+	if err := a.Confirm(c, yes, fmt.Sprintf("open %s with every counter %d numbers higher; the skipped numbers are declared as a gap", strings.Join(names, ", "), assumed.Margin)); err != nil {
 		return err
 	}
-	q := assumed.request(latestClock(list).UnixMilli())
+	q := reopenRequest(assumed, latestClock(list).UnixMilli())
 	for i := range list {
 		s := &list[i]
 		rep, err := reopenSet(ctx, a, s, q)

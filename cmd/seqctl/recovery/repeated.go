@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -20,10 +21,10 @@ func (r *restoring) reopens() bool {
 // carryEarlier adds the margins of the restores that the backups missed, so that
 // this one starts above what was issued after them.
 func (r *restoring) carryEarlier(paths []string) (err error) {
-	if r.journal, err = readJournal(paths); err != nil {
+	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
 	}
-	for _, e := range r.journal.missedBy(r.files) {
+	for _, e := range r.journal.MissedBy(r.files) {
 		if e.TargetID == r.clusterID && !r.reopens() {
 			continue // the cluster still has that restore's counters
 		}
@@ -40,7 +41,7 @@ func (r *restoring) announceEarlier() {
 		fmt.Fprintf(r.Err, "the backup predates the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
 	}
 	fmt.Fprintf(r.Err, "assuming that %s lists every restore since the backup; after an unlisted restore or reopen, numbers and IDs "+
-		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.paths, ", "))
+		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
 	if !r.sameCluster && !r.reopens() {
 		fmt.Fprintln(r.Err, "warning: this cluster is open, so keys and ID claims that are missing from the backup are not advanced: "+
 			"unless it has been restored already, pass --close")
@@ -49,11 +50,11 @@ func (r *restoring) announceEarlier() {
 
 // record journals this restore. A read-only directory must not prevent a recovery.
 func (r *restoring) record(at time.Time) {
-	r.journal.put(journalEntry{
+	r.journal.Put(restores.Entry{
 		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
 		Margin: r.Margin - r.carried, Reopened: r.reopens(),
 	})
-	if err := r.journal.write(); err != nil {
+	if err := r.journal.Write(); err != nil {
 		fmt.Fprintf(r.Err, "warning: the restore journal was not written, so restoring this backup again can repeat numbers and IDs: %v\n", app.OneLine(err))
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
@@ -39,7 +40,7 @@ type restoreJSON struct {
 
 type restoring struct {
 	*app.App
-	margin     marginFlag
+	margin     restores.MarginFlag
 	yes, close bool
 	sets       []answers.Set
 	closed     map[string]bool
@@ -47,15 +48,15 @@ type restoring struct {
 	// made is when the oldest of the files was; untouched is what a key stood at that no file has.
 	made      time.Time
 	untouched terms.Seq
-	assumed   assumption
+	assumed   restores.Assumption
 	// replacement: the directory Set was bootstrapped for this restore.
 	replacement bool
 	// sameCluster: the backup was taken from this cluster.
 	sameCluster bool
 	clusterID   string
-	journal     journal
+	journal     restores.Journal
 	// earlier are the restores that the backups missed, and carried is the sum of their margins.
-	earlier []journalEntry
+	earlier []restores.Entry
 	carried int64
 	restoreJSON
 }
@@ -122,7 +123,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.carryEarlier(paths); err != nil {
 		return err
 	}
-	r.assumed.announce(r.App, "the backup of "+r.made.Format(time.RFC3339))
+	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
 	r.announceEarlier()
 	if err := r.Confirm(c, r.yes, r.says()); err != nil {
 		return err
@@ -206,8 +207,8 @@ func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []stri
 }
 
 func (r *restoring) setMargin() error {
-	if r.assumed.margin = int64(r.margin); r.margin == 0 {
-		age, err := ageOf(r.made, latestClock(r.sets))
+	if r.assumed.Margin = int64(r.margin); r.margin == 0 {
+		age, err := restores.AgeOf(r.made, latestClock(r.sets))
 		if err != nil {
 			return err
 		}
@@ -215,9 +216,9 @@ func (r *restoring) setMargin() error {
 		for i := range r.files {
 			peak = max(peak, r.files[i].PeakRate())
 		}
-		r.assumed = estimate(peak, age)
+		r.assumed = restores.Estimate(peak, age)
 	}
-	r.Margin = r.assumed.margin + int64(r.untouched)
+	r.Margin = r.assumed.Margin + int64(r.untouched)
 	return nil
 }
 
@@ -246,7 +247,7 @@ func (r *restoring) missing() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
 			here := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Name == name })
-			if !here && !slices.ContainsFunc(r.files, func(f backup.Summary) bool { return f.Set == name }) {
+			if !here && len(f.Meta.Published.Map.Owned(name)) > 0 && !slices.ContainsFunc(r.files, func(f backup.Summary) bool { return f.Set == name }) {
 				return fmt.Errorf("the backup is from a cluster that had a set %s, which this one does not have: "+
 					"nothing was advanced: back it up (seqctl backup --set %s), stop its nodes, and restore all backups "+
 					"together", name, name)
@@ -283,11 +284,11 @@ func (r *restoring) closeAll(ctx context.Context) error {
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
 	r.record(now) // before any number can be issued
-	restores := r.restoreTimes(now)
+	times := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}
 	for i := range r.sets {
-		s, q := &r.sets[i], r.assumed.request(restores...)
+		s, q := &r.sets[i], reopenRequest(r.assumed, times...)
 		if !r.closed[s.Name] {
 			continue
 		}

@@ -50,8 +50,9 @@ so keep that file off its machines. Each node needs its own certificate and key,
 Running nodes reload replaced files without dropping connections.`,
 		Example: `  seqctl certs init pki
   seqctl certs node s1 10.0.0.1 --dir pki      # pki/s1.crt and pki/s1.key
-  seqctl certs client alice --dir pki`,
-	}, certsInitCommand(a), certsNodeCommand(a), certsClientCommand(a))
+  seqctl certs client alice --dir pki
+  seqctl certs renew pki`,
+	}, certsInitCommand(a), certsNodeCommand(a), certsClientCommand(a), certsRenewCommand(a), certsRotateCommand(a))
 }
 
 func certsInitCommand(a *app.App) *cobra.Command {
@@ -87,7 +88,8 @@ func certsNodeCommand(a *app.App) *cobra.Command {
 		Use:   "node NAME [HOST…]",
 		Short: "Create a node certificate for the hosts that clients connect to",
 		Long: `Create a node certificate for the hosts that clients connect to: names or addresses,
-as in the node's rpc_advertise. localhost, 127.0.0.1 and ::1 are always included.`,
+as in the node's rpc_advertise. localhost, 127.0.0.1 and ::1 are always included.
+To renew a certificate with all its names, use seqctl certs renew.`,
 		Example: `  seqctl certs node a1 10.0.0.1 a1.seq.example.org --dir pki`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -2,6 +2,7 @@ package security
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,7 @@ callers. See docs/operate/security.md for how to do that without downtime.`,
   seqctl --token-file ann.token user add im --role allocate --space conv > im.token
   seqctl --token-file ann.token user list
   seqctl --token-file ann.token user remove im`,
-	}, userAddCommand(a), userListCommand(a), userRemoveCommand(a))
+	}, userAddCommand(a), userUpdateCommand(a), userRotateCommand(a), userListCommand(a), userRemoveCommand(a))
 }
 
 type UserJSON struct {
@@ -58,6 +59,9 @@ needs no token. The user "anonymous" applies to callers that have not logged in.
 			u.Name = args[0]
 			if _, err := access.ParseRole(u.Role); err != nil {
 				return cli.Usagef("--%v", err)
+			}
+			if strings.HasSuffix(u.Name, access.OldTokenSuffix) {
+				return cli.Usagef("names that end in %s are reserved for seqctl user rotate", access.OldTokenSuffix)
 			}
 			token := ""
 			if !noToken && u.Name != access.Anonymous {

@@ -30,9 +30,7 @@ func isolated(t *testing.T, body func(*network)) {
 		s.run("mount -t tmpfs none /run; ip link set lo up; ip link add lan type bridge; ip addr add 10.0.0.100/24 dev lan; ip link set lan up")
 		n := &network{shell: s}
 		for i := 1; i <= 4; i++ {
-			s.run(fmt.Sprintf(`h=10.0.0.%d; ip netns add $h; mkdir -p $h/lib $h/shm
-				ip link add to-$h type veth peer name eth0 netns $h; ip link set to-$h master lan up
-				ip -n $h addr add $h/24 dev eth0; ip -n $h link set eth0 up; ip -n $h link set lo up`, i))
+			n.addMachine(i)
 		}
 		body(n)
 		return
@@ -48,17 +46,25 @@ func isolated(t *testing.T, body func(*network)) {
 	s.must(err)
 }
 
+func (n *network) addMachine(i int) {
+	n.run(fmt.Sprintf(`h=10.0.0.%d; ip netns add $h; mkdir -p $h/lib $h/shm
+		ip link add to-$h type veth peer name eth0 netns $h; ip link set to-$h master lan up
+		ip -n $h addr add $h/24 dev eth0; ip -n $h link set eth0 up; ip -n $h link set lo up`, i))
+}
+
 // on wraps a command line so that it runs on a machine.
 func on(host, line string) string {
 	return fmt.Sprintf("ip netns exec %[1]s sh -ec 'mount --bind %[1]s/lib /var/lib; mount --bind %[1]s/shm /dev/shm; exec %[2]s'", host, line)
 }
 
 // blocks returns the code blocks under a heading of the deployment page.
-func (n *network) blocks(heading string) (blocks []string) {
-	page, err := os.ReadFile("../../../docs/operate/deployment.md")
+func (n *network) blocks(heading string) []string { return n.blocksOf("deployment", heading) }
+
+func (n *network) blocksOf(name, heading string) (blocks []string) {
+	page, err := os.ReadFile("../../../docs/operate/" + name + ".md")
 	n.must(err)
-	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ := strings.Cut(string(page), "## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
 	for _, m := range regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		blocks = append(blocks, m[1])
 	}

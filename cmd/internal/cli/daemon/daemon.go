@@ -33,6 +33,11 @@ type Settings interface {
 	Preflight(*config.Keys) error
 }
 
+// Preparer is Settings with work to do after they were checked. It says whether the server is to start.
+type Preparer interface {
+	Prepare(*cobra.Command) (start bool, err error)
+}
+
 // Running is a started server.
 type Running struct {
 	// Ready is nil when the server serves, else why not.
@@ -99,6 +104,11 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 		}
 		rpc.SetLogger(l)
 		defer func() { _ = l.Sync() }()
+		if p, ok := s.(Preparer); ok {
+			if start, err := p.Prepare(c); err != nil || !start {
+				return err
+			}
+		}
 		return serve(c, l, stopTimeout, start)
 	}
 	return c

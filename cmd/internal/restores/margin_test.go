@@ -1,4 +1,4 @@
-package recovery
+package restores
 
 import (
 	"strings"
@@ -11,14 +11,14 @@ func TestTheAgeOfABackupCountsToTheLatestClock(t *testing.T) {
 	made := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	behind, right := made.Add(-5*time.Hour), made.Add(2*time.Hour)
 	for _, clocks := range [][]time.Time{{right}, {behind, right}, {right, behind}} {
-		if age, err := ageOf(made, clocks...); age != 2*time.Hour || err != nil {
+		if age, err := AgeOf(made, clocks...); age != 2*time.Hour || err != nil {
 			t.Errorf("clocks %v: %v, %v", clocks, age, err)
 		}
 	}
-	if age, err := ageOf(made, behind, made.Add(-time.Second)); age != 0 || err != nil {
+	if age, err := AgeOf(made, behind, made.Add(-time.Second)); age != 0 || err != nil {
 		t.Errorf("clocks that differ a little: %v, %v", age, err)
 	}
-	if _, err := ageOf(made, behind, behind); err == nil || !strings.Contains(err.Error(), "--margin") {
+	if _, err := AgeOf(made, behind, behind); err == nil || !strings.Contains(err.Error(), "--margin") {
 		t.Errorf("every clock is behind: %v", err)
 	}
 }

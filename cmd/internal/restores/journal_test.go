@@ -1,4 +1,4 @@
-package recovery
+package restores
 
 import (
 	"path/filepath"
@@ -12,28 +12,28 @@ import (
 
 func TestJournalListsOnlyTheRestoresThatABackupMissed(t *testing.T) {
 	paths := []string{filepath.Join(t.TempDir(), "b.s1"), filepath.Join(t.TempDir(), "b.s2")}
-	j, err := readJournal(paths)
+	j, err := ReadJournal(paths)
 	if err != nil {
 		t.Fatal(err)
 	}
-	missed := journalEntry{TimeMS: 200_000, Cluster: "chat", Margin: 9}
-	for _, e := range []journalEntry{
+	missed := Entry{TimeMS: 200_000, Cluster: "chat", Margin: 9}
+	for _, e := range []Entry{
 		{TimeMS: 1000, Cluster: "chat", Margin: 1},
 		{TimeMS: 99_000, Cluster: "chat", Margin: 1},
 		{TimeMS: 150_000, Cluster: "other", Margin: 1},
 		{TimeMS: 200_000, Cluster: "chat", Margin: 1},
 		missed,
 	} {
-		j.put(e)
+		j.Put(e)
 	}
-	if err := j.write(); err != nil {
+	if err := j.Write(); err != nil {
 		t.Fatal(err)
 	}
 	file := backup.Summary{Heading: backup.Heading{Made: time.UnixMilli(100_000)}, Meta: &state.Meta{}}
 	file.Meta.Genesis.Cluster, file.Meta.Recovery.Restores = "chat", []int64{99_000}
 	for _, paths := range [][]string{paths, paths[1:]} {
-		j, err := readJournal(paths)
-		if got := j.missedBy([]backup.Summary{file}); err != nil || !slices.Equal(got, []journalEntry{missed}) {
+		j, err := ReadJournal(paths)
+		if got := j.MissedBy([]backup.Summary{file}); err != nil || !slices.Equal(got, []Entry{missed}) {
 			t.Errorf("%q: %+v, %v", paths, got, err)
 		}
 	}

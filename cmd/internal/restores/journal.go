@@ -1,4 +1,4 @@
-package recovery
+package restores
 
 import (
 	"encoding/json"
@@ -17,8 +17,8 @@ import (
 // If a restored cluster is lost before its first backup, nothing else remembers them.
 const journalName = ".seqsvr-restores.json"
 
-// journalEntry is one restore.
-type journalEntry struct {
+// Entry is one restore.
+type Entry struct {
 	TimeMS int64 `json:"time_ms"`
 	// Cluster is the name in the backup, and TargetID the ID of the cluster that received it.
 	Cluster  string `json:"cluster"`
@@ -29,34 +29,35 @@ type journalEntry struct {
 	Reopened bool `json:"reopened"`
 }
 
-// journal is the union of the journal files of some backups.
-type journal struct {
-	paths   []string
-	entries []journalEntry
+// Journal is the union of the journal files of some backups.
+type Journal struct {
+	Paths   []string
+	entries []Entry
 }
 
-func readJournal(backups []string) (j journal, err error) {
+// ReadJournal reads the journals that lie next to the given backup files.
+func ReadJournal(backups []string) (j Journal, err error) {
 	for _, file := range backups {
 		if target, err := filepath.EvalSymlinks(file); err == nil {
 			file = target
 		}
 		path := filepath.Join(filepath.Dir(file), journalName)
-		if slices.Contains(j.paths, path) {
+		if slices.Contains(j.Paths, path) {
 			continue
 		}
-		j.paths = append(j.paths, path)
+		j.Paths = append(j.Paths, path)
 		entries, err := readEntries(path)
 		if err != nil {
 			return j, fmt.Errorf("read the restore journal %s: %w: nothing was advanced: repair it, or move it aside to ignore earlier restores", path, err)
 		}
 		for _, e := range entries {
-			j.put(e)
+			j.Put(e)
 		}
 	}
 	return j, nil
 }
 
-func readEntries(path string) (entries []journalEntry, err error) {
+func readEntries(path string) (entries []Entry, err error) {
 	text, err := files.ReadSettings(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -64,14 +65,14 @@ func readEntries(path string) (entries []journalEntry, err error) {
 	if err == nil {
 		err = json.Unmarshal(text, &entries)
 	}
-	if err == nil && slices.ContainsFunc(entries, func(e journalEntry) bool { return e.Margin < 1 }) {
+	if err == nil && slices.ContainsFunc(entries, func(e Entry) bool { return e.Margin < 1 }) {
 		err = errors.New("an entry has no positive margin")
 	}
 	return entries, err
 }
 
-// put adds a restore, or raises its margin.
-func (j *journal) put(e journalEntry) {
+// Put adds a restore, or raises its margin.
+func (j *Journal) Put(e Entry) {
 	for i := range j.entries {
 		if old := &j.entries[i]; old.TimeMS == e.TimeMS && old.TargetID == e.TargetID {
 			old.Margin = max(old.Margin, e.Margin)
@@ -81,15 +82,16 @@ func (j *journal) put(e journalEntry) {
 	j.entries = append(j.entries, e)
 }
 
-func (j *journal) write() (err error) {
-	for _, path := range j.paths {
+// Write replaces all of the journal files.
+func (j *Journal) Write() (err error) {
+	for _, path := range j.Paths {
 		err = errors.Join(err, backup.File(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(j.entries) }))
 	}
 	return err
 }
 
-// missedBy lists the restores that happened after any of the backups was made.
-func (j *journal) missedBy(files []backup.Summary) (missed []journalEntry) {
+// MissedBy lists the restores that happened after any of the backups was made.
+func (j *Journal) MissedBy(files []backup.Summary) (missed []Entry) {
 	for _, e := range j.entries {
 		if slices.ContainsFunc(files, e.follows) {
 			missed = append(missed, e)
@@ -98,7 +100,7 @@ func (j *journal) missedBy(files []backup.Summary) (missed []journalEntry) {
 	return missed
 }
 
-func (e journalEntry) follows(f backup.Summary) bool {
+func (e Entry) follows(f backup.Summary) bool {
 	if e.Cluster != f.Meta.Genesis.Cluster || slices.Contains(f.Meta.Recovery.Restores, e.TimeMS) {
 		return false
 	}

@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/term"
+)
+
+var errDeclined = errors.New("not confirmed: nothing was done")
+
+// Confirm asks the operator on a terminal. Elsewhere nobody can answer, so --yes is needed.
+func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
+	if yes {
+		return nil
+	}
+	if f, ok := in.(*os.File); !ok || f == nil || !term.IsTerminal(int(f.Fd())) {
+		return Usagef("about to %s: pass --yes to do it without being asked", what)
+	}
+	fmt.Fprintf(out, "About to %s. Continue? [y/N] ", what)
+	line, _ := bufio.NewReader(in).ReadString('\n')
+	switch strings.ToLower(strings.TrimSpace(line)) {
+	case "y", "yes":
+		return nil
+	}
+	return errDeclined
+}

@@ -1,0 +1,71 @@
+package restores
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// clocksDiffer is the clock skew that the base margin absorbs.
+const clocksDiffer = 10 * time.Second
+
+// Assumption is a restore margin and what it rests on.
+type Assumption struct {
+	Margin int64
+	// Basis is empty for a margin that the operator gave.
+	Basis string
+}
+
+// Estimate is the default margin for data of an age, given the peak rate of its busiest key.
+func Estimate(peak uint64, age time.Duration) Assumption {
+	measured := fmt.Sprintf("measured peak: %d per second", peak)
+	if peak == 0 {
+		measured = "no rate was recorded"
+	}
+	return Assumption{
+		Margin: int64(growth.Margin(peak, age)),
+		Basis:  fmt.Sprintf("%d plus %d per second for %v; %s", growth.BaseMargin, growth.AssumedRate(peak), age.Truncate(time.Second), measured),
+	}
+}
+
+// Announce prints the assumption, also with --yes and with JSON output.
+func (m Assumption) Announce(w io.Writer, data string) {
+	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
+	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
+}
+
+// AgeOf is how old data is that was made then. Too much costs numbers and too little repeats
+// them, so it counts to the latest of the clocks. If all are behind nobody knows the age.
+func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
+	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
+	if age < -clocksDiffer {
+		return 0, fmt.Errorf("the backup is dated %s, in the future for both this machine and the cluster: nothing was "+
+			"advanced: correct the clocks, or pass a restore margin (--margin N)", made.Format(time.RFC3339))
+	}
+	return max(age, 0), nil
+}
+
+// MarginFlag is a margin that the operator may give; 0: none is given.
+type MarginFlag int64
+
+func (m *MarginFlag) String() string { return strconv.FormatInt(int64(*m), 10) }
+
+// Type implements pflag.Value.
+func (m *MarginFlag) Type() string { return "N" }
+
+// Set implements pflag.Value.
+func (m *MarginFlag) Set(text string) error {
+	v, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || v < 1 || terms.Seq(v) > terms.MaxSeq/2 {
+		return errors.New("want a restore margin of at least 1")
+	}
+	*m = MarginFlag(v)
+	return nil
+}

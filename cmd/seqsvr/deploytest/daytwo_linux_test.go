@@ -1,0 +1,166 @@
+package deploytest_test
+
+import (
+	"crypto/x509"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/certs"
+)
+
+func TestDayTwoPagesUnderLoad(t *testing.T) {
+	isolated(t, func(n *network) {
+		for i := 5; i <= 9; i++ {
+			n.addMachine(i)
+		}
+		n.follow(n.blocks("Bootstrap a cluster"))
+		c := n.dialAsApp(allNodes)
+		l := n.startLoad(c)
+		step := func(page, heading string) {
+			t.Helper()
+			n.follow(n.blocksOf(page, heading))
+			l.awaitAll()
+		}
+
+		before := n.read("cluster/n1/n1.crt")
+		step("security", "Renew certificates")
+		if n.read("cluster/n1/n1.crt") == before {
+			t.Error("the certificate was not renewed")
+		}
+		n.run(asAdmin + "seqctl status")
+
+		changes := n.blocksOf("security", "Change a user")
+		n.fails(asAdmin+"seqctl --token-file app.token audit", "needs operate")
+		n.follow(changes[:1])
+		n.eventually(asAdmin + "seqctl --token-file app.token audit")
+
+		l.lossy.Store(true)
+		n.lose(2)
+		l.awaitAll()
+		l.lossy.Store(false)
+		step("recovery", "Replace a dead machine")
+		n.eventually(asAdmin + "seqctl status --check")
+
+		step("scaling", "Add a Set")
+		n.run(asAdmin + strings.ReplaceAll(n.blocksOf("scaling", "Migrate keys between Sets")[0], "$ ", ""))
+		l.awaitAll()
+		if r, err := c.Route(t.Context(), client.UID(uid(0))); err != nil || r.Set != "s2" {
+			t.Fatalf("route after the move: %+v, %v", r, err)
+		}
+
+		l.lossy.Store(true)
+		n.lose(1)
+		n.lose(3)
+		n.nodes[0].kill()
+		runbook := n.blocksOf("recovery", "Two of three stores are lost")
+		n.follow(runbook[:1])
+		l.awaitAll()
+		l.lossy.Store(false)
+		n.follow(runbook[1:])
+		l.awaitAll()
+		n.eventually(asAdmin + "seqctl status --check")
+
+		n.run("ip link set to-10.0.0.2 up")
+		n.refused(n.nodes[1].line, "recovered without it")
+		l.awaitAll()
+
+		l.stop()
+		n.follow(changes[1:])
+		n.eventually(asAdmin + "! seqctl --token-file app.token current 1 && seqctl --token-file app.token.new current 1")
+	})
+}
+
+func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.startPlain("--backup-dir /var/lib/backups")
+		c, last := n.dial(allNodes), int64(0)
+		advances := func(after string) {
+			t.Helper()
+			r, err := c.AllocN(t.Context(), client.UID(42), 1000)
+			if err != nil || r.First <= last || last > 0 && r.Discontinuity == nil {
+				t.Fatalf("after %s: %+v, %v; the key stood at %d", after, r, err, last)
+			}
+			last = r.First + 999
+		}
+		advances("the start")
+		n.run(plainCtl + "backup chat.seqbackup")
+		recovery := strings.Replace(n.nodes[0].line, "seqsvr run", "seqsvr recover --yes", 1)
+		offline := strings.Replace(recovery, "--yes", "--yes --no-start", 1)
+		n.fails(offline, "stop this node")
+		stop(n.nodes[0])
+		n.fails(offline, "still runs Set s1")
+		n.nodes[1].kill()
+		n.nodes[2].kill()
+		n.fails(strings.Replace(offline, "--yes", "", 1), "pass --yes")
+
+		began := time.Now()
+		n.run(offline, "assuming that no counter grew")
+		took, random := time.Since(began), rand.New(rand.NewPCG(1, 2))
+		for range 10 {
+			p := n.start(offline)
+			time.Sleep(time.Duration(random.Int64N(int64(took))))
+			p.kill()
+		}
+		startAll(n.nodes[0])
+		advances("interrupted recoveries")
+		n.run("ls 10.0.0.1/lib/data/before-recovery-*/raft.db; ! ls 10.0.0.1/lib/data/recovery.tmp")
+
+		// The old majority returns at once.
+		for _, p := range []*process{n.nodes[1].start(), n.nodes[2].start()} {
+			if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.HasPrefix(p.out.String(), "ready") {
+				t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
+			}
+		}
+
+		fromBackup := strings.Replace(offline, "--yes", "--yes --backup chat.seqbackup", 1)
+		for life := range 2 {
+			n.nodes[0].kill()
+			n.fails(fromBackup, "newer data than the backup")
+			n.run("rm -r 10.0.0.1/lib/data")
+			n.fails(offline, "--backup")
+			n.run(fromBackup)
+			startAll(n.nodes[0])
+			advances(fmt.Sprint("recovery ", life, " from the backup"))
+		}
+
+		// The others keep their files and their arenas.
+		n.run("rm -r 10.0.0.[23]/lib/data")
+		startAll(n.nodes[1:]...)
+		n.eventually(plainCtl + "status --check")
+		n.run(plainCtl + "nodes | grep -c ' store ' | grep 3")
+	})
+}
+
+func TestCARotationKeepsNamesAndSignsNewNodes(t *testing.T) {
+	s := newShell(t)
+	s.run("seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out c; cp c/ca/ca.crt old.crt")
+	s.run("seqctl certs rotate-ca c")
+	s.fails("seqctl certs rotate-ca c", "under way")
+	s.fails("seqctl certs rotate-ca c --finish", "still signed by the old CA")
+	s.fails("seqctl certs renew c --add-host n7=10.0.5.1", "NODE=HOST")
+	s.run("seqsvr init --nodes n2=10.0.0.2 --join 10.0.0.1 --out c; grep 10.0.0.2:7100,10.0.0.1:7100 c/admin/env")
+	s.run("seqctl certs renew c --add-host n1=10.0.5.1; seqctl certs rotate-ca c --finish")
+	s.run("seqsvr init --set s2 --nodes m1=10.0.1.1 --out c")
+	for node, hosts := range map[string][]string{"n1": {"10.0.0.1", "10.0.5.1"}, "n2": {"10.0.0.2"}, "m1": {"10.0.1.1"}} {
+		dir := filepath.Join(s.dir, "c", node)
+		pair, err := certs.LoadPair(filepath.Join(dir, node+".crt"), filepath.Join(dir, node+".key"))
+		s.must(err)
+		for file, trusted := range map[string]bool{"c/n1/ca.crt": true, "c/admin/ca.crt": true, "old.crt": false} {
+			roots, err := certs.Roots(filepath.Join(s.dir, file))
+			s.must(err)
+			for _, host := range append(hosts, "seq.example.com", "localhost") {
+				if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: host}); (err == nil) != trusted {
+					t.Errorf("%s as %s with %s: %v", node, host, file, err)
+				}
+			}
+		}
+	}
+	s.run("test $(grep -c BEGIN c/n1/ca.crt) = 1; cp old.crt c/admin/ca.crt")
+	s.fails("seqsvr init --nodes n3=10.0.0.3 --join 10.0.0.1 --out c", "does not trust")
+	s.fails("seqctl certs renew c", "nothing was written")
+}

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+)
+
+// firstSet is the default of the set setting, which the first init leaves unchanged.
+const firstSet = "s1"
+
+// serverLine is the line of admin/env that lists the nodes of the first Set.
+var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?$`)
+
+func (p *initPlan) envPath() string { return filepath.Join(p.out, adminDir, "env") }
+
+// findDirectory reads where the nodes of a further Set reach the first one.
+func (p *initPlan) findDirectory() error {
+	if p.set == firstSet && len(p.join) > 0 {
+		p.set = ""
+	}
+	if p.set == "" {
+		return nil
+	}
+	if err := nodeaddr.CheckName(p.set); err != nil {
+		return cli.Usagef("--set: %w", err)
+	}
+	if p.set == firstSet {
+		return cli.Usagef("--set %s is the first Set: choose another name, or add nodes to it with --join", firstSet)
+	}
+	env, err := files.ReadSettings(p.envPath())
+	servers := serverLine.FindSubmatch(env)
+	if err == nil && servers == nil {
+		err = errors.New("admin/env does not set SEQ_SERVER")
+	}
+	if err != nil {
+		return fmt.Errorf("%w: with --set, --out must be the directory of the first seqsvr init", err)
+	}
+	for text := range strings.SplitSeq(string(servers[1]), ",") {
+		addr, err := nodeaddr.Parse(text)
+		if err != nil {
+			return fmt.Errorf("SEQ_SERVER in %s: %w", p.envPath(), err)
+		}
+		if slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.Addr == addr }) {
+			return cli.Usagef("--nodes: %s is a node of the first Set, according to %s: choose another host or port", addr, p.envPath())
+		}
+		p.directory = append(p.directory, addr)
+	}
+	return nil
+}
+
+// addServers puts nodes that join the first Set at the front of the administrator's addresses.
+func (p *initPlan) addServers() error {
+	env, err := files.ReadSettings(p.envPath())
+	if errors.Is(err, os.ErrNotExist) {
+		return nil // The administrator keeps it elsewhere.
+	}
+	if err != nil {
+		return err
+	}
+	return files.Replace(p.envPath(), serverLine.ReplaceAllFunc(env, func(line []byte) []byte {
+		servers := strings.Split(string(serverLine.FindSubmatch(line)[1]), ",")
+		for _, n := range slices.Backward(p.nodes) {
+			if !slices.Contains(servers, n.Addr.String()) {
+				servers = slices.Insert(servers, 0, n.Addr.String())
+			}
+		}
+		return []byte("export SEQ_SERVER=" + shellQuote(strings.Join(servers, ",")))
+	}), 0o644)
+}
+
+// checkCurrent refuses to sign with a CA that was rotated away by hand.
+func (p *initPlan) checkCurrent(ca *certs.Authority) error {
+	path := filepath.Join(p.out, adminDir, "ca.crt")
+	if trusted, err := certs.ReadAll(path); err == nil && !slices.ContainsFunc(trusted, ca.Certificate().Equal) {
+		return fmt.Errorf("%s does not trust the certificate authority in %s: put the current ca.crt and ca.key there", path, filepath.Join(p.out, caDir))
+	}
+	return nil
+}

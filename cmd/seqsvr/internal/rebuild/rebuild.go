@@ -1,0 +1,145 @@
+// Package rebuild turns a backup into the data directory of a Set with one member.
+//
+// The Set keeps its cluster ID, ranges, users and gaps, and is closed and reopened with a
+// margin by the state machine's own commands. Its new bootstrap ID supersedes the old one,
+// so no store from before can vote in it.
+package rebuild
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// versionsSkipped puts the directory's map and user list ahead of any copy that another Set holds.
+const versionsSkipped = 1 << 20
+
+// Plan describes the Set to build.
+type Plan struct {
+	// Backup is the path of a verified backup, and Meta its metadata.
+	Backup string
+	Meta   *state.Meta
+	Self   state.StoreNode
+	// Supersedes is the newest known bootstrap ID of the Set.
+	Supersedes string
+	// Reopens are the earlier restores that the backup missed, and then this one.
+	Reopens []Reopen
+}
+
+// Reopen is one restore.
+type Reopen struct {
+	TimeMS int64
+	Margin terms.Seq
+}
+
+// Build creates the store in an empty directory.
+func (p *Plan) Build(dir string) (err error) {
+	g := p.Meta.Genesis
+	d, err := disk.OpenDir(dir, disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: p.Self.ID}, disk.Options{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	st, err := p.load(d.State)
+	if err != nil {
+		return err
+	}
+	if err := p.advance(st); err != nil {
+		return err
+	}
+	d.State.Commit(st.Applied, &st.Meta)
+	if err := d.State.Flush(context.Background(), st.Applied, &st.Meta); err != nil {
+		return err
+	}
+	if err := p.startRaft(d, st); err != nil {
+		return err
+	}
+	return d.SaveIdentity(func(id *disk.Identity) {
+		id.ClusterID, id.Founding, id.Joined = g.ClusterID, st.Genesis.Founding, true
+	})
+}
+
+func (p *Plan) load(keys *disk.Store) (*state.State, error) {
+	f, err := os.Open(p.Backup)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	r := bufio.NewReader(f)
+	if _, err := r.ReadSlice('\n'); err != nil { // the heading
+		return nil, err
+	}
+	sum, err := keys.Restore(r, nil)
+	if err != nil {
+		return nil, err
+	}
+	st := state.New(keys)
+	st.Meta, st.Applied = p.Meta.Clone(), sum.Applied
+	return st, nil
+}
+
+func (p *Plan) advance(st *state.State) error {
+	st.Closed = "" // Close must take effect, to end the sessions and skip their epochs.
+	for _, r := range p.Reopens {
+		reopen := state.Reopen{Margin: r.Margin}
+		if st.ClusterVersion() >= state.RecoveryVersion {
+			reopen.Restores = &[]int64{r.TimeMS}
+		}
+		for _, c := range []state.Command{state.Close{Reason: "it is being recovered"}, reopen} {
+			if rep := st.Apply(st.Applied+1, c); rep.Refusal != state.OK {
+				return fmt.Errorf("apply a margin of %d: %v: %s", r.Margin, rep.Refusal, rep.Detail)
+			}
+		}
+	}
+	st.Genesis.Founding = status.Successor(p.Supersedes, time.Now())
+	st.Stores, st.Lost = map[string]state.StoreNode{p.Self.ID: p.Self}, nil
+	clear(st.Draining)
+	if st.Directory != nil {
+		skipped := uint64(len(p.Reopens)) * versionsSkipped
+		st.Directory.Map.Version += skipped
+		st.Published = st.Directory.Published
+		if st.Users.Version > 0 {
+			st.Users.Version += skipped
+		}
+	}
+	return state.Check(&state.State{Meta: st.Meta})
+}
+
+// startRaft writes the snapshot that names the only member, and that fills those who join.
+func (p *Plan) startRaft(d *disk.Dir, st *state.State) error {
+	const term = 1
+	if err := d.Log.SetUint64([]byte("CurrentTerm"), term); err != nil {
+		return err
+	}
+	store, err := snapshots.Open(d.Path, 1, hclog.NewNullLogger())
+	if err != nil {
+		return err
+	}
+	view, err := d.State.Snapshot(st.Applied, &st.Meta)
+	if err != nil {
+		return err
+	}
+	defer view.Close()
+	members := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(p.Self.ID), Address: raft.ServerAddress(p.Self.RaftAddr)}}}
+	_, encoder := raft.NewInmemTransport("") // Raft needs a transport only to encode the addresses.
+	sink, err := store.Create(raft.SnapshotVersionMax, st.Applied, term, members, st.Applied, encoder)
+	if err != nil {
+		return err
+	}
+	if _, err := snapshots.Write(sink, view); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
+}

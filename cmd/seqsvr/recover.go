@@ -1,0 +1,223 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/restores"
+	"github.com/seqsvr/seqsvr/cmd/seqsvr/internal/rebuild"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/config"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// salvageFile is the backup of the node's own data, in its data directory during a recovery.
+const salvageFile = "recovery.seqbackup"
+
+// recovery is the settings of seqsvr recover, and its work before the node starts.
+type recovery struct {
+	*config.Combined
+	backup       string
+	margin       restores.MarginFlag
+	yes, noStart bool
+}
+
+func recoverCommand() *cobra.Command {
+	r := &recovery{Combined: &config.Combined{}}
+	cmd := nodeCommand("recover", "Rebuild a Set that has lost its quorum on this node, and run it", `  seqsvr recover --config /etc/seqsvr/seqsvr.yaml
+  seqsvr recover --config /etc/seqsvr/seqsvr.yaml --backup chat.seqbackup
+  sudo -u seqsvr seqsvr recover --config /etc/seqsvr/seqsvr.yaml --no-start   # then: systemctl start seqsvr`, r, r.Combined)
+	cmd.Long = `Rebuild a Set that has lost its quorum on this node, and run it. Stop the node first.
+
+The node becomes the Set's only member, with its own data or that of --backup. Every counter
+advances by the restore margin, which is declared as a gap. The old files stay in the data
+directory, under ` + disk.AsidePrefix + `TIME. Other nodes join when they start on empty
+directories; with data from before, they are refused. The command is safe to repeat.
+
+It accepts the same file, environment variables and flags as seqsvr run.`
+	fs := cmd.Flags()
+	fs.VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "config" && f.Name != "data" })
+	fs.StringVar(&r.backup, "backup", "", "recover from this backup instead of the node's data")
+	fs.Var(&r.margin, "margin", "amount to add to every counter (default: estimated from the data's age, as for seqctl restore)")
+	fs.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
+	fs.BoolVar(&r.noStart, "no-start", false, "exit afterwards, so that a service manager can start the node")
+	return cmd
+}
+
+// Prepare implements daemon.Preparer.
+func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
+	dir, out := r.Store.Data, cmd.ErrOrStderr()
+	if err := r.claimDirectory(); err != nil {
+		return false, err
+	}
+	defer func() { _ = os.Remove(filepath.Join(dir, salvageFile)) }()
+	path, source, err := r.chooseSource()
+	if err != nil {
+		return false, err
+	}
+	if err := r.checkCluster(cmd.Context(), out, source.Meta); err != nil {
+		return false, err
+	}
+	assumed, err := r.assume(source)
+	if err != nil {
+		return false, err
+	}
+	journal, err := restores.ReadJournal(r.journalled())
+	if err != nil {
+		return false, err
+	}
+	plan := rebuild.Plan{
+		Backup: path, Meta: source.Meta, Supersedes: r.newestBootstrapID(source),
+		Self: state.StoreNode{ID: r.Store.Node, RaftAddr: r.Store.RaftAdvertise, RPCAddr: r.Store.RPCAdvertise},
+	}
+	assumed.Announce(out, "the data of "+source.Made.Format(time.RFC3339))
+	for _, e := range journal.MissedBy([]backup.Summary{*source}) {
+		fmt.Fprintf(out, "the data predates the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
+		plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: e.TimeMS, Margin: terms.Seq(e.Margin)})
+	}
+	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", source.Set)
+	what := fmt.Sprintf("make %s the only member of Set %s, with %d counters; the skipped numbers are declared as a gap", r.Store.Node, source.Set, source.Keys)
+	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
+		return false, err
+	}
+
+	now, g := time.Now().UnixMilli(), source.Meta.Genesis
+	plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin)})
+	aside, err := disk.Replace(dir, func(empty string) error {
+		if err := plan.Build(empty); err != nil {
+			return err
+		}
+		// Before the commit, so that no number is issued that the journal does not cover.
+		journal.Put(restores.Entry{TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true})
+		if err := journal.Write(); err != nil {
+			fmt.Fprintf(out, "warning: the restore journal was not written, so restoring an earlier backup can repeat numbers and IDs: %v\n", err)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("the recovery is incomplete: %w: nothing is lost: run it again", err)
+	}
+	fmt.Fprintf(out, "Set %s is recovered; the old data is in %s\n", source.Set, aside)
+	return !r.noStart, nil
+}
+
+// claimDirectory checks that the node is stopped, and that it can read what this user writes.
+func (r *recovery) claimDirectory() error {
+	dir := r.Store.Data
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	info, err := os.Stat(dir)
+	if err != nil {
+		return err
+	}
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && int(stat.Uid) != os.Geteuid() {
+		return fmt.Errorf("%s belongs to user %d, who could not read the recovered files: run this command as that user", dir, stat.Uid)
+	}
+	if err := disk.FinishReplace(dir); err != nil {
+		return fmt.Errorf("%w: stop this node before you recover it", err)
+	}
+	// An interrupted run leaves temporary copies of the state.
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), ".backup-") || strings.HasPrefix(e.Name(), "."+salvageFile) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
+}
+
+// chooseSource returns the backup to recover from, which may be one of the node's own data.
+func (r *recovery) chooseSource() (path string, source *backup.Summary, err error) {
+	path = filepath.Join(r.Store.Data, salvageFile)
+	err = backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, r.Store.Data, r.Store.Data) })
+	var own *backup.Summary
+	if err == nil {
+		own, err = readBackup(path)
+	}
+	if err == nil && status.AwaitsRestore(own.Meta.Closed) {
+		err = errors.New("it was bootstrapped empty")
+	}
+	switch {
+	case r.backup == "" && err != nil:
+		return "", nil, fmt.Errorf("the data in %s cannot be recovered: %w: use another node, or pass the newest backup with --backup", r.Store.Data, err)
+	case r.backup == "":
+		source = own
+	default:
+		usable := err == nil && own.Meta.Closed == ""
+		if source, err = readBackup(r.backup); err != nil {
+			return "", nil, err
+		}
+		if path = r.backup; usable && own.Made.After(source.Made) {
+			return "", nil, fmt.Errorf("%s has newer data than the backup: omit --backup to recover from it, or move that directory aside", r.Store.Data)
+		}
+	}
+	if g := source.Meta.Genesis; g.Cluster != r.Store.Cluster || g.Set != r.Store.Set {
+		return "", nil, fmt.Errorf("the data is from Set %s of cluster %s, but this node is configured for Set %s of %s", g.Set, g.Cluster, r.Store.Set, r.Store.Cluster)
+	}
+	return path, source, nil
+}
+
+func readBackup(path string) (*backup.Summary, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	s, err := backup.Read(f, nil)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	// A recovered node that has not run yet has no log entry to date its data by.
+	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
+		s.Made = time.UnixMilli(slices.Max(times)).UTC()
+	}
+	return &s, nil
+}
+
+func (r *recovery) assume(source *backup.Summary) (restores.Assumption, error) {
+	if r.margin != 0 {
+		return restores.Assumption{Margin: int64(r.margin)}, nil
+	}
+	if source.Meta.Closed != "" || source.Made.IsZero() {
+		return restores.Assumption{}, errors.New("the age of the data is unknown, because the Set was closed or its log is empty: " +
+			"pass a newer --backup, or a --margin above the largest growth of any key")
+	}
+	age, err := restores.AgeOf(source.Made, time.Now())
+	return restores.Estimate(source.PeakRate(), age), err
+}
+
+// journalled names a file in each directory whose backups this recovery outdates.
+func (r *recovery) journalled() (paths []string) {
+	if r.backup != "" {
+		paths = append(paths, r.backup)
+	}
+	if dir := r.Store.BackupDir; dir != "" && os.MkdirAll(dir, 0o700) == nil {
+		paths = append(paths, filepath.Join(dir, salvageFile))
+	}
+	return paths
+}
+
+// newestBootstrapID prefers that of an earlier recovery in this directory, whatever the clock says.
+func (r *recovery) newestBootstrapID(source *backup.Summary) string {
+	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
+	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {
+		return id.Founding
+	}
+	return old
+}

@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	// askTimeout bounds the wait for stores that are presumed dead.
+	askTimeout = 2 * time.Second
+	// multiSetRemedy is for data whose ranges may be out of date.
+	multiSetRemedy = `use newer data, or follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`
+)
+
+// checkCluster refuses a recovery after which two groups would serve the same keys.
+func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Meta) error {
+	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
+	if err != nil {
+		return err
+	}
+	dialer := rpc.Dialer{Token: func() string { return m.Users.Key }}
+	if own != nil {
+		dialer.TLS = own.ToNodes()
+	}
+	if err := r.checkLeaderless(ctx, dialer, m); err != nil {
+		return err
+	}
+	if len(m.Out)+len(m.In) > 0 || m.Directory != nil && slices.ContainsFunc(m.Directory.Moves, func(move sets.Move) bool { return !move.Over() }) {
+		return fmt.Errorf("keys were being moved when this data was written, so it cannot tell who owns them: %s", multiSetRemedy)
+	}
+	for _, info := range m.Published.Sets {
+		if info.Name == m.Genesis.Set {
+			continue
+		}
+		if err := checkRanges(ctx, out, dialer, m, info); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error {
+	addrs := slices.Concat(r.Alloc.Stores, m.StoreAddresses())
+	slices.Sort(addrs)
+	for _, reply := range askAll(ctx, slices.Compact(addrs), func(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
+		conn, err := dialer.Store(addr)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		return conn.Founding(ctx, &seqpb.FoundingRequest{})
+	}) {
+		switch {
+		case reply.Set != m.Genesis.Set:
+		case reply.Members != nil && reply.ClusterId != m.Genesis.ClusterID:
+			return fmt.Errorf("%s leads a Set %s that was bootstrapped again: load the backup with seqctl restore, or stop its nodes and move their data aside", reply.Node, reply.Set)
+		case reply.Members != nil, status.Supersedes(reply.Founding, m.Genesis.Founding):
+			return fmt.Errorf("%s still runs Set %s, so nothing was recovered: start this node with seqsvr run, on an empty directory if its data is lost or refused", reply.Node, reply.Set)
+		}
+	}
+	return nil
+}
+
+// checkRanges compares what another Set owns now with what the data says.
+func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, info sets.SetInfo) error {
+	replies := askAll(ctx, info.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
+		conn, err := dialer.Admin(addr)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		return conn.Status(ctx, &seqpb.StatusRequest{Local: true})
+	})
+	want, heard := sets.Texts(sets.Normal(m.Published.Map.Owned(info.Name)), m.Spaces()), false
+	for _, reply := range replies {
+		if reply.ClusterId != m.Genesis.ClusterID || len(reply.Sets) == 0 || reply.Sets[0].Name != info.Name {
+			continue
+		}
+		if heard = true; !slices.Equal(reply.Sets[0].Ranges, want) {
+			return fmt.Errorf("set %s owns other keys than when this data was written: %s", info.Name, multiSetRemedy)
+		}
+	}
+	if !heard {
+		fmt.Fprintf(out, "assuming that no keys were moved to or from Set %s since, which does not answer\n", info.Name)
+	}
+	return nil
+}
+
+// askAll calls all addresses at once, and returns the replies of those that answer.
+func askAll[R any](ctx context.Context, addrs []string, ask func(context.Context, string) (*R, error)) []*R {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	replies := make([]*R, len(addrs))
+	var wg sync.WaitGroup
+	for i, addr := range addrs {
+		wg.Go(func() {
+			if reply, err := ask(ctx, addr); err == nil {
+				replies[i] = reply
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(replies, func(r *R) bool { return r == nil })
+}

@@ -1,0 +1,98 @@
+package disk
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+)
+
+// A data directory may be a mount point, so its files are replaced inside it. The new ones
+// are built in stagingDir, whose renaming to committedDir is the commit point. Whoever opens
+// the directory next completes the exchange.
+const (
+	stagingDir   = "recovery.tmp"
+	committedDir = "recovery"
+	newFilesDir  = "new"
+	// AsidePrefix begins the names of the subdirectories that hold replaced files.
+	AsidePrefix = "before-recovery-"
+)
+
+// Replace exchanges the store in dir, which must not run, for the one that build creates in
+// the empty directory that it is given. After a crash dir has either store, complete. The
+// old files move to the subdirectory that is returned.
+func Replace(dir string, build func(empty string) error) (aside string, err error) {
+	lock, err := files.LockDir(dir)
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, lock.Release()) }()
+	if _, err := finishReplace(dir); err != nil {
+		return "", err
+	}
+	staging := filepath.Join(dir, stagingDir)
+	if err := os.MkdirAll(filepath.Join(staging, newFilesDir), 0o700); err != nil {
+		return "", err
+	}
+	if err := build(filepath.Join(staging, newFilesDir)); err != nil {
+		return "", errors.Join(err, os.RemoveAll(staging))
+	}
+	if err := files.SyncDir(staging); err != nil {
+		return "", err
+	}
+	if err := moveIfPresent(staging, filepath.Join(dir, committedDir)); err != nil {
+		return "", err
+	}
+	return finishReplace(dir)
+}
+
+// FinishReplace completes or discards an interrupted Replace. It fails if the store runs.
+func FinishReplace(dir string) error {
+	lock, err := files.LockDir(dir)
+	if err != nil {
+		return err
+	}
+	_, err = finishReplace(dir)
+	return errors.Join(err, lock.Release())
+}
+
+func finishReplace(dir string) (aside string, err error) {
+	if err := os.RemoveAll(filepath.Join(dir, stagingDir)); err != nil {
+		return "", err
+	}
+	old := filepath.Join(dir, committedDir)
+	if _, err := os.Lstat(old); errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	for _, name := range []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir, files.IdentityFile} {
+		next := filepath.Join(old, newFilesDir, name)
+		if _, err := os.Lstat(next); errors.Is(err, fs.ErrNotExist) {
+			continue // It is in place already.
+		}
+		if err := moveIfPresent(filepath.Join(dir, name), filepath.Join(old, name)); err != nil {
+			return "", err
+		}
+		if err := moveIfPresent(next, filepath.Join(dir, name)); err != nil {
+			return "", err
+		}
+	}
+	if err := os.RemoveAll(filepath.Join(old, newFilesDir)); err != nil {
+		return "", err
+	}
+	aside = filepath.Join(dir, AsidePrefix+time.Now().UTC().Format("20060102T150405.000Z"))
+	return aside, moveIfPresent(old, aside)
+}
+
+// moveIfPresent renames durably.
+func moveIfPresent(from, to string) error {
+	if err := os.Rename(from, to); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return &files.IOError{Path: from, Op: "move", Err: err}
+	}
+	return errors.Join(files.SyncDir(filepath.Dir(to)), files.SyncDir(filepath.Dir(from)))
+}
