@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
@@ -16,10 +17,6 @@ import (
 
 // backend implements dispatch.Local: it passes admitted keys to the issuer.
 type backend struct{ s *Server }
-
-// hurried is less than a durable write takes. A caller with a shorter timeout wants its warm keys
-// now and retries the cold ones, so their reservations are started but not awaited.
-const hurried = 2 * time.Millisecond
 
 // scratch is reusable memory for the pending items of a request.
 type scratch struct {
@@ -95,27 +92,50 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	cold := b.toAwait(r, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
 	switch {
 	case len(cold) == 0:
-	case r.Timeout < hurried && (len(cold) < len(asks) || !r.Forwards()): // the SDK sends nothing else until this is answered
-		sv.issuer.AllocCold(context.Background(), asks, cold, 0)
+	case r.Incremental:
+		if c := sv.issuer.StartCold(asks, cold, b.timeout(r)); c != nil {
+			r.Deferred = &deferredAlloc{c, items, asks}
+		}
 	case r.Partial:
 		sv.issuer.AllocSome(r.Context(), asks, cold, b.timeout(r))
 	default:
 		sv.issuer.AllocCold(r.Context(), asks, cold, b.timeout(r))
 	}
 	for i := range items {
-		switch a, it := &asks[i], &items[i]; {
-		case a.Err == nil:
-			it.Finish(nil)
-			it.Before, it.Value, it.Replayed, it.WindowSinceMs = a.First-1, a.First-1+terms.Seq(a.N), a.Replayed, a.Since
-			if a.HoleTo != 0 {
-				it.Gaps = []status.Gap{{From: a.HoleFrom, To: a.HoleTo}}
-			}
-		case !errors.Is(a.Err, errSkipped):
-			it.Finish(a.Err)
-			it.WindowSinceMs = a.Since
-		}
+		finishAlloc(&items[i], &asks[i])
 	}
 	return nil
+}
+
+// finishAlloc copies the answer of an ask, if it has one, to its item.
+func finishAlloc(it *dispatch.Item, a *Ask) {
+	switch {
+	case a.Err == nil && a.First != 0:
+		it.Finish(nil)
+		it.Before, it.Value, it.Replayed, it.WindowSinceMs = a.First-1, a.First-1+terms.Seq(a.N), a.Replayed, a.Since
+		if a.HoleTo != 0 {
+			it.Gaps = []status.Gap{{From: a.HoleFrom, To: a.HoleTo}}
+		}
+	case a.Err != nil && !errors.Is(a.Err, errSkipped):
+		it.Finish(a.Err)
+		it.WindowSinceMs = a.Since
+	}
+}
+
+// deferredAlloc implements dispatch.Deferred.
+type deferredAlloc struct {
+	*issue.Cold
+	items []dispatch.Item
+	asks  []Ask
+}
+
+func (d *deferredAlloc) Park(report func(answered []int, done bool)) {
+	d.Cold.Park(func(answered []int, done bool) {
+		for _, i := range answered {
+			finishAlloc(&d.items[i], &d.asks[i])
+		}
+		report(answered, done)
+	})
 }
 
 func (b backend) Current(r *dispatch.Request) error {

@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -52,40 +54,64 @@ func TestAKeyThatWaitsBehindAnotherDoesNotShareItsFailure(t *testing.T) {
 	})
 }
 
-// The client sends keys of different callers in one request, and gives that next to no time.
-func TestAColdKeyHoldsUpNoWarmOneInAHurry(t *testing.T) {
+func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
+	const delay = 10 * time.Millisecond // each way
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
 		settle()
 		a.take(t, uid(1), 7)
-		begun := time.Now()
-		ask := func(timeout uint32, keys ...uint64) *seqpb.AllocReply {
-			t.Helper()
-			begun = time.Now()
-			rep, err := a.Alloc(context.Background(), &seqpb.AllocRequest{Uids: keys, TimeoutMs: timeout})
-			if err != nil {
-				t.Fatal(err)
+		a.net.SetDelay(delay)
+		seq, begun := dispatch.New(a.PipelineConfig()).Seq(dispatch.Frames), time.Now()
+		var mu sync.Mutex
+		var got []string
+		note := func(rep *seqpb.AllocReply) {
+			mu.Lock()
+			defer mu.Unlock()
+			got = append(got, fmt.Sprint(time.Since(begun), rep.Index, rep.First, rep.More, len(rep.Failures)))
+		}
+		ask := func(keys ...uint64) (cancel func()) {
+			rep := &seqpb.AllocReply{}
+			rest, err := seq.AllocIncremental(nil, &seqpb.AllocRequest{Uids: keys}, rep, context.Background)
+			if err != nil || rest == nil {
+				t.Fatalf("%v: %v, %v", keys, rep, err)
 			}
-			return rep
+			note(rep)
+			defer synctest.Wait()
+			return rest(note)
 		}
-		rep := ask(2, 2, 1)
-		if took := time.Since(begun); took != 0 {
-			t.Errorf("the warm key waited for %v", took)
+		ask(2)
+		ask(3, 1, 2, 3) // this store takes one batch at a time, so key 3 needs a second commit
+		ask(4)()
+		time.Sleep(time.Second)
+		mu.Lock()
+		defer mu.Unlock()
+		if want := []string{
+			"0s [] [] true 0", "0s [1] [8] true 0", "0s [] [] true 0", "0s [0] [0] false 1",
+			"20ms [0] [1] false 0", "20ms [2] [2] true 0", "40ms [0 3] [1 2] false 0",
+		}; !slices.Equal(got, want) {
+			t.Errorf("got replies %q, want %q", got, want)
 		}
-		if rep.First[1] != 8 || len(rep.Failures) != 1 || rep.Failures[0].Index != 0 || rep.Failures[0].Code != seqpb.Code_CODE_BUSY {
-			t.Fatalf("got %v, want 8 for the warm key, and busy for the cold one", rep)
+	})
+}
+
+// Released SDKs first ask with a very short timeout, and then again for the keys that were busy.
+func TestReservationOutlivesAShortTimeout(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a := r.boot("a1")
+		r.store.Assign("a1")
+		settle()
+		a.take(t, uid(1), 7)
+		a.net.SetDelay(10 * time.Millisecond)
+		begun := time.Now()
+		rep, err := a.Alloc(t.Context(), &seqpb.AllocRequest{Uids: []uint64{2, 1}, TimeoutMs: 1})
+		if err != nil || time.Since(begun) > time.Millisecond || rep.First[1] != 8 || len(rep.Failures) != 1 || rep.Failures[0].Code != seqpb.Code_CODE_BUSY {
+			t.Fatalf("got %v, %v after %v; want 8 for the warm key and busy for the cold one", rep, err, time.Since(begun))
 		}
 		settle()
-		if rep = ask(2, 2); rep.First[0] != 1 || time.Since(begun) != 0 {
-			t.Errorf("got %v after %v, want 1 at once: its raise was begun", rep, time.Since(begun))
-		}
-		// A request of cold keys alone would hold up the client's next one.
-		if rep = ask(2, 3); len(rep.Failures) != 1 || time.Since(begun) != 0 {
-			t.Errorf("got %v after %v, want busy at once", rep, time.Since(begun))
-		}
-		if rep = ask(400, 3); rep.First[0] != 1 {
-			t.Errorf("got %v, want 1 for a caller that waits", rep)
+		begun = time.Now()
+		if rep, err = a.Alloc(t.Context(), &seqpb.AllocRequest{Uids: []uint64{2}, TimeoutMs: 1}); err != nil || rep.First[0] != 1 || time.Since(begun) != 0 {
+			t.Errorf("got %v, %v after %v; want 1 at once", rep, err, time.Since(begun))
 		}
 	})
 }
@@ -111,7 +137,10 @@ func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		ask(&seqpb.AllocRequest{Uids: []uint64{1}, TimeoutMs: 2}, 0, 0)
+		gone, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, _ = a.Alloc(gone, &seqpb.AllocRequest{Uids: []uint64{1}}) // starts the reservation, and takes no number
+		synctest.Wait()
 		ask(&seqpb.AllocRequest{Uids: []uint64{2, 1, 2}, Partial: true}, 1, 0, 1, 0)
 		ask(&seqpb.AllocRequest{Uids: []uint64{2, 2}, Partial: true}, 1, 1, 2)
 

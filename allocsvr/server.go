@@ -45,6 +45,7 @@ type Server struct {
 	starting <-chan struct{}
 	started  context.CancelFunc
 	news     *notify.Signal    // something about sections, routes or the lease changed
+	settled  *notify.Signal    // the queue has settled items
 	seq      *dispatch.Seq     // serves the methods of seqpb.Seq
 	issued   issue.Counters    // of all sessions
 	held     sections.Counters // of all sessions
@@ -97,7 +98,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	log := cfg.Logger.With(zap.String("node", cfg.Node))
 	s := &Server{
-		cfg: cfg, log: log, news: notify.NewSignal(),
+		cfg: cfg, log: log, news: notify.NewSignal(), settled: notify.NewSignal(),
 		ended: make(chan struct{}), down: make(chan struct{}), failed: make(chan error, 1),
 	}
 	table, err := cachedRoutes(&cfg, log)
@@ -130,7 +131,7 @@ func Start(cfg Config) (*Server, error) {
 		Memory: s.arena,
 		Bugs:   lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease},
 	})
-	s.queue = storelink.NewQueue(storelink.QueueConfig{Executor: s.session, Logger: log, Jitter: cfg.Jitter})
+	s.queue = storelink.NewQueue(storelink.QueueConfig{Executor: s.session, Logger: log, Jitter: cfg.Jitter, Settled: s.settled.Give})
 	ctx, die := context.WithCancel(context.Background())
 	s.die, s.dying = die, ctx.Done()
 	starting, started := context.WithTimeout(ctx, startupWait)

@@ -268,15 +268,8 @@ func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT && o.method == methodAlloc {
 		o.maybe = true
 	}
-	hurried := r.cold && !o.patient
-	if o.patient && r.reserving && o.deferred < deferredMax {
-		o.deferred++
-		k.ready = append(k.ready, o)
-		return
-	}
-	o.patient = o.patient || r.cold
 	elsewhere := k.c.routes.doubt(&o.attempt, o.id, r)
-	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects, hurried: hurried})
+	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	if refresh {
 		k.c.routes.refreshFor(o.set)
 	}

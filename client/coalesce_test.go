@@ -367,6 +367,35 @@ func TestAKeyThatHasNumbersAgainWaitsForNoOther(t *testing.T) {
 	})
 }
 
+func TestColdKeyTakesOneRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, start := newFake("a:1"), time.Now()
+		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 20*time.Millisecond }
+		c := dial(t, f)
+		got, err := c.AllocMany(t.Context(), []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(2), N: 1}, {Key: client.UID(1), N: 1}})
+		if err != nil || got[0].First != 1 || got[1].First != 1 || got[2].First != 2 {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+		f.change(func() {
+			if n := f.nodes["a:1"].arrivals; n != 1 {
+				t.Errorf("%d requests, want 1", n)
+			}
+		})
+	})
+}
+
+func TestReleasedServerHoldsABatchForALimitedTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, start := newFake("a:1"), time.Now()
+		f.nodes["a:1"].released = true
+		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 100*time.Millisecond }
+		got, err := dial(t, f).AllocMany(t.Context(), []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(2), N: 1}})
+		if err != nil || got[0].First != 1 || got[1].First != 1 || time.Since(start) > 400*time.Millisecond {
+			t.Fatalf("got %+v, %v after %v", got, err, time.Since(start))
+		}
+	})
+}
+
 func TestAFullQueueIsBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")

@@ -40,9 +40,10 @@ type fakeNode struct {
 	latency time.Duration
 	// fail, if it returns a code, fails a key.
 	fail func(key string) seqpb.Code
-	// cold keys wait for the durable tier, until the request's time is over, and
-	// all that rides with them waits too.
+	// cold keys wait for the durable tier, until the request's time is over.
 	cold func(key string) bool
+	// released: it answers a request as a whole, so all that rides with a cold key waits too.
+	released bool
 	// refuse, if it returns an error, refuses a whole request.
 	refuse func(keys []string) error
 	// deny has it say "not owner" to everything.
@@ -285,12 +286,46 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 			return nil, err
 		}
 		if slices.ContainsFunc(rep.Failures, func(x *seqpb.Failure) bool { return x.Message == stillCold }) {
+			if req.Incremental && !f.n.released {
+				return f.answerLater(ctx, req, rep, told)
+			}
 			if err := pause(ctx, time.Duration(req.TimeoutMs)*time.Millisecond); err != nil {
 				return nil, err
 			}
 		}
 		return rep, await(ctx, held)
 	})
+}
+
+// answerLater tells the answers of rep, and tries the cold keys again each millisecond until the request's time is over.
+func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep *seqpb.AllocReply, told func(*seqpb.AllocReply, error)) (*seqpb.AllocReply, error) {
+	index, uids := make([]uint32, len(req.Uids)), req.Uids
+	for i := range index {
+		index[i] = uint32(i)
+	}
+	for end := time.Now().Add(time.Duration(req.TimeoutMs) * time.Millisecond); len(rep.Failures) > 0 && time.Now().Before(end); {
+		part := &seqpb.AllocReply{More: true}
+		var coldIndex []uint32
+		var cold []uint64
+		for i, first := range rep.First {
+			if first == 0 {
+				coldIndex, cold = append(coldIndex, index[i]), append(cold, uids[i])
+			} else {
+				part.Index, part.First = append(part.Index, index[i]), append(part.First, first)
+			}
+		}
+		told(part, nil)
+		index, uids = coldIndex, cold
+		err := pause(ctx, time.Millisecond)
+		if err == nil {
+			rep, err = f.n.Alloc(ctx, &seqpb.AllocRequest{Space: req.Space, Uids: uids})
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	rep.Index = index
+	return rep, nil
 }
 
 func (f *fakeConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {

@@ -22,10 +22,8 @@ import (
 // Nobody has to wait for a batch: whoever enqueues sends it, and whoever reads the
 // answer hands it to the callers and sends the next one; see trip.go.
 //
-// All of a batch is answered at once, so a key that has to wait for the durable
-// tier, or for its next owner, would keep those of other calls beside it waiting. So
-// the server is given next to no time for a mixed batch, and what it did not manage
-// in that is asked again at once, and rides from then on only with its like.
+// The server answers a batch's warm keys at once, and each cold key after its commit. A
+// batch stops counting as under way with its first reply, so cold keys hold up no other call.
 type node struct {
 	pool *pool
 	addr string
@@ -50,25 +48,23 @@ type node struct {
 
 // laneKey: what can ride in one request.
 type laneKey struct {
-	method  method
-	space   terms.SpaceID
-	patient bool
+	method method
+	space  terms.SpaceID
 }
 
 // lane is the queue of one kind of request.
 type lane struct {
 	method method
 	space  terms.Space
-	// patience bounds what the server may take for one batch.
-	patience time.Duration
 	// queue is in order of arrival, bounded by options.queue. Abandoned ops
 	// stay in it until a worker passes them or the queue is full.
 	queue []*op
-	// workers ≤ options.inFlight·beside, each with at most one batch under way. None is a
+	// workers ≤ options.inFlight, each with at most one batch that has had no reply. None is a
 	// goroutine as long as the connection needs none.
-	workers, beside int
-	// last is how many ops the last batch had.
+	workers int
+	// last is how many ops the last batch had, and sent when it left.
 	last int
+	sent time.Time
 }
 
 // enqueue takes ops of one call, and returns those that found the queue full.
@@ -104,34 +100,18 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 
 // takes tells whether the op is of the lane's kind.
 func (l *lane) takes(o *op) bool {
-	return l.method == o.method && l.space.ID == o.space.ID && (l.patience == patient) == o.patient
+	return l.method == o.method && l.space.ID == o.space.ID
 }
 
 func (n *node) lane(o *op) *lane {
-	k := laneKey{o.method, o.space.ID, o.patient}
+	k := laneKey{o.method, o.space.ID}
 	l := n.lanes[k]
 	if l == nil {
-		l = &lane{method: o.method, space: *o.space, patience: hurried, beside: 1}
-		if o.patient {
-			l.patience, l.beside = patient, patientBeside
-		}
+		l = &lane{method: o.method, space: *o.space}
 		n.lanes[k] = l
 	}
 	return l
 }
-
-const (
-	// hurried is for how long a key that has no numbers yet may keep those of other calls
-	// waiting: not longer than a batch may take before another one goes beside it.
-	hurried = lateAfter
-	// patient is less than strandedAfter: a key that moves away from beside one
-	// that waits is still told of it in time.
-	patient = 400 * time.Millisecond
-	// patientBeside times as many batches of such keys may be under way as of others. They
-	// cost the node little while they wait, and a key that can be had already must not queue
-	// behind those that cannot.
-	patientBeside = 8
-)
 
 // bounce takes back the queued ops that are to go elsewhere by now.
 func (n *node) bounce(elsewhere func(*op) bool) {

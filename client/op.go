@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -108,10 +107,6 @@ type history struct {
 	redirects int // since the last back-off
 	waits     int // back-offs
 	denied    int // answers of "not owner", since routes were doubted last
-	// patient: the key waits for the durable tier, so the op rides with its like.
-	patient bool
-	// deferred counts the partial replies that left the op out.
-	deferred int
 	// maybe: an attempt's outcome is unknown, so no later failure is definite.
 	maybe bool
 	// last failure: its code and cause.
@@ -123,11 +118,11 @@ type history struct {
 	moved time.Time
 }
 
-func (n *node) allocRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.AllocRequest {
-	req := &seqpb.AllocRequest{Space: l.space.Name, TimeoutMs: timeoutMS}
-	req.Uids, req.Names = keysOf(l, batch)
-	req.MapVersion, req.SetVersion = n.pool.routes.versions(batch[0].set)
-	req.Partial = l.patience == patient && wantsPartial(batch)
+func (n *node) allocRequest(t *trip) *seqpb.AllocRequest {
+	batch := t.batch
+	req := &seqpb.AllocRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
+	req.Uids, req.Names = keysOf(t.l, batch)
+	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
 	for i, o := range batch {
 		if o.n != 1 && req.Counts == nil {
 			req.Counts = make([]uint32, len(batch))
@@ -148,18 +143,10 @@ func (n *node) allocRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.Alloc
 	return req
 }
 
-// deferredMax limits how often an op is left out, since only a waiting request can outbid competing callers.
-const deferredMax = 3
-
-// wantsPartial reports whether some callers of a batch could use their numbers before the others have theirs.
-func wantsPartial(batch []*op) bool {
-	return batch[0].call != batch[len(batch)-1].call && !slices.ContainsFunc(batch, func(o *op) bool { return o.deferred >= deferredMax })
-}
-
-func (n *node) currentRequest(l *lane, batch []*op, timeoutMS uint32) *seqpb.CurrentRequest {
-	req := &seqpb.CurrentRequest{Space: l.space.Name, TimeoutMs: timeoutMS}
-	req.Uids, req.Names = keysOf(l, batch)
-	req.MapVersion, req.SetVersion = n.pool.routes.versions(batch[0].set)
+func (n *node) currentRequest(t *trip) *seqpb.CurrentRequest {
+	req := &seqpb.CurrentRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
+	req.Uids, req.Names = keysOf(t.l, t.batch)
+	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
 	return req
 }
 
@@ -178,16 +165,11 @@ func keysOf(l *lane, batch []*op) (uids []uint64, names []string) {
 	return nil, names
 }
 
-// reply is the outcome of one attempt. One of success has neither cause nor hint, and
-// is not cold.
+// reply is the outcome of one attempt. One of success has neither cause nor hint.
 type reply struct {
 	code  seqpb.Code
 	cause error
 	hint  hint
-	// cold: the node has no number for the key before the durable tier answers.
-	cold bool
-	// reserving: and that answer is on its way.
-	reserving bool
 
 	value       terms.Seq // first number, or current
 	hole        *Hole
@@ -204,24 +186,6 @@ func (r *reply) reset() {
 		return
 	}
 	r.value, r.replayed, r.windowSince = 0, false, 0
-}
-
-func (n *node) allocated(batch []*op, rep *seqpb.AllocReply) error {
-	n.pool.routes.learn(rep.Routes, batch[0].set, rep.MapVersion, rep.SetVersion)
-	if err := allocReplies(batch, rep); err != nil {
-		return err
-	}
-	deliverAll(batch)
-	return nil
-}
-
-func (n *node) read(batch []*op, rep *seqpb.CurrentReply) error {
-	n.pool.routes.learn(rep.Routes, batch[0].set, rep.MapVersion, rep.SetVersion)
-	if err := currentReplies(batch, rep); err != nil {
-		return err
-	}
-	deliverAll(batch)
-	return nil
 }
 
 // allocReplies writes a reply's entries into the ops. It believes all of it or
@@ -290,12 +254,7 @@ func failures(batch []*op, answered int, list []*seqpb.Failure) error {
 		if f == nil || int(f.Index) >= n || f.Code == seqpb.Code_CODE_OK {
 			return fmt.Errorf("%w: a failure for an unknown key", errMalformed)
 		}
-		batch[f.Index].reply = reply{
-			code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message},
-			hint: hintOf(f), reserving: f.Reserving,
-			cold: f.Code == seqpb.Code_CODE_BUSY || f.Code == seqpb.Code_CODE_NOT_READY ||
-				f.Code == seqpb.Code_CODE_NOT_OWNER && f.OwnerAddr == "", // it changes hands this moment
-		}
+		batch[f.Index].reply = reply{code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message}, hint: hintOf(f)}
 	}
 	return nil
 }

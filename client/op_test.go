@@ -14,7 +14,7 @@ import (
 func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 	table := &router.Table{Spaces: terms.DefaultSpaces()}
 	trouble := history{
-		hint: hint{owner: "a"}, redirects: 1, waits: 1, denied: 1, patient: true, maybe: true,
+		hint: hint{owner: "a"}, redirects: 1, waits: 1, denied: 1, maybe: true,
 		code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), due: time.Now(), moved: time.Now(),
 	}
 	for name, used := range map[string]struct {
@@ -26,7 +26,7 @@ func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 		"after a hole":     {reply: reply{value: 7, hole: &Hole{1, 6}}, history: history{maybe: true}},
 		"after a redirect": {reply: reply{value: 7}, history: history{hint: hint{set: "s2", epoch: 3}}},
 		"after a failure": {
-			reply:   reply{code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), hint: hint{owner: "a"}, cold: true, value: 7, hole: &Hole{1, 6}},
+			reply:   reply{code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), hint: hint{owner: "a"}, value: 7, hole: &Hole{1, 6}},
 			history: trouble,
 		},
 	} {
@@ -37,15 +37,5 @@ func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 		if o.reply != (reply{}) || o.attempt != (attempt{}) {
 			t.Errorf("%s: %+v %+v", name, o.reply, o.attempt)
 		}
-	}
-}
-
-func TestOnlyBatchesOfSeveralCallsWantPartialReplies(t *testing.T) {
-	a, b := &op{call: &call{}}, &op{call: &call{}}
-	if !wantsPartial([]*op{a, b}) || wantsPartial([]*op{a, {call: a.call}}) {
-		t.Error("want a partial reply for two calls, and none for two keys of one call")
-	}
-	if b.deferred = deferredMax; wantsPartial([]*op{a, b}) {
-		t.Error("an op can be left out for ever")
 	}
 }

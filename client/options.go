@@ -99,8 +99,8 @@ func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
 // WithInFlight is how many batches of one space may be under way to a node at a
-// time. More than one are only if they are full, or take long; of keys that wait for the
-// durable tier eight times as many.
+// time. More than one are only if they are full, or take long. A batch counts until its
+// first reply, so keys that wait for a commit do not count.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
 
 // WithQueue is how many keys of one space may wait for a node. Past it calls
@@ -197,7 +197,8 @@ type Conn interface {
 	// StartAlloc and StartCurrent send a request; they do not wait. told gets the
 	// outcome, once, from another goroutine, perhaps before they return. It does not
 	// wait, and does not close the connection. The deadline is when nobody waits for
-	// the answer any more.
+	// the answer any more. If req.Incremental is set, told may first get replies
+	// with More set; a Conn that ignores it and returns one reply is correct too.
 	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
 	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
 	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)

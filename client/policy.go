@@ -29,8 +29,6 @@ type outcome struct {
 	elsewhere bool
 	// redirects followed since the last back-off.
 	redirects int
-	// hurried: the node was given no time to bring the key numbers, and now will be.
-	hurried bool
 }
 
 type step uint8
@@ -52,14 +50,11 @@ func decide(o outcome) (s step, refresh bool) {
 	case codeBounced:
 		return stepNow, false
 	case seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED, seqpb.Code_CODE_UNAVAILABLE:
-		if o.elsewhere && o.redirects < redirectsMax || o.hurried {
+		if o.elsewhere && o.redirects < redirectsMax {
 			return stepNow, false
 		}
 		return stepWait, true
 	case seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY:
-		if o.hurried {
-			return stepNow, false
-		}
 		return stepWait, false
 	case seqpb.Code_CODE_UNKNOWN_RESULT:
 		if o.idempotent {

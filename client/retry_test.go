@@ -231,14 +231,15 @@ func TestTheServerIsToldHowLongTheFirstCallerWaits(t *testing.T) {
 			f.change(func() { told = slices.Clone(f.nodes["a:1"].timeouts) })
 			return told
 		}
-		// Next to nothing, for those who ride along; then, among its like, a little less
-		// than the caller's own time, so that a definite answer is back before it ends.
-		if got := ask(1000); len(got) < 2 || got[0] != 1 || got[1] != 360 {
-			t.Errorf("timeouts %v ms, want 1 and 360 first", got)
+		// A little less than the caller's own time, so that a definite answer is back before it ends.
+		if got := ask(1000); len(got) == 0 || got[0] != 360 {
+			t.Errorf("timeouts %v ms, want 360 first", got)
 		}
-		if got := ask(50); len(got) < 2 || got[0] != 1 || got[1] < 40 || got[1] > 45 {
-			t.Errorf("timeouts %v ms, want 1 and 44 first", got)
+		if got := ask(50); len(got) == 0 || got[0] != 45 {
+			t.Errorf("timeouts %v ms, want 45 first", got)
 		}
+		// The first call's reply is on its way while the next three queue.
+		f.change(func() { f.nodes["a:1"].latency = time.Millisecond })
 		// In a shared batch it is the first deadline that counts.
 		if got := ask(40, 30, 10, 20); !slices.ContainsFunc(got, func(ms uint32) bool { return ms > 1 && ms < 10 }) {
 			t.Errorf("timeouts %v ms, want less than 10 for the batch of three", got)

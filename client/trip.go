@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"runtime"
 	"slices"
 	"time"
@@ -17,7 +18,7 @@ import (
 // what has queued since.
 type trip struct {
 	l     *lane
-	batch []*op
+	set   string // that the batch was routed by
 	since time.Time
 	// last is when the last of its callers goes: then nobody waits for it.
 	last    time.Time
@@ -26,6 +27,10 @@ type trip struct {
 	rest [][]*op
 
 	// The node's mutex guards what is below.
+	// batch has the ops in the order of the request; those that were answered are nil.
+	batch []*op
+	// replied: the trip has had a reply or has failed, and its worker has moved on.
+	replied bool
 	started Started // nil until the connection has said so
 	gaveUp  bool
 	stalled bool
@@ -37,39 +42,31 @@ const (
 	// with it. As long as it lasts they are asked for again.
 	stalledAfter = 150 * time.Millisecond
 	// lateAfter is how long a batch may take before another one that is not full goes
-	// beside it. Warm keys take a fraction of it, cold ones a write to disk.
+	// beside it. The first reply usually takes a fraction of it.
 	lateAfter = 2 * time.Millisecond
+	// serverWaitMax limits how long a server keeps a key waiting before the client asks
+	// again. Released servers answer a batch as a whole, so it must be below strandedAfter.
+	serverWaitMax = 400 * time.Millisecond
 )
 
 // startableLocked appends the lanes that are to send another batch, and counts a
 // worker in for each. The timer sees to those that only wait for one to be late.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
-		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight*l.beside {
+		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
 			continue
 		}
 		if l.workers > 0 && len(l.queue) < n.pool.opts.maxBatch {
-			if at := n.lateAtLocked(l); now.Before(at) {
+			if at := l.sent.Add(lateAfter); now.Before(at) {
 				n.wakeLocked(at, now)
 				continue
 			}
 		}
 		l.workers++
-		n.refs++
-		n.pool.workers.Add(1)
+		n.holdLocked()
 		to = append(to, l)
 	}
 	return to
-}
-
-// lateAtLocked is when the newest batch of a lane is late.
-func (n *node) lateAtLocked(l *lane) (at time.Time) {
-	for _, t := range n.trips {
-		if t.l == l && t.since.After(at) {
-			at = t.since
-		}
-	}
-	return at.Add(lateAfter)
 }
 
 func (n *node) driveAll(lanes []*lane) {
@@ -132,17 +129,18 @@ func (n *node) takeLocked(l *lane) *trip {
 
 // newTripLocked puts a batch on the books, and has the timer see to it.
 func (n *node) newTripLocked(l *lane, batch []*op) *trip {
-	t := &trip{l: l, batch: batch, since: time.Now()}
+	t := &trip{l: l, batch: batch, set: batch[0].set, since: time.Now()}
+	l.sent = t.since
 	var first time.Time
 	first, t.last = deadlines(batch)
-	t.timeout = timeoutMillis(min(first.Sub(t.since), l.patience))
+	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWaitMax))
 	n.trips = append(n.trips, t)
 	n.wakeLocked(t.since.Add(stalledAfter), t.since)
 	n.wakeLocked(t.last, t.since)
 	return t
 }
 
-// workerEnds is for a worker that was counted out of its lane. It may run where
+// workerEnds undoes holdLocked. It may run where
 // the connection is read, so it does not close that.
 func (n *node) workerEnds() {
 	conn := n.unref()
@@ -160,24 +158,14 @@ func (n *node) workerEnds() {
 func (n *node) start(t *trip) {
 	conn, err := n.connect()
 	if err != nil {
-		go n.arrived(t, &NotSent{Err: err})
+		go n.end(t, &NotSent{Err: err})
 		return
 	}
 	var s Started
 	if t.l.method == methodCurrent {
-		s = conn.StartCurrent(t.last, n.currentRequest(t.l, t.batch, t.timeout), func(rep *seqpb.CurrentReply, err error) {
-			if err == nil {
-				err = n.read(t.batch, rep)
-			}
-			n.arrived(t, err)
-		})
+		s = conn.StartCurrent(t.last, n.currentRequest(t), func(rep *seqpb.CurrentReply, err error) { receive(n, t, rep, err, currentReplies) })
 	} else {
-		s = conn.StartAlloc(t.last, n.allocRequest(t.l, t.batch, t.timeout), func(rep *seqpb.AllocReply, err error) {
-			if err == nil {
-				err = n.allocated(t.batch, rep)
-			}
-			n.arrived(t, err)
-		})
+		s = conn.StartAlloc(t.last, n.allocRequest(t), func(rep *seqpb.AllocReply, err error) { receive(n, t, rep, err, allocReplies) })
 	}
 	n.mu.Lock()
 	t.started = s
@@ -188,29 +176,67 @@ func (n *node) start(t *trip) {
 	}
 }
 
-// arrived ends a trip, whose ops are delivered if err is nil, and sends what is next.
-// It does not wait.
-func (n *node) arrived(t *trip, err error) {
-	n.ended(t)
-	rest := t.rest
-	if err != nil {
-		rest = append(n.refused(t, err), rest...)
-	}
-	if len(rest) == 0 {
-		n.drive(t.l)
-		return
-	}
-	n.mu.Lock()
-	next := n.newTripLocked(t.l, rest[0])
-	next.rest = rest[1:]
-	n.mu.Unlock()
-	n.start(next)
+// batchReply is the reply to Alloc or Current.
+type batchReply interface {
+	GetIndex() []uint32
+	GetMore() bool
+	GetRoutes() *seqpb.RouteTable
+	GetMapVersion() uint64
+	GetSetVersion() uint64
 }
 
-// ended takes a trip off the books.
-func (n *node) ended(t *trip) {
+// receive delivers the ops that a reply answers; fill writes their results. It does not wait.
+func receive[R batchReply](n *node, t *trip, rep R, err error, fill func([]*op, R) error) {
+	if err != nil {
+		n.end(t, err)
+		return
+	}
+	n.pool.routes.learn(rep.GetRoutes(), t.set, rep.GetMapVersion(), rep.GetSetVersion())
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	ops, err := t.takeLocked(rep.GetIndex(), rep.GetMore())
+	first := rep.GetMore() && !t.replied
+	if first {
+		t.replied = true
+		n.holdLocked() // for the replies that are still to come
+	}
+	n.mu.Unlock()
+	if err == nil {
+		err = fill(ops, rep)
+	}
+	if err == nil {
+		deliverAll(ops)
+	} else {
+		failAll(ops, err)
+	}
+	switch {
+	case !rep.GetMore():
+		n.end(t, errUnanswered)
+	case first:
+		n.next(t.l, t.rest)
+	}
+}
+
+var errUnanswered = fmt.Errorf("%w: the last reply leaves the key unanswered", errMalformed)
+
+// takeLocked removes the ops that a reply answers, and returns them in the reply's order.
+func (t *trip) takeLocked(index []uint32, more bool) (ops []*op, err error) {
+	if len(index) == 0 && !more {
+		ops, t.batch = slices.DeleteFunc(t.batch, func(o *op) bool { return o == nil }), nil
+		return ops, nil
+	}
+	ops = make([]*op, 0, len(index))
+	for _, i := range index {
+		if int(i) >= len(t.batch) || t.batch[i] == nil {
+			return ops, fmt.Errorf("%w: an answer for key %d, which waits for none", errMalformed, i)
+		}
+		ops, t.batch[i] = append(ops, t.batch[i]), nil
+	}
+	return ops, nil
+}
+
+// end takes a trip off the books, and gives its unanswered ops the error. It does not wait.
+func (n *node) end(t *trip, err error) {
+	n.mu.Lock()
 	if i := slices.Index(n.trips, t); i >= 0 {
 		n.trips = slices.Delete(n.trips, i, i+1)
 	}
@@ -218,21 +244,52 @@ func (n *node) ended(t *trip) {
 		t.stalled = false
 		n.stalled.Add(-1)
 	}
+	ops, _ := t.takeLocked(nil, false)
+	first := !t.replied
+	t.replied = true
+	n.mu.Unlock()
+	switch {
+	case !first:
+		failAll(ops, err)
+		n.workerEnds()
+	case len(ops) > 1 && blamesOneCaller(err):
+		// One caller's mistake must not fail the others, so the halves are sent by themselves.
+		half := len(ops) / 2
+		n.next(t.l, append([][]*op{ops[:half:half], ops[half:]}, t.rest...))
+	default:
+		failAll(ops, err)
+		n.next(t.l, t.rest)
+	}
 }
 
-// refused hands the error of a whole request to its ops, or returns its halves, to be
-// sent by themselves: the server refused it as wrong, or as not for this user, and one caller's mistake is not
-// to be answered to those who happened to ride along.
-func (n *node) refused(t *trip, err error) (halves [][]*op) {
+func blamesOneCaller(err error) bool {
 	code := status.CodeOf(err)
-	if (code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED) && len(t.batch) > 1 {
-		half := len(t.batch) / 2
-		return [][]*op{t.batch[:half], t.batch[half:]}
+	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
+}
+
+func failAll(ops []*op, err error) {
+	for _, o := range ops {
+		o.deliver(opSent, reply{code: status.CodeOf(err), cause: err})
 	}
-	for _, o := range t.batch {
-		o.deliver(opSent, reply{code: code, cause: err})
+}
+
+// next has a lane's worker send the parts of a refused batch, or else what has queued.
+func (n *node) next(l *lane, parts [][]*op) {
+	if len(parts) == 0 {
+		n.drive(l)
+		return
 	}
-	return nil
+	n.mu.Lock()
+	t := n.newTripLocked(l, parts[0])
+	t.rest = parts[1:]
+	n.mu.Unlock()
+	n.start(t)
+}
+
+// holdLocked keeps the connection and the client open until workerEnds.
+func (n *node) holdLocked() {
+	n.refs++
+	n.pool.workers.Add(1)
 }
 
 // wakeLocked has the timer look after the trips at a time, or sooner.

@@ -52,6 +52,9 @@ type AllocConfig struct {
 	HTTPAllowedHosts []string
 	// Faults lets the console lose AllocSvrs; nil, as everywhere but in `seqsvr dev`: it cannot.
 	Faults httpapi.Faults
+
+	// store is the StoreSvr in the same process; zero for none.
+	store localStore
 }
 
 // Alloc is a running AllocSvr with its ports.
@@ -91,7 +94,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	go func() { defer close(warmed); rpc.WarmSession() }()
 	defer func() { <-warmed }()
 	dialer := dialerOf(cfg.Certs)
-	cfg.Dial = admission.gate(dialStore(dialer))
+	cfg.Dial = admission.gate(dialStore(dialer, cfg.store))
 	cfg.DialPeer = func(addr string) (allocsvr.PeerConn, error) { return dialer.Peer(addr) }
 	cfg.Certificate = cfg.Certs
 	cfg.Certs.KeepCovering(cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr)
@@ -302,25 +305,7 @@ func (a *Alloc) Kill() {
 }
 
 // The hot calls of an AllocSvr are carried out where they are read.
-var _ frames.InlineSeq = (*dispatch.Seq)(nil)
-
-// storeConn gives rpc.StoreConn the shape that package allocsvr asks for.
-type storeConn struct{ *rpc.StoreConn }
-
-func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
-	s, err := c.StoreConn.Session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return s, nil
-}
-
-func dialStore(d rpc.Dialer) func(addr string) (allocsvr.StoreConn, error) {
-	return func(addr string) (allocsvr.StoreConn, error) {
-		c, err := d.Store(addr)
-		if err != nil {
-			return nil, err
-		}
-		return storeConn{c}, nil
-	}
-}
+var (
+	_ frames.InlineSeq      = (*dispatch.Seq)(nil)
+	_ frames.IncrementalSeq = (*dispatch.Seq)(nil)
+)

@@ -57,6 +57,7 @@ func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 		cfg: &store, store: n.store, dialer: dialerOf(store.Certs), contacts: alloc.Stores,
 		surveyed: make(chan struct{}), refused: notify.NewFailure(),
 	}
+	alloc.store = localStore{store.RPCAddr, n.store.Leader().Store()}
 	if n.alloc, err = startAlloc(alloc, n.storeReady, n.admission, withoutExpiry{n.store.Collector()}); err != nil {
 		n.store.Kill()
 		return nil, err

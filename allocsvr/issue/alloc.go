@@ -1,7 +1,6 @@
 package issue
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -17,7 +16,9 @@ import (
 // order of the asks. It waits for most at the longest.
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
-		s.AllocCold(ctx, asks, cold, most)
+		waiting := slices.Clone(asks) // another goroutine answers these, and asks may stay on the stack
+		s.AllocCold(ctx, waiting, cold, most)
+		copy(asks, waiting)
 	}
 }
 
@@ -115,64 +116,6 @@ func (a *Ask) takeNoted(cell arena.Cell) (first, left terms.Seq, r arena.TakeRes
 	return first, left, r, tokenFailure(err)
 }
 
-// AllocCold answers the asks listed in cold. In rounds it takes what numbers have
-// come, and for each other key starts what brings them; then it waits for that. Asks of
-// one key are answered in their order.
-func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
-	s.allocCold(ctx, asks, cold, most, false)
-}
-
-func (s *Issuer) allocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration, partial bool) {
-	todo := pendings(cold, func(i int) terms.Key { return asks[i].Key })
-	// Those of one key lie together, in their order, and those of one page near each other.
-	slices.SortStableFunc(todo, func(a, b pending) int {
-		return cmp.Or(cmp.Compare(a.key.Space, b.key.Space), cmp.Compare(a.key.Hi, b.key.Hi), cmp.Compare(a.key.Lo, b.key.Lo))
-	})
-	crowded := false // this request waits for room in the arena
-	waited := s.persist(ctx, len(asks), most, todo, func(ctx context.Context, todo []pending) []pending {
-		share := len(todo) // so many keys may be raised at a time
-		if s.cfg.Count.Crowded.Load() > 0 {
-			share = crowdedShare
-		}
-		var last pending // with it the share came to its end
-		full := false
-		rest := todo[:0]
-		for _, c := range todo {
-			switch n := len(rest); {
-			case n > 0 && rest[n-1].key == c.key:
-				c.follow(rest[n-1])
-			case share <= 0 && c.wait.Raise == nil && s.cfg.Table.Serves(c.key):
-				c.follow(last)
-			case s.look(ctx, &asks[c.at], &c):
-				continue
-			case c.wait.Room:
-				// There is none for others either.
-				share, last, full = 0, c, true
-			case c.wait.Raise != nil:
-				share, last = share-1, c
-			}
-			rest = append(rest, c)
-		}
-		switch {
-		case full && !crowded:
-			s.cfg.Count.Crowded.Add(1)
-			s.cfg.MakeRoom()
-		case !full && crowded:
-			s.cfg.Count.Crowded.Add(-1)
-		}
-		if crowded = full; partial {
-			return cutShort(asks, rest)
-		}
-		return rest
-	}, func(at int, why *status.Failure) { asks[at].Fail(why) })
-	if waited {
-		s.cfg.Count.ColdWaits.Add(1)
-	}
-	if crowded {
-		s.cfg.Count.Crowded.Add(-1)
-	}
-}
-
 // follow has an ask wait for what another one waits for. The raise is that one's alone: what
 // fails one key must not fail others.
 func (c *pending) follow(other pending) {
@@ -181,15 +124,20 @@ func (c *pending) follow(other pending) {
 }
 
 // look answers an ask, with numbers or a failure, or says in c what it waits for.
-func (s *Issuer) look(ctx context.Context, a *Ask, c *pending) (answered bool) {
+func (s *Issuer) look(a *Ask, c *pending) (answered bool) {
 	s.cfg.Count.ColdLooks.Add(1)
+	if c.replay != nil {
+		c.replay.answer(a)
+		return true
+	}
 	if c.original = nil; !a.begun() && s.cfg.Table.Serves(a.Key) {
 		switch was := s.begin(a); {
 		case a.answered():
 			return true
 		case was.Kind == requestid.Hit:
-			s.declareAgain(ctx, a, was.First)
-			return true
+			c.replay = s.declareAgain(a.Key, was.First)
+			c.wait = sections.Wait{End: c.replay.done}
+			return false
 		case was.Kind == requestid.Busy:
 			c.wait, c.original = sections.Wait{Late: errUnderWay}, was.Original
 			return false
@@ -267,146 +215,3 @@ func (a *Ask) extendTakeNoted(cell arena.Cell, floor, bound terms.Seq) (first te
 func (a *Ask) begun() bool { return a.ID == nil || a.token != nil }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }
-
-// pending is one key of a request that has no answer yet.
-type pending struct {
-	at   int // in the request
-	key  terms.Key
-	wait sections.Wait
-	// original: the same request, made before, is under way until that is closed.
-	original <-chan struct{}
-}
-
-// pendings are those of the keys listed, of a request.
-func pendings(list []int, key func(i int) terms.Key) []pending {
-	todo := make([]pending, len(list))
-	for j, i := range list {
-		todo[j] = pending{at: i, key: key(i)}
-	}
-	return todo
-}
-
-// handOverWait is how long a caller is kept while a section changes hands here,
-// so that it can be told the new owner instead of being sent away to look for it.
-const handOverWait = 250 * time.Millisecond
-
-// persist sees a request of so many keys through, for most at the longest. look answers what it
-// can of the keys that are left, and begins what brings the others their answers; that is waited
-// for, and they are looked at again. fail gives a key up. False: too many requests wait already.
-func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo []pending,
-	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
-) bool {
-	if !s.enter(keys) {
-		for _, p := range todo {
-			fail(p.at, errBusyWaiting)
-		}
-		return false
-	}
-	defer s.leave(keys)
-	if most <= 0 {
-		for _, p := range look(expired, todo) {
-			fail(p.at, cmp.Or(p.wait.Late, errReserving))
-		}
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	handOver := time.Now().Add(min(handOverWait, most/2))
-	for {
-		news := s.cfg.News() // before looking, so that no change is missed
-		todo = slices.DeleteFunc(look(ctx, todo), func(p pending) bool {
-			if !p.wait.Passing || time.Now().Before(handOver) {
-				return false
-			}
-			fail(p.at, p.wait.Late)
-			return true
-		})
-		if len(todo) == 0 {
-			return true
-		}
-		s.await(ctx, todo, handOver, news)
-		if ctx.Err() != nil || s.stopping() {
-			// The callers are gone, or as good as: no number is issued to nobody.
-			for _, p := range todo {
-				fail(p.at, s.tooLate(p.wait.Late, ctx.Err()))
-			}
-			return true
-		}
-	}
-}
-
-// await waits until it is time to look again. Numbers that raises brought are taken before
-// anything without an end of its own is waited for: one key of a frozen range would else keep
-// the others' numbers lying about until they are handed back unused, and two requests that
-// each carry out what the other repeats would wait for each other.
-func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
-	ended := false
-	var until time.Time
-	var original <-chan struct{}
-	for i := range todo {
-		wait := todo[i].wait
-		if wait.End != nil {
-			ended = true
-			s.awaitAny(ctx, time.Time{}, wait.End, nil)
-			continue
-		}
-		if wait.Passing {
-			wait.Until = handOver
-		}
-		if !wait.Until.IsZero() && (until.IsZero() || wait.Until.Before(until)) {
-			until = wait.Until
-		}
-		if todo[i].original != nil {
-			original = todo[i].original
-		}
-	}
-	if !ended {
-		s.awaitAny(ctx, until, news, original)
-	}
-}
-
-// awaitAny returns at the first of all these; until may be zero for never.
-func (s *Issuer) awaitAny(ctx context.Context, until time.Time, a, b <-chan struct{}) {
-	var due <-chan time.Time
-	if !until.IsZero() {
-		t := time.NewTimer(time.Until(until))
-		defer t.Stop()
-		due = t.C
-	}
-	select {
-	case <-a:
-	case <-b:
-	case <-due:
-	case <-ctx.Done():
-	case <-s.cfg.Stopping:
-	}
-}
-
-// keysAWait is how many keys of a request that waits count as one more request.
-const keysAWait = 64
-
-// enter counts a request in among those that wait; false if there are too many. leave follows if not.
-func (s *Issuer) enter(keys int) bool {
-	if s.cfg.Count.Waiting.Add(s.weight(keys)) <= int64(s.cfg.MaxInFlight) {
-		return true
-	}
-	s.leave(keys)
-	s.cfg.Count.Busy.Add(1)
-	return false
-}
-
-func (s *Issuer) leave(keys int) { s.cfg.Count.Waiting.Add(-s.weight(keys)) }
-
-// weight is never so much that a request could not wait at all.
-func (s *Issuer) weight(keys int) int64 {
-	return int64(min(1+keys/keysAWait, max(1, s.cfg.MaxInFlight/8)))
-}
-
-func (s *Issuer) stopping() bool {
-	select {
-	case <-s.cfg.Stopping:
-		return true
-	default:
-		return false
-	}
-}

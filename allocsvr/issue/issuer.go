@@ -1,9 +1,10 @@
 // Package issue gives callers their numbers.
 //
 // A request is a list of Asks. What has numbers is answered at once and without a lock
-// (AllocReady); the rest starts what brings them, and waits (AllocCold): both in alloc.go. A
+// (AllocReady, alloc.go); the rest starts a reservation and is answered after its commit (cold.go). A
 // request with an id gets the same numbers again (once.go). Reading (read.go) and watching (watch.go)
-// acquire nothing. Whatever has to wait does so in one loop: persist, in alloc.go.
+// acquire nothing. One goroutine serves all waiting allocations (waiters.go); reads and advances
+// wait in their caller's (wait.go).
 //
 // Guarantees:
 //   - A number leaves when, in this order and without a wait in between, the key's section is
@@ -44,6 +45,8 @@ type Config struct {
 	MaxWait                     time.Duration
 	// News is closed at the next change of sections, routes or the lease.
 	News func() <-chan struct{}
+	// Settled is closed when the queue next settles items. Without it, waiting allocations poll.
+	Settled func() <-chan struct{}
 	// Stopping is closed when callers that wait are to be let go.
 	Stopping <-chan struct{}
 	Jitter   func(time.Duration) time.Duration
@@ -71,15 +74,20 @@ type Counters struct {
 	Waiting, Crowded, Watched atomic.Int64
 }
 
-// Issuer answers the calls for keys in one session. It owns no goroutine.
+// Issuer answers the calls for keys in one session. Its goroutine ends when it is idle, or with Config.Stopping.
 type Issuer struct {
 	cfg Config
 	// WatchReads has a token while a subscription reads keys that are not held.
 	WatchReads chan struct{}
+	waiters    *waiters
 }
 
 // New makes an Issuer.
-func New(cfg Config) *Issuer { return &Issuer{cfg, make(chan struct{}, 1)} }
+func New(cfg Config) *Issuer {
+	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1)}
+	s.waiters = &waiters{s: s, wake: make(chan struct{}, 1)}
+	return s
+}
 
 // IDBytes is the length of a request id: a UUID.
 const IDBytes = 16
@@ -141,7 +149,7 @@ var (
 // ErrWouldWait is for a key that only a call which may wait can answer. Nothing was issued for it.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key needs a call that may wait"}
 
-// errReserving answers a cold key whose caller does not wait. The SDK asks again at once.
+// errReserving answers a cold key whose caller does not wait.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
 // expired is the context of such a caller.

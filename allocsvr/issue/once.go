@@ -34,16 +34,35 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	return was
 }
 
-// declareAgain repeats an answer with the hole before its numbers: the answer that declared it
-// first may never have arrived. The ledger has it.
-func (s *Issuer) declareAgain(ctx context.Context, a *Ask, first terms.Seq) {
-	gaps, err := s.cfg.Store.ReadGaps(ctx, a.Key)
-	if err != nil {
-		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "the gap before an earlier answer cannot be read: %v", err)
+// replay is an earlier answer that followed a gap. The gap is reported again, because the
+// reply that reported it first may never have arrived. gaps and err are set before done is closed.
+type replay struct {
+	first terms.Seq
+	done  chan struct{}
+	gaps  []*seqpb.Gap
+	err   error
+}
+
+// declareAgain starts to read the key's gaps from the stores.
+func (s *Issuer) declareAgain(key terms.Key, first terms.Seq) *replay {
+	r := &replay{first: first, done: make(chan struct{})}
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.MaxWait)
+		defer cancel()
+		r.gaps, r.err = s.cfg.Store.ReadGaps(ctx, key)
+		close(r.done)
+		s.waiters.poke()
+	}()
+	return r
+}
+
+func (r *replay) answer(a *Ask) {
+	if r.err != nil {
+		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "the gap before an earlier answer cannot be read: %v", r.err)
 		return
 	}
-	a.Result = Result{First: first, Count: a.N, Replayed: true}
-	a.HoleFrom, a.HoleTo = holeBefore(gaps, first)
+	a.Result = Result{First: r.first, Count: a.N, Replayed: true}
+	a.HoleFrom, a.HoleTo = holeBefore(r.gaps, r.first)
 }
 
 // holeBefore finds the hole that ends just before first, with those that it

@@ -15,12 +15,13 @@
 //     and the session resumed. Only the leader's word ends a session.
 //   - Messages of a stream that was given up are not looked at.
 //
-// A Queue collects operations into batches, keeps one batch in flight, and hands each
+// A Queue collects operations into batches, sends them (sender.go, batch.go), and hands each
 // operation its result. Guarantees:
-//   - Operations reach the state machine in the order of their batches, since
-//     the next batch is formed only after the outcome of the last is known, or
-//     after its sequence has been outgrown: a batch whose outcome is unknown is
-//     repeated under a higher sequence, and the fence refuses the late original.
+//   - Reservations may have several batches in flight, since their order does not
+//     matter. A batch with a release is sent only after all earlier batches have been
+//     applied or fenced off, and no batch follows before it has been applied.
+//   - A batch whose outcome is unknown is repeated under a higher sequence number,
+//     and the fence refuses the late original.
 //   - An item is asked what it wants when its batch is formed, each time anew,
 //     so that a retry never carries a stale intent (Item.Fill).
 //   - Each accepted item is settled exactly once (Item.Done), at the latest when
@@ -29,8 +30,7 @@
 //     the submitter's to answer; only hand-backs are always taken, since the
 //     number of keys held already bounds them.
 //
-// A cold caller's item goes as soon as no batch is in flight; under load it lingers
-// briefly for other callers. Prefetches are
+// A cold caller's item is sent at once; the leader combines batches. Prefetches are
 // collected for up to QueueConfig.PrefetchDelay or PrefetchKeys first, or until one of
 // them is in a Hurry: nobody waits for them yet, and 1000 keys in one Raft entry cost
 // little more than one. Sent as they come, 2000 a second took two thirds of the rate of

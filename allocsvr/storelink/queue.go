@@ -72,6 +72,8 @@ type QueueConfig struct {
 	RetryMin, RetryMax time.Duration
 	// Jitter spreads a back-off; nil leaves it as it is.
 	Jitter func(time.Duration) time.Duration
+	// Settled, if set, is called after each group of items has been settled. It must not block.
+	Settled func()
 }
 
 // The defaults of QueueConfig.
@@ -107,13 +109,10 @@ type Queue struct {
 	closed bool
 	flying int
 	stats  Stats
-	// After a batch with many callers, the next waits until lingerUntil for lingerFor of them.
-	lingerFor   int
-	lingerUntil time.Time
-	// callers is how many items of the batch in flight are urgent.
-	callers int
+	// answered are the batches whose outcome the queue's goroutine has yet to look at.
+	answered []*batch
 
-	wake   chan struct{} // holds one token: something was submitted
+	wake   chan struct{} // holds one token: something was submitted or answered
 	cancel context.CancelFunc
 	done   chan struct{}
 }
@@ -130,9 +129,12 @@ func NewQueue(cfg QueueConfig) *Queue {
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return d }
 	}
+	if cfg.Settled == nil {
+		cfg.Settled = func() {}
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
-	go q.run(ctx)
+	go newSender(ctx, q).run(ctx)
 	return q
 }
 
@@ -156,9 +158,9 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 		q.oldest = time.Now()
 	}
 	q.lane[l] = append(q.lane[l], items...)
-	// The goroutine sleeps on a timer once it knows of a prefetch, so a later
-	// one needs to wake it only when it completes a batch.
-	wake := first || l == HandBack || l == Urgent && len(q.lane[l]) >= q.lingerFor || len(q.lane[l]) >= q.cfg.PrefetchKeys
+	// The goroutine knows of a lane that has items, so a later one needs to
+	// wake it only when it completes a batch of prefetches.
+	wake := first || len(q.lane[l]) >= q.cfg.PrefetchKeys
 	q.mu.Unlock()
 	if wake {
 		notify.Ring(q.wake)
@@ -186,7 +188,7 @@ func (q *Queue) Stats() Stats {
 	return s
 }
 
-// Close ends the goroutine, abandons the batch in flight, and settles every
+// Close ends the goroutine, abandons the batches in flight, and settles every
 // item with ErrClosed.
 func (q *Queue) Close() {
 	q.mu.Lock()
@@ -196,158 +198,65 @@ func (q *Queue) Close() {
 	<-q.done
 }
 
-func (q *Queue) run(ctx context.Context) {
-	defer close(q.done)
-	defer q.abandon()
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for {
-		wait, work := q.ready()
-		if !work {
-			var due <-chan time.Time
-			if wait > 0 {
-				timer.Reset(wait)
-				due = timer.C
-			}
-			select {
-			case <-ctx.Done():
-				return
-			case <-q.wake:
-			case <-due:
-			}
-			continue
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		q.round(ctx)
-	}
-}
-
-const (
-	// lingerCallers is the load from which batches linger, for half a commit or lingerMax.
-	lingerCallers = 16
-	lingerMax     = 2 * time.Millisecond
-)
-
-// lingerLocked lets most callers of the finished batch join the next one. Otherwise
-// busy callers settle into two groups, and each waits for the other's commit too.
-func (q *Queue) lingerLocked() {
-	q.lingerFor = 0
-	if callers := q.callers + len(q.lane[Urgent]); callers >= lingerCallers {
-		q.lingerFor = min(callers*3/4, q.cfg.PrefetchKeys, q.cfg.BatchOps)
-		q.lingerUntil = time.Now().Add(min(q.stats.Took/2, lingerMax))
-	}
-}
-
-// ready says whether there is work for a batch now, and else after how long (0: when woken).
-func (q *Queue) ready() (wait time.Duration, work bool) {
+// due reports whether there is work for a batch now, and else after how long (0: when woken).
+// releases is whether the HandBack lane has items.
+func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if n := len(q.lane[Urgent]); n > 0 && n < q.lingerFor {
-		wait = time.Until(q.lingerUntil)
-		return wait, wait <= 0
-	}
-	n := len(q.lane[Prefetch])
-	if len(q.lane[Urgent]) > 0 || len(q.lane[HandBack]) > 0 || n >= q.cfg.PrefetchKeys {
-		return 0, true
+	n, releases := len(q.lane[Prefetch]), len(q.lane[HandBack]) > 0
+	if len(q.lane[Urgent]) > 0 || releases || n >= q.cfg.PrefetchKeys {
+		return true, releases, 0
 	}
 	if n == 0 {
-		return 0, false
+		return false, false, 0
 	}
 	wait = q.cfg.PrefetchDelay - time.Since(q.oldest)
-	return wait, wait <= 0
+	return wait <= 0, false, wait
 }
 
-// round carries one batch through, retries included.
-func (q *Queue) round(ctx context.Context) {
-	begun := time.Now()
-	items := q.take(q.cfg.BatchOps)
-	ops := make([]state.Op, 0, len(items))
-	back := q.cfg.RetryMin
-	for {
-		ops = ops[:0]
-		kept := items[:0]
-		for _, it := range items {
-			var op state.Op
-			if !it.Fill(&op) {
-				q.settle(it, state.OpResult{}, ErrMoot)
-				continue
-			}
-			ops = append(ops, op)
-			kept = append(kept, it)
+// settle reports the outcome of items that have left their lanes. results is nil with an error.
+func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
+	if len(items) == 0 {
+		return
+	}
+	q.mu.Lock()
+	q.flying -= len(items)
+	q.mu.Unlock()
+	for i, it := range items {
+		if err != nil {
+			it.Done(state.OpResult{}, err)
+		} else {
+			it.Done(results[i], nil)
 		}
-		items = kept
-		if len(items) == 0 {
-			return
-		}
-		res, err := q.cfg.Executor.Execute(ctx, ops)
-		if err == nil && len(res) != len(ops) {
-			err = fmt.Errorf("%d results for %d operations", len(res), len(ops))
-		}
-		if err == nil {
-			q.mu.Lock()
-			q.lingerLocked()
-			q.stats.Batches++
-			q.stats.Ops += uint64(len(ops))
-			if took := time.Since(begun); q.stats.Took == 0 {
-				q.stats.Took = took
-			} else {
-				q.stats.Took += (took - q.stats.Took) / tookWeight
-			}
-			q.mu.Unlock()
-			for i, it := range items {
-				q.settle(it, res[i], nil)
-			}
-			return
-		}
-		if ctx.Err() == nil {
-			q.cfg.Logger.Debug("batch has no known outcome, will be repeated", zap.Int("ops", len(ops)), zap.Error(err))
-			q.mu.Lock()
-			q.stats.Retries++
-			q.mu.Unlock()
-			notify.Pause(ctx, q.cfg.Jitter(back))
-			back = min(2*back, q.cfg.RetryMax)
-		}
-		if ctx.Err() != nil {
-			for _, it := range items {
-				q.settle(it, state.OpResult{}, ErrClosed)
-			}
-			return
-		}
-		// What came in meanwhile joins the retry, or a caller's cold key would
-		// wait behind hand-backs that wait for a dead leader.
-		items = append(items, q.take(q.cfg.BatchOps-len(items))...)
 	}
 }
 
-func (q *Queue) settle(it Item, res state.OpResult, err error) {
-	q.mu.Lock()
-	q.flying--
-	q.mu.Unlock()
-	it.Done(res, err)
-}
-
-// take removes up to n items: callers' first, but each other lane that has
-// items is sure of an eighth of the batch, so that none starves.
-func (q *Queue) take(n int) []Item {
+// take adds up to n items to a batch: callers' first, but each other lane that has items is
+// sure of an eighth of the batch, so that none starves. Releases are taken only if allowed.
+func (q *Queue) take(b *batch, n int, releases bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	var share [lanes]int
+	var have, share [lanes]int
 	left := n
 	for l := range q.lane {
-		share[l] = min(len(q.lane[l]), n/8)
+		if releases || Lane(l) != HandBack {
+			have[l] = len(q.lane[l])
+		}
+		share[l] = min(have[l], n/8)
 		left -= share[l]
 	}
-	items := make([]Item, 0, min(n, len(q.lane[Urgent])+len(q.lane[HandBack])+len(q.lane[Prefetch])))
 	for l := range q.lane {
-		more := min(left, len(q.lane[l])-share[l])
+		more := min(left, have[l]-share[l])
 		left -= more
 		k := share[l] + more
-		if Lane(l) == Urgent {
-			q.callers = k
+		switch Lane(l) {
+		case Urgent:
+			b.callers += k
+		case HandBack:
+			b.alone = b.alone || k > 0
 		}
-		items = append(items, q.lane[l][:k]...)
+		b.items = append(b.items, q.lane[l][:k]...)
+		q.flying += k
 		q.lane[l] = q.lane[l][k:]
 		if len(q.lane[l]) == 0 {
 			q.lane[l] = nil // lets go of the backing array
@@ -355,8 +264,8 @@ func (q *Queue) take(n int) []Item {
 			q.oldest = time.Time{} // the rest has waited long enough
 		}
 	}
-	q.flying += len(items)
-	return items
+	// A full batch may end between two items of one key, which must keep their order.
+	b.alone = b.alone || left == 0
 }
 
 // abandon settles what is left when the queue closes.
@@ -374,8 +283,6 @@ func (q *Queue) abandon() {
 		if len(rest) == 0 {
 			return
 		}
-		for _, it := range rest {
-			q.settle(it, state.OpResult{}, ErrClosed)
-		}
+		q.settle(rest, nil, ErrClosed)
 	}
 }

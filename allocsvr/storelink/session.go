@@ -15,8 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/state"
-	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // StoreConn is a connection to one StoreSvr.
@@ -135,6 +133,9 @@ type link struct {
 	patience time.Duration
 	// ctx ends when the stream is given up, and with it every call on the link.
 	ctx context.Context
+
+	// stream carries the link's batches; nil if none is open. Session.mu guards it.
+	stream *batchStream
 }
 
 // NewSession makes a session that does nothing yet. cfg.Stores must not be empty.
@@ -253,76 +254,6 @@ func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, l.patience)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
-}
-
-// number waits for a leader and gives the next batch its number, which is noted before
-// the batch leaves. A link that was given up numbers nothing more: the greeting of the
-// next one says what was sent.
-func (s *Session) number(ctx context.Context) (l *link, seq, acked terms.BatchSeq, err error) {
-	for {
-		if l, err = s.await(ctx); err != nil {
-			return nil, 0, 0, err
-		}
-		s.mu.Lock()
-		if s.link == l {
-			s.seq++
-			seq = s.seq
-			s.cfg.Memory.Note(l.id.Session, arena.Progress{BatchSent: seq})
-			acked = s.cfg.Memory.Progress().BatchAcked
-			s.mu.Unlock()
-			return l, seq, acked, nil
-		}
-		s.mu.Unlock()
-	}
-}
-
-// Execute commits one batch under the session's present identity and the next
-// sequence number. It waits for a leader. After an error the outcome is
-// unknown; asking again is safe since every op may be repeated. One call at a time.
-func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
-	l, seq, acked, err := s.number(ctx)
-	if err != nil {
-		return nil, err
-	}
-	ctx, done := l.call(ctx)
-	defer done()
-	if s.clusterVersion.Load() < 2 {
-		// Until a rolling upgrade is complete, seeding works as before: the numbers are a gap.
-		for i := range ops {
-			ops[i].Issued, ops[i].IfAbsent = false, false
-		}
-	}
-	rep, err := l.conn.Execute(ctx, &seqpb.ExecuteRequest{
-		ClusterId: l.id.ClusterID, Founding: l.id.Founding, Pass: []byte(l.id.Pass),
-		Batch: codec.EncodeCommand(nil, state.Batch{
-			Session: l.id.Session, Incarnation: l.id.Incarnation, Seq: seq, Acked: acked, Ops: ops,
-		}),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("store %s: %w", l.addr, err)
-	}
-	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, err
-	}
-	if rep.Growth != 0 {
-		s.growth.Store(rep.Growth)
-	}
-	out, err := codec.DecodeReply(rep.Outcome)
-	if err != nil {
-		return nil, fmt.Errorf("store %s: outcome: %w", l.addr, err)
-	}
-	switch out.Refusal {
-	case state.OK:
-		s.cfg.Memory.Note(l.id.Session, arena.Progress{BatchAcked: seq})
-		return out.Results, nil
-	case state.RefusedOldBatch:
-		// A late copy, or one overtaken by its own repetition: outgrow it.
-		return nil, fmt.Errorf("store %s: batch %d is old", l.addr, seq)
-	}
-	// The session has ended, or another incarnation has it: the leader will say
-	// which when it is greeted again.
-	s.giveUp(l, fmt.Errorf("batch refused: %v", out.Refusal))
-	return nil, fmt.Errorf("store %s: batch refused: %v", l.addr, out.Refusal)
 }
 
 // Read asks what the durable tier knows of keys. away are the indices of those

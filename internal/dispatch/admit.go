@@ -112,14 +112,14 @@ var errOvertaken = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of 
 
 // dropOvertaken withholds numbers whose keys came under a cutover while they were being
 // allocated. Redis may already have continued from the counter as it was before them.
-func (r *Request) dropOvertaken() {
+func (r *Request) dropOvertaken(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {
 		return
 	}
-	for i := range r.Items {
-		if divert, err := r.cutoverPolicy(r.Items[i : i+1]); (divert || err != nil) && r.Items[i].Err == nil {
-			r.Items[i].Finish(errOvertaken)
+	for i := range items {
+		if divert, err := r.cutoverPolicy(items[i : i+1]); (divert || err != nil) && items[i].Err == nil && !items[i].Pending() {
+			items[i].Finish(errOvertaken)
 		}
 	}
 }

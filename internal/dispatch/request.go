@@ -39,7 +39,11 @@ type Request struct {
 	// items run together, but are admitted and recorded separately.
 	Independent bool
 	// Partial lets Alloc fail the items that still wait for a reservation once others are done.
+	// Only the SDK of release 06685e6 asks for it.
 	Partial bool
+	// Incremental lets Alloc return with pending items, and set Deferred to answer them later.
+	Incremental bool
+	Deferred    Deferred
 	// Scratch is memory that the Local keeps from one request to the next.
 	Scratch any
 
@@ -107,7 +111,7 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
 	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
-	r.op, r.caller.Login, r.progress = op, login, progress{}
+	r.op, r.caller.Login, r.progress, r.Incremental, r.Deferred = op, login, progress{}, false, nil
 	r.err = login.May(op.rule)
 }
 
@@ -136,7 +140,7 @@ func (r *Request) End(err error) {
 	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)
 	if cap(r.Items) <= pooledKeys {
 		clear(r.Items)
-		r.Items, r.p, r.caller = r.Items[:0], nil, Caller{}
+		r.Items, r.p, r.caller, r.Deferred = r.Items[:0], nil, Caller{}, nil
 		requests.Put(r)
 	}
 }

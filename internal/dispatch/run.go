@@ -29,7 +29,7 @@ func (r *Request) TryRun() (done bool) {
 			return false
 		}
 	}
-	r.dropOvertaken()
+	r.dropOvertaken(r.Items)
 	return true
 }
 
@@ -57,7 +57,7 @@ func (r *Request) run(op *Operation) error {
 		if r.Forwards() {
 			r.forward(op)
 		}
-		r.dropOvertaken()
+		r.dropOvertaken(r.Items)
 	}
 	r.releaseSlot()
 	return r.err

@@ -55,59 +55,78 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 		if err := r.runBatch(); err != nil {
 			return err
 		}
-		rep.First = zeros(rep.First, len(r.Items))
-		for i := range r.Items {
-			it := &r.Items[i]
-			rep.WindowSinceMs = max(rep.WindowSinceMs, it.WindowSinceMs)
-			if it.Err != nil {
-				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
-				continue
-			}
-			rep.First[i] = uint64(it.Before + 1)
-			if it.Replayed {
-				rep.Replayed = append(rep.Replayed, uint32(i))
-			}
-			for _, g := range it.Gaps {
-				rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: uint32(i), From: uint64(g.From), To: uint64(g.To)})
-			}
-		}
-		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
+		s.encodeAlloc(rep, r.Items, q.MapVersion, q.SetVersion)
 		return nil
 	})
+}
+
+// encodeAlloc answers the items that rep.Index lists, or all if it lists none and rep is the last reply.
+func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
+	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
+	for i := range rep.First {
+		it := answered(items, rep.Index, i)
+		rep.WindowSinceMs = max(rep.WindowSinceMs, it.WindowSinceMs)
+		if it.Err != nil {
+			rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
+			continue
+		}
+		rep.First[i] = uint64(it.Before + 1)
+		if it.Replayed {
+			rep.Replayed = append(rep.Replayed, uint32(i))
+		}
+		for _, g := range it.Gaps {
+			rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: uint32(i), From: uint64(g.From), To: uint64(g.To)})
+		}
+	}
+	rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(callerMap, callerSet)
 }
 
 // Current implements seqpb.Seq.
 func (s *Seq) Current(ctx context.Context, q *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
 	rep := &seqpb.CurrentReply{}
-	return reply(rep, s.current(CallerOf(ctx, s.protocol), q, rep))
+	return reply(rep, s.current(CallerOf(ctx, s.protocol), q, rep, nil))
 }
 
 // CurrentInline implements frames.InlineSeq.
 func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error {
-	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep)
+	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply) error {
+// current passes the keys that need no wait to early, if that is set and some key does need one.
+func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
 			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
 		}
+		if early != nil {
+			if r.TryRun(); r.err == nil && r.Pending() {
+				first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
+				s.encodeCurrent(first, r.Items, q)
+				rep.Index = r.positions(false)
+				early(first)
+			}
+		}
 		if err := r.runBatch(); err != nil {
 			return err
 		}
-		rep.Current = zeros(rep.Current, len(r.Items))
-		for i := range r.Items {
-			if it := &r.Items[i]; it.Err != nil {
-				rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
-			} else {
-				rep.Current[i] = uint64(it.Value)
-				it.Presence.Record(&rep.Presence, i, len(r.Items))
-			}
-		}
-		rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
+		s.encodeCurrent(rep, r.Items, q)
 		return nil
 	})
+}
+
+// encodeCurrent is like encodeAlloc.
+func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
+	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
+	for i := range rep.Current {
+		if it := answered(items, rep.Index, i); it.Err != nil {
+			rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
+		} else {
+			rep.Current[i] = uint64(it.Value)
+			it.Presence.Record(&rep.Presence, i, len(rep.Current))
+		}
+	}
+	rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)
 }
 
 // Advance implements seqpb.Seq.

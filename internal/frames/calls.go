@@ -18,6 +18,8 @@ type Call struct {
 	told func(error)
 	// message takes one of a stream; nil for a call with one reply.
 	message func(body []byte) error
+	// part takes a reply that is not the last one; nil unless the request is incremental.
+	part func(body []byte) error
 
 	// Set when it is sent.
 	conn   *conn
@@ -41,15 +43,48 @@ func (k *Call) end(why error) {
 // another goroutine, perhaps before StartAlloc returns. That goroutine may be the one
 // that reads the connection, so told must not wait, and must not close it. The
 // deadline is the server's to keep; who wants to hear no later cancels the call.
+//
+// If q is incremental, told may first get replies that have More set. Such a call may
+// overlap with the last one, when the call is cancelled.
 func (c *Client) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) *Call {
-	rep := &seqpb.AllocReply{}
-	return c.start(Alloc, deadline, q, rep, func(err error) { told(orNone(rep, err), err) })
+	return startHot(c, Alloc, deadline, q, q.Incremental, told)
 }
 
 // StartCurrent is StartAlloc for Current.
 func (c *Client) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) *Call {
-	rep := &seqpb.CurrentReply{}
-	return c.start(Current, deadline, q, rep, func(err error) { told(orNone(rep, err), err) })
+	return startHot(c, Current, deadline, q, q.Incremental, told)
+}
+
+// hotReply is the reply to Alloc or Current.
+type hotReply[R any] interface {
+	*R
+	message
+	GetMore() bool
+}
+
+func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q message, incremental bool, told func(*R, error)) *Call {
+	last := P(new(R))
+	k := &Call{kind: kind, request: q, reply: last, told: func(err error) {
+		if err == nil && last.GetMore() {
+			err = &MalformedError{Reason: "the last reply announces another"}
+		}
+		told(orNone((*R)(last), err), err)
+	}}
+	if incremental {
+		k.part = func(body []byte) error {
+			rep := P(new(R))
+			if err := parseMessage(body, rep); err != nil {
+				return notItsMessage(err)
+			}
+			if !rep.GetMore() {
+				return &MalformedError{Reason: "a reply that is not the last announces no other"}
+			}
+			told(rep, nil)
+			return nil
+		}
+	}
+	c.begin(deadline, k)
+	return k
 }
 
 // orNone is a reply that has come; else nil.

@@ -339,7 +339,8 @@ func (f *conn) readFrom(r *Reader) error {
 		case Reply, Status, Unprocessed:
 			f.mu.Lock()
 			k := f.waiters[h.Number]
-			goesOn := h.Kind == Reply && k != nil && k.message != nil
+			take := k.continuation(h)
+			goesOn := take != nil
 			if !goesOn {
 				delete(f.waiters, h.Number)
 			}
@@ -349,7 +350,7 @@ func (f *conn) readFrom(r *Reader) error {
 			f.mu.Unlock()
 			switch {
 			case goesOn:
-				if err := k.message(body); err != nil {
+				if err := take(body); err != nil {
 					f.abandon(k, err)
 				}
 			case k != nil:
@@ -364,6 +365,17 @@ func (f *conn) readFrom(r *Reader) error {
 			return &MalformedError{Reason: fmt.Sprintf("a server sent a frame of kind %#x", h.Kind)}
 		}
 	}
+}
+
+// continuation returns what takes the frame's body if the frame does not end the call, else nil.
+func (k *Call) continuation(h Head) func([]byte) error {
+	switch {
+	case k == nil || h.Kind != Reply:
+		return nil
+	case k.message == nil && h.Arg == moreFollows:
+		return k.part
+	}
+	return k.message
 }
 
 var errStoppedBefore = errors.New("the server stopped before it began with the call")

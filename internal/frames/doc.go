@@ -8,11 +8,12 @@
 // Guarantees:
 //   - Nothing of a call is sent before the server has greeted, so one that does not
 //     know lean frames has executed nothing.
-//   - A call that waits holds up no other: before it waits, another goroutine reads
-//     on. At most 1024 of a connection wait; then nothing of it is read. A stream
+//   - A call that waits holds up no other. An incremental Alloc is parked without a
+//     goroutine, and one writer sends all replies that are ready. Before any other call
+//     waits, another goroutine reads on. At most 1024 of a connection wait; then nothing of it is read. A stream
 //     whose messages are not taken holds up only itself.
 //   - Who calls never waits for the peer to take what is written. The outcome of a
-//     call is told once, and says whether it was surely not executed (status.NotSent,
+//     call is told once, after any partial replies, and says whether it was surely not executed (status.NotSent,
 //     status.Failure); any other error says nothing of that.
 //
 // Invariants:

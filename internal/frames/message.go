@@ -44,7 +44,7 @@ func AppendAllocRequest(b []byte, q *seqpb.AllocRequest) []byte { return appendR
 // AppendCurrentRequest appends the message's encoding.
 func AppendCurrentRequest(b []byte, q *seqpb.CurrentRequest) []byte {
 	return appendRequest(b, &seqpb.AllocRequest{
-		Space: q.Space, Uids: q.Uids, Names: q.Names, MapVersion: q.MapVersion, SetVersion: q.SetVersion, TimeoutMs: q.TimeoutMs,
+		Space: q.Space, Uids: q.Uids, Names: q.Names, MapVersion: q.MapVersion, SetVersion: q.SetVersion, TimeoutMs: q.TimeoutMs, Incremental: q.Incremental,
 	}, currentEnd)
 }
 
@@ -65,6 +65,9 @@ func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
 	b = appendUint(b, end+2, uint64(q.TimeoutMs))
 	if q.Partial {
 		b = appendUint(b, 9, 1)
+	}
+	if q.Incremental {
+		b = appendUint(b, 10, 1)
 	}
 	return b
 }
@@ -88,6 +91,7 @@ func ParseCurrentRequest(b []byte, q *seqpb.CurrentRequest) error {
 		return q.Unmarshal(b)
 	}
 	q.Space, q.Uids, q.Names, q.MapVersion, q.SetVersion, q.TimeoutMs = a.Space, a.Uids, a.Names, a.MapVersion, a.SetVersion, a.TimeoutMs
+	q.Incremental = a.Incremental
 	return nil
 }
 
@@ -108,7 +112,7 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 		case f.field == 4 && f.wire == wireBytes && end == allocEnd:
 			q.Counts, f.ok = packed(q.Counts, f.bytes)
 		case f.field == 5 && f.wire == wireBytes && end == allocEnd:
-			q.RequestIds = append(q.RequestIds, append(make([]byte, 0, len(f.bytes)), f.bytes...))
+			q.RequestIds = append(q.RequestIds, text.bytesOf(&f))
 		case f.field == end && f.wire == wireVarint:
 			q.MapVersion = f.num
 		case f.field == end+1 && f.wire == wireVarint:
@@ -117,6 +121,8 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 			q.TimeoutMs = uint32(f.num)
 		case f.field == 9 && f.wire == wireVarint && end == allocEnd && f.num <= 1:
 			q.Partial = f.num == 1
+		case f.field == 10 && f.wire == wireVarint && f.num <= 1:
+			q.Incremental = f.num == 1
 		default:
 			f.ok = false
 		}
@@ -133,7 +139,11 @@ func AppendAllocReply(b []byte, r *seqpb.AllocReply) ([]byte, error) {
 	b = appendPacked(b, 4, r.Replayed)
 	b = appendUint(b, 5, r.WindowSinceMs)
 	b = appendUint(b, 6, r.MapVersion)
-	return appendUint(b, 7, r.SetVersion), nil
+	b = appendPacked(appendUint(b, 7, r.SetVersion), 9, r.Index)
+	if r.More {
+		b = appendUint(b, 10, 1)
+	}
+	return b, nil
 }
 
 // ParseAllocReply reads a message into r, which is empty. Nothing in r refers to b.
@@ -151,6 +161,10 @@ func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 			r.MapVersion = f.num
 		case f.field == 7 && f.wire == wireVarint:
 			r.SetVersion = f.num
+		case f.field == 9 && f.wire == wireBytes:
+			r.Index, f.ok = packed(r.Index, f.bytes)
+		case f.field == 10 && f.wire == wireVarint && f.num <= 1:
+			r.More = f.num == 1
 		default:
 			f.ok = false
 		}
@@ -172,8 +186,18 @@ func same(last string, b []byte) string {
 
 // texts makes the strings of a message, all of one allocation.
 type texts struct {
-	body []byte
-	all  string
+	body   []byte
+	all    string
+	copied []byte
+}
+
+// bytesOf is like of, for a field of bytes.
+func (t *texts) bytesOf(f *fields) []byte {
+	if t.copied == nil {
+		t.copied = append([]byte{}, t.body...)
+	}
+	end := len(t.body) - len(f.rest)
+	return t.copied[end-len(f.bytes) : end : end]
 }
 
 func (t *texts) of(f *fields) string {

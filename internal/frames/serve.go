@@ -28,6 +28,8 @@ type InlineSeq interface {
 type Service struct {
 	seq seqpb.Seq
 	hot InlineSeq
+	// incremental is nil if every request gets one reply.
+	incremental IncrementalSeq
 	ServiceOptions
 }
 
@@ -55,7 +57,8 @@ func NewService(s seqpb.Seq, o ServiceOptions) *Service {
 	if !ok {
 		hot = waitingSeq{s}
 	}
-	return &Service{seq: s, hot: hot, ServiceOptions: o}
+	incremental, _ := s.(IncrementalSeq)
+	return &Service{seq: s, hot: hot, incremental: incremental, ServiceOptions: o}
 }
 
 // waitingSeq is a Seq of which nobody knows when it waits.
@@ -115,6 +118,7 @@ type ServerConn struct {
 	// waiting has room for the calls that wait. While it is full nothing is read.
 	waiting chan struct{}
 	wg      sync.WaitGroup
+	later   laterReplies
 
 	mu sync.Mutex // guards what is below, and writing
 	// out is replies that are not written yet.
@@ -132,14 +136,17 @@ type ServerConn struct {
 	streams map[uint64]window
 	others  int // calls under way that are not hot
 	routes  int // of which are streams of routes
+	// parked calls wait without a goroutine. writeLater runs from the first one on.
+	parked       int
+	writingLater bool
 }
 
 // Conn is for a connection whose Preface has been read. ctx is that of all its calls.
 func (s *Service) Conn(ctx context.Context, c net.Conn) *ServerConn {
 	sc := &ServerConn{
 		Service: s, c: c,
-		waiting: make(chan struct{}, waitingMax),
-		idle:    make(chan struct{}), cancels: make(map[uint64]context.CancelFunc), streams: make(map[uint64]window),
+		waiting: make(chan struct{}, waitingMax), later: laterReplies{ready: make(chan struct{}, 1)},
+		idle: make(chan struct{}), cancels: make(map[uint64]context.CancelFunc), streams: make(map[uint64]window),
 	}
 	sc.ctx, sc.cancel = context.WithCancel(ctx)
 	sc.subscribed, sc.endStreams = context.WithCancelCause(sc.ctx)
@@ -359,6 +366,8 @@ type hotCall struct {
 	waits  context.Context
 	cancel context.CancelFunc
 	wait   func() context.Context // detach, bound once
+	// rest is set if the call has answered only some of its keys; see IncrementalSeq.
+	rest func(send func(*seqpb.AllocReply)) (cancel func())
 }
 
 var hotCalls sync.Pool // of *hotCall
@@ -410,9 +419,16 @@ func (k *hotCall) execute() (err error) {
 	defer k.conn.recoverTo(k.kind, &err)
 	if k.kind == Alloc {
 		k.allocRep = seqpb.AllocReply{First: k.allocRep.First[:0]}
+		if seq := k.conn.incremental; seq != nil && k.allocReq.Incremental {
+			k.rest, err = seq.AllocIncremental(k.conn.login, &k.allocReq, &k.allocRep, k.wait)
+			return err
+		}
 		return k.conn.hot.AllocInline(k.conn.login, &k.allocReq, &k.allocRep, k.wait)
 	}
 	k.currentRep = seqpb.CurrentReply{Current: k.currentRep.Current[:0]}
+	if seq := k.conn.incremental; seq != nil && k.currentReq.Incremental {
+		return seq.CurrentIncremental(k.conn.login, &k.currentReq, &k.currentRep, k.wait, k.answerEarly)
+	}
 	return k.conn.hot.CurrentInline(k.conn.login, &k.currentReq, &k.currentRep, k.wait)
 }
 
@@ -467,15 +483,18 @@ func (k *hotCall) finish(err error) {
 	c := k.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if k.kind == Alloc {
-		c.endLocked(k.number, &k.allocRep, err)
-	} else {
-		c.endLocked(k.number, &k.currentRep, err)
-	}
 	if k.waits != nil {
 		delete(c.cancels, k.number)
 		k.cancel()
 		<-c.waiting
+	}
+	switch {
+	case k.rest != nil:
+		k.parkLocked()
+	case k.kind == Alloc:
+		c.endLocked(k.number, &k.allocRep, err)
+	default:
+		c.endLocked(k.number, &k.currentRep, err)
 	}
 	if k.waits != nil || len(c.out) > flushBytes {
 		c.flushLocked()
@@ -485,14 +504,23 @@ func (k *hotCall) finish(err error) {
 
 // endLocked appends the last frame of a call, and counts it out.
 func (c *ServerConn) endLocked(number uint64, reply message, err error) {
-	at := len(c.out)
+	c.out = appendReply(c.out, number, reply, false, err)
+	c.running--
+}
+
+// appendReply appends a reply, or err if that is not nil.
+func appendReply(b []byte, number uint64, reply message, more bool, err error) []byte {
+	at, arg := len(b), uint32(0)
+	if more {
+		arg = moreFollows
+	}
 	if err == nil {
-		c.out, err = appendMessage(Begin(c.out, Reply, 0, number), reply)
-		Finish(c.out, at)
+		b, err = appendMessage(Begin(b, Reply, arg, number), reply)
+		Finish(b, at)
 	}
 	if err != nil {
 		f, _ := FailureOf(err)
-		c.out = appendFailure(c.out[:at], number, f)
+		b = appendFailure(b[:at], number, f)
 	}
-	c.running--
+	return b
 }

@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
@@ -139,6 +140,9 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 				o.Logger.Error("rpc handler panicked", zap.Uint8("kind", uint8(kind)), zap.Any("panic", v), zap.ByteString("stack", stack))
 			},
 		})
+	}
+	if leader, ok := svc.Store.(commitstream.Executor); ok {
+		s.trans.commits = s.serveCommits(leader, lim)
 	}
 	k := kitex.NewServer(
 		kitex.WithListener(ln),

@@ -19,6 +19,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/crowd"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
@@ -38,6 +39,8 @@ type transport struct {
 	relay OpenRelay
 	// frames is nil if nothing is served on lean frames.
 	frames *frames.Service
+	// commits serves a commit stream; it is nil unless this is a store.
+	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
 	// stopped is closed when a stop begins, finished when it is over.
@@ -183,6 +186,10 @@ func (t *transport) serve(c *guestConn) {
 	}
 	if string(head) == frames.Preface && t.frames != nil {
 		t.serveFrames(ctx, c, slow, activate)
+		return
+	}
+	if string(head) == commitstream.Preface && t.commits != nil {
+		t.commits(ctx, c, slow, activate)
 		return
 	}
 	if bytes.HasPrefix(grpc.ClientPreface, head) {

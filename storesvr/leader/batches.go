@@ -2,18 +2,21 @@ package leader
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/internal/combiner"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 const (
-	// batchOpsMax bounds one batch, as raftnode.EntryMax does.
+	// batchOpsMax bounds one batch and one round, as raftnode.EntryMax does.
 	batchOpsMax = 4096
 	// batchesMissedMax is by how much a batch's number may be above the last one that was
 	// applied. After the highest there is no other.
@@ -23,42 +26,96 @@ const (
 // Execute commits a batch of an AllocSvr and answers its outcome. An error means
 // that the outcome is unknown, unless it says otherwise.
 func (l *Store) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
-	rep, err := l.execute(ctx, q)
-	l.counts.refused(rep.GetRefusal())
-	return rep, err
+	type outcome struct {
+		rep *seqpb.ExecuteReply
+		err error
+	}
+	done := make(chan outcome, 1)
+	l.StartExecute(q, func(rep *seqpb.ExecuteReply, err error) { done <- outcome{rep, err} })
+	select {
+	case o := <-done:
+		return o.rep, o.err
+	case <-ctx.Done():
+		return nil, &raftnode.UnknownOutcomeError{Err: ctx.Err()}
+	}
 }
 
-func (l *Store) execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
+// StartExecute is Execute without waiting. It keeps q.Batch, and commits batches in the
+// order of the calls. done is called once, perhaps before it returns, and must not block.
+func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+	refuse := func(r *seqpb.Refusal) {
+		l.counts.refused(r)
+		done(&seqpb.ExecuteReply{Refusal: r}, nil)
+	}
 	t := l.acting()
 	if t == nil {
-		return &seqpb.ExecuteReply{Refusal: l.Refusal()}, nil
+		refuse(l.Refusal())
+		return
 	}
 	b, r := l.checkBatch(q)
 	if r != nil {
-		return &seqpb.ExecuteReply{Refusal: r}, nil
+		refuse(r)
+		return
+	}
+	t.acted(b.Session, b.Incarnation)
+	data := q.Batch
+	if slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease }) {
+		t.fillNext(&b)
+		data = codec.EncodeCommand(nil, b)
+	}
+	if l.cfg.Bugs.AckBeforeCommit {
+		done(l.ackBeforeCommit(b))
+		return
 	}
 	if !notify.Take(l.executes) {
-		return &seqpb.ExecuteReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax)}, nil
+		refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax))
+		return
 	}
-	defer func() { <-l.executes }()
-	t.acted(b.Session, b.Incarnation)
-	t.fillNext(&b)
-	if l.cfg.Bugs.AckBeforeCommit {
-		return l.ackBeforeCommit(b)
-	}
-	rep, err := l.group.Propose(ctx, b)
-	if r := l.RefusalOf(err); r != nil {
-		return &seqpb.ExecuteReply{Refusal: r}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
+	l.combiner.Add(combiner.Batch{Data: data, Ops: len(b.Ops), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
+		<-l.executes
+		switch r := l.RefusalOf(err); {
+		case r != nil:
+			refuse(r)
+		case err != nil:
+			done(nil, err)
+		default:
+			done(l.executed(rep), nil)
+		}
+	}})
+}
+
+func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	l.counts.executed(&rep)
 	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}
 	if open := rep.Refusal == state.OK && rep.Detail == ""; open {
 		out.Growth = l.group.Growth().Total
 	}
-	return out, nil
+	return out
+}
+
+// roundLimit is how much one log entry holds. Until a rolling upgrade is complete, that is one batch.
+func (l *Leader) roundLimit() (batches, ops int) {
+	if l.group.ClusterVersion() < state.RoundVersion {
+		return 1, batchOpsMax
+	}
+	return executesMax, batchOpsMax
+}
+
+// commitRound proposes the combiner's batches as one log entry.
+func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
+	if len(batches) == 1 && l.group.ClusterVersion() < state.RoundVersion {
+		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
+		return []state.Reply{rep}, err
+	}
+	encoded, size := make([][]byte, len(batches)), 64
+	for i, b := range batches {
+		encoded[i], size = b.Data, size+len(b.Data)
+	}
+	rep, err := l.group.ProposeEncoded(l.ctx, codec.EncodeRound(make([]byte, 0, size), state.Round{}, encoded))
+	if err == nil && len(rep.Batches) != len(batches) {
+		err = &raftnode.UnknownOutcomeError{Err: fmt.Errorf("the round was refused: %v", rep.Refusal)}
+	}
+	return rep.Batches, err
 }
 
 func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal) {

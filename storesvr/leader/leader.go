@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/internal/combiner"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -23,7 +24,7 @@ import (
 
 const (
 	// executesMax bounds the batches of AllocSvrs under way; more are told Busy.
-	executesMax = 256
+	executesMax = 1024
 	// streamsMax bounds open streams, of sessions and of routes.
 	streamsMax = 4096
 )
@@ -80,6 +81,7 @@ type Leader struct {
 	streams  *notify.Gate
 	streamsN chan struct{}
 	executes chan struct{}
+	combiner *combiner.Combiner
 }
 
 // Store is what AllocSvrs ask of a Leader.
@@ -92,10 +94,12 @@ func (l *Leader) Store() *Store { return &Store{l} }
 
 // New makes a Leader, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
-	return &Leader{
+	l := &Leader{
 		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewGate(),
 		streamsN: make(chan struct{}, streamsMax), executes: make(chan struct{}, executesMax),
 	}
+	l.combiner = combiner.New(l.commitRound, l.roundLimit)
+	return l
 }
 
 // Run follows the leadership until ctx, or the node's part in the group, ends.

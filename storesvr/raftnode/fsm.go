@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -195,21 +196,21 @@ func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error)
 	return rep, nil
 }
 
-// metaMayChange: all commands but comparisons, and batches without a release or a vacation.
+// metaMayChange is false for comparisons, and for batches that release neither a section nor a range.
 func metaMayChange(c state.Command) bool {
-	if _, ok := c.(state.Compare); ok {
+	switch c := c.(type) {
+	case state.Compare:
 		return false
+	case state.Batch:
+		return releases(c)
+	case state.Round:
+		return slices.ContainsFunc(c.Batches, releases)
 	}
-	b, ok := c.(state.Batch)
-	if !ok {
-		return true
-	}
-	for i := range b.Ops {
-		if k := b.Ops[i].Kind; k == state.OpRelease || k == state.OpVacate {
-			return true
-		}
-	}
-	return false
+	return true
+}
+
+func releases(b state.Batch) bool {
+	return slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease || op.Kind == state.OpVacate })
 }
 
 // Snapshot marks this moment; the work is in Persist.

@@ -30,7 +30,6 @@ type calls struct {
 	contact *guard.Contacts
 	// clusterVersion limits what may be proposed.
 	clusterVersion func() uint32
-	batches        groupCommit
 }
 
 // enqueueTimeout bounds the wait for a place in Raft's queue.
@@ -55,26 +54,17 @@ func (e *UnknownOutcomeError) SeqCode() seqpb.Code { return seqpb.Code_CODE_UNKN
 // Propose commits a command and answers what applying it said. After an
 // UnknownOutcomeError it may yet be committed; any other error surely had no effect.
 func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, error) {
-	if _, ok := cmd.(state.Batch); ok {
-		return c.propose(ctx, codec.EncodeCommand(nil, cmd), c.batches.propose)
-	}
 	return c.ProposeEncoded(ctx, codec.EncodeCommand(nil, cmd))
 }
 
 // ProposeEncoded is Propose of a command that came encoded, and can be decoded. It keeps data.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
-	return c.propose(ctx, data, c.apply)
-}
-
-func (c *calls) apply(data []byte) raft.ApplyFuture { return c.raft.Apply(data, enqueueTimeout) }
-
-func (c *calls) propose(ctx context.Context, data []byte, apply func([]byte) raft.ApplyFuture) (state.Reply, error) {
 	if err := c.checkEnabled(data); err != nil {
 		return state.Reply{}, err
 	}
 	var rep state.Reply
 	err := c.await(ctx, func() error {
-		f := apply(data)
+		f := c.raft.Apply(data, enqueueTimeout)
 		if err := f.Error(); err != nil {
 			return proposalError(err)
 		}

@@ -21,7 +21,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 		calls: calls{cfg: cfg, underWay: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
 		st:    st, log: cfg.Logger, leads: make(chan bool, 16),
 	}
-	g.clusterVersion, g.batches.apply = g.ClusterVersion, g.apply
+	g.clusterVersion = g.ClusterVersion
 	g.compared = newComparison(g)
 	g.host = &host{Group: g, born: map[string]string{}, told: map[string]string{}}
 	if err := g.start(tr); err != nil {

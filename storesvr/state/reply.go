@@ -78,6 +78,8 @@ type Reply struct {
 	Move sets.MoveID
 	// Detail is the directory's refusal in words, or why the Set is closed.
 	Detail string
+	// Batches has the reply to each batch of a Round. They are encoded one by one.
+	Batches []Reply `since:"never"`
 }
 
 // OwnedSection is a section with the epoch in which it is owned.

@@ -2,7 +2,7 @@ package state
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 3
+const MaxVersion = 4
 
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.

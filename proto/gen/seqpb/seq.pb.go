@@ -92,6 +92,9 @@ type AllocRequest struct {
 	// For keys of independent callers: once some have their numbers, do not wait for the
 	// reservations of the others. Those fail with CODE_BUSY and Failure.reserving.
 	Partial bool `protobuf:"varint,9,opt,name=partial" json:"partial,omitempty"`
+
+	// Frames only: answer each key as soon as it is ready, in several replies; see AllocReply.index.
+	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
 }
 
 func (x *AllocRequest) Reset() { *x = AllocRequest{} }
@@ -163,6 +166,13 @@ func (x *AllocRequest) GetPartial() bool {
 	return false
 }
 
+func (x *AllocRequest) GetIncremental() bool {
+	if x != nil {
+		return x.Incremental
+	}
+	return false
+}
+
 // AllocReply answers in the order of the request's keys.
 type AllocReply struct {
 	// The first of the key's numbers; 0 where the key is listed in failures.
@@ -182,6 +192,14 @@ type AllocReply struct {
 
 	// Set when the caller's versions are behind the server's.
 	Routes *RouteTable `protobuf:"bytes,8,opt,name=routes" json:"routes,omitempty"`
+
+	// In a reply to an incremental request: the positions in the request of the keys that
+	// this reply answers. The other indices of the reply count within this list. It is
+	// empty if the reply answers all keys, or none.
+	Index []uint32 `protobuf:"varint,9,rep,packed,name=index" json:"index,omitempty"`
+
+	// Further replies follow.
+	More bool `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
 }
 
 func (x *AllocReply) Reset() { *x = AllocReply{} }
@@ -244,6 +262,20 @@ func (x *AllocReply) GetRoutes() *RouteTable {
 		return x.Routes
 	}
 	return nil
+}
+
+func (x *AllocReply) GetIndex() []uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return nil
+}
+
+func (x *AllocReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // Discontinuity declares that numbers from..to (inclusive) of the key at
@@ -361,6 +393,9 @@ type CurrentRequest struct {
 	MapVersion uint64   `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion uint64   `protobuf:"varint,5,opt,name=set_version" json:"set_version,omitempty"`
 	TimeoutMs  uint32   `protobuf:"varint,6,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
+
+	// As in AllocRequest.
+	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
 }
 
 func (x *CurrentRequest) Reset() { *x = CurrentRequest{} }
@@ -411,6 +446,13 @@ func (x *CurrentRequest) GetTimeoutMs() uint32 {
 	return 0
 }
 
+func (x *CurrentRequest) GetIncremental() bool {
+	if x != nil {
+		return x.Incremental
+	}
+	return false
+}
+
 type CurrentReply struct {
 	// The last number issued for each key; 0 for none yet.
 	Current    []uint64    `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
@@ -422,6 +464,10 @@ type CurrentReply struct {
 	// Empty, or for each key: 0 if it exists exactly when its number is above 0; 1 if it was
 	// seeded with 0; 2 if it does not exist, and its number is the floor of a restore.
 	Presence []uint32 `protobuf:"varint,6,rep,packed,name=presence" json:"presence,omitempty"`
+
+	// As in AllocReply.
+	Index []uint32 `protobuf:"varint,9,rep,packed,name=index" json:"index,omitempty"`
+	More  bool     `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -470,6 +516,20 @@ func (x *CurrentReply) GetPresence() []uint32 {
 		return x.Presence
 	}
 	return nil
+}
+
+func (x *CurrentReply) GetIndex() []uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return nil
+}
+
+func (x *CurrentReply) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // AdvanceRequest names keys of one space, as AllocRequest does.

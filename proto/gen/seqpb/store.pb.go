@@ -1129,6 +1129,9 @@ type ExecuteRequest struct {
 
 	// Checked like cluster_id unless it is empty; so in every request that has both.
 	Founding string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+
+	// How many of the batch's operations have a caller waiting for them.
+	Waiting uint32 `protobuf:"varint,5,opt,name=waiting" json:"waiting,omitempty"`
 }
 
 func (x *ExecuteRequest) Reset() { *x = ExecuteRequest{} }
@@ -1163,6 +1166,13 @@ func (x *ExecuteRequest) GetFounding() string {
 		return x.Founding
 	}
 	return ""
+}
+
+func (x *ExecuteRequest) GetWaiting() uint32 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
 }
 
 type ExecuteReply struct {

@@ -16,10 +16,26 @@ const (
 	// opIssued and opIfAbsent exist from version 2 on.
 	opIssued   = 0x40
 	opIfAbsent = 0x80
-	// opBytesMin and resultBytesMin are the fewest that one takes.
+	// These are the fewest bytes that a batch, an op and a result take.
+	batchBytesMin  = 5
 	opBytesMin     = 4
 	resultBytesMin = 4
 )
+
+// EncodeRound appends the encoding of a round whose batches EncodeCommand has encoded
+// already. They take the place of c.Batches.
+func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
+	dst = pack.Len(append(dst, state.RoundVersion, tagRound), len(batches))
+	for _, b := range batches {
+		dst = append(dst, b[2:]...) // without its version and tag
+	}
+	return dst
+}
+
+func (r reader) round() (c state.Round) {
+	c.Batches = pack.Items(r.Reader, r.Count("batches", batchBytesMin), r.batch)
+	return c
+}
 
 func putBatch(dst []byte, c *state.Batch) []byte {
 	dst = pack.Uvarint(pack.Uvarint(dst, c.Session), c.Incarnation)

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// tagBatch is the second byte of an encoded batch, which has an encoding of its own.
-const tagBatch = 1
+// Batches and rounds have hand-written encodings. These are their second bytes.
+const tagBatch, tagRound = 1, 49
 
 // commands are all that there are, by the second byte of their encoding. Never renumber: logs have them.
 var commands = [...]state.Command{
@@ -23,7 +23,7 @@ var commands = [...]state.Command{
 	31: state.StartMove{}, 32: state.OpenPart{}, 33: state.CommitPart{}, 34: state.AbortPart{}, 35: state.EndPart{}, 36: state.AbortMove{},
 	37: state.PutUser{}, 38: state.DropUser{}, 39: state.PutUsers{}, 40: state.BeginCutover{}, 41: state.EndCutover{}, 42: state.Note{},
 	43: state.SetVersion{}, 44: state.SetKey{}, 45: state.Preload{}, 46: state.RemoveLost{},
-	47: state.NoteRecovery{}, 48: state.RestoreUsers{},
+	47: state.NoteRecovery{}, 48: state.RestoreUsers{}, tagRound: state.Round{},
 }
 
 var tags = func() map[reflect.Type]byte {
@@ -38,11 +38,18 @@ var tags = func() map[reflect.Type]byte {
 
 // EncodeCommand appends the encoding of c to dst.
 func EncodeCommand(dst []byte, c state.Command) []byte {
+	switch c := c.(type) {
+	case state.Batch:
+		return putBatch(append(dst, opsVersion(c.Ops), tagBatch), &c)
+	case state.Round:
+		batches := make([][]byte, len(c.Batches))
+		for i, b := range c.Batches {
+			batches[i] = EncodeCommand(nil, b)
+		}
+		return EncodeRound(dst, c, batches)
+	}
 	v := reflect.ValueOf(c)
 	version := max(commandSince(c), versionOf(v))
-	if b, ok := c.(state.Batch); ok {
-		return putBatch(append(dst, version, tagBatch), &b)
-	}
 	tag, known := tags[reflect.TypeOf(c)]
 	if !known {
 		panic(fmt.Sprintf("codec: command of unknown type %T", c))
@@ -57,6 +64,8 @@ func DecodeCommand(b []byte) (c state.Command, err error) {
 	case r.Bad():
 	case tag == tagBatch:
 		c = r.batch()
+	case tag == tagRound:
+		c = r.round()
 	case tag < len(commands) && commands[tag] != nil:
 		v := reflect.New(reflect.TypeOf(commands[tag])).Elem()
 		r.fields(v)

@@ -75,7 +75,7 @@ func (s *sampler) fill(v reflect.Value, path string) {
 		s.fill(v.Elem(), path)
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if since, _ := strconv.Atoi(t.Field(i).Tag.Get("since")); since <= s.version {
+			if int(fieldSince(t.Field(i))) <= s.version {
 				s.fill(v.Field(i), path+"."+t.Field(i).Name)
 			}
 		}

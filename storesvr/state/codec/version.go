@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -23,6 +24,8 @@ func commandSince(c state.Command) byte {
 		return 2
 	case state.NoteRecovery, state.RestoreUsers:
 		return state.RecoveryVersion
+	case state.Round:
+		return state.RoundVersion
 	}
 	return 1
 }
@@ -49,17 +52,25 @@ func schemaOf(t reflect.Type) *schema {
 		for f := range t.Fields() {
 			since := fieldSince(f)
 			s.since = append(s.since, since)
-			s.newest = max(s.newest, since, schemaOf(f.Type).newest)
+			if since != never {
+				s.newest = max(s.newest, since, schemaOf(f.Type).newest)
+			}
 		}
 	}
 	schemas.Store(t, s)
 	return s
 }
 
+// never is the version of a field that is tagged `since:"never"`, and so is not encoded.
+const never = math.MaxUint8
+
 func fieldSince(f reflect.StructField) byte {
 	tag, tagged := f.Tag.Lookup("since")
-	if !tagged {
+	switch {
+	case !tagged:
 		return 1
+	case tag == "never":
+		return never
 	}
 	n, err := strconv.ParseUint(tag, 10, 8)
 	if err != nil || n < 2 || n > state.MaxVersion {
@@ -79,13 +90,13 @@ func versionOf(v reflect.Value) byte {
 		return versionOf(v.Elem())
 	case reflect.Struct:
 		for i, since := range s.since {
-			if f := v.Field(i); !unused(f) {
+			if f := v.Field(i); since != never && !unused(f) {
 				version = max(version, since, versionOf(f))
 			}
 		}
 	default:
-		if listed, ok := batchVersion(v.Interface()); ok {
-			return listed
+		if results, ok := v.Interface().([]state.OpResult); ok {
+			return resultsVersion(results)
 		}
 		for _, item := range v.Seq2() {
 			version = max(version, versionOf(item))
@@ -94,21 +105,19 @@ func versionOf(v reflect.Value) byte {
 	return version
 }
 
-// batchVersion is versionOf without reflection, for the long lists of every reservation.
-func batchVersion(list any) (version byte, ok bool) {
-	switch list := list.(type) {
-	case []state.Op:
-		if slices.ContainsFunc(list, func(op state.Op) bool { return op.Issued || op.IfAbsent }) {
-			return 2, true
-		}
-	case []state.OpResult:
-		if slices.ContainsFunc(list, func(res state.OpResult) bool { return res.Existed }) {
-			return 2, true
-		}
-	default:
-		return 0, false
+// opsVersion and resultsVersion are versionOf without reflection, for the long lists of every commit.
+func opsVersion(ops []state.Op) byte {
+	if slices.ContainsFunc(ops, func(op state.Op) bool { return op.Issued || op.IfAbsent }) {
+		return 2
 	}
-	return 1, true
+	return 1
+}
+
+func resultsVersion(results []state.OpResult) byte {
+	if slices.ContainsFunc(results, func(res state.OpResult) bool { return res.Existed }) {
+		return 2
+	}
+	return 1
 }
 
 // unused treats nil and empty alike, because equal states must have equal bytes.

@@ -1,0 +1,97 @@
+package issue
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+const (
+	// waitersLinger is how long the goroutine stays without requests.
+	waitersLinger = time.Second
+	// With many requests, timers are merged, so that each pass over them has several to serve.
+	passPerRequest = 2 * time.Microsecond
+)
+
+// waiters has all allocations that wait. One goroutine passes over them after each commit,
+// at news of sections and ranges, and when one of them has a time limit.
+type waiters struct {
+	s *Issuer
+	// wake has one token, sent when a pass is needed for any other reason.
+	wake chan struct{}
+
+	mu      sync.Mutex
+	arrived []*Cold
+	running bool
+	// wakeAt is when the sleeping goroutine passes again at the latest; zero during a pass.
+	wakeAt time.Time
+}
+
+// signals are closed at the next news, and after the next commit.
+func (s *Issuer) signals() (news, settled <-chan struct{}) {
+	if s.cfg.Settled != nil {
+		settled = s.cfg.Settled()
+	}
+	return s.cfg.News(), settled
+}
+
+func (w *waiters) poke() { notify.Ring(w.wake) }
+
+// add wakes the goroutine only if it would otherwise be late for the request.
+func (w *waiters) add(c *Cold) {
+	at, news, settled := c.wakeAt(time.Now()), c.news, c.settled
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.arrived = append(w.arrived, c)
+	switch {
+	case !w.running:
+		w.running = true
+		go w.run()
+	case w.wakeAt.IsZero() || at.Before(w.wakeAt) || closed(news) || closed(settled):
+		w.poke()
+	}
+}
+
+func (w *waiters) run() {
+	var all []*Cold
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for busy := time.Now(); ; {
+		news, settled := w.s.signals() // before the pass, so that no change is missed
+		now := time.Now()
+		w.mu.Lock()
+		all, w.arrived, w.wakeAt = append(all, w.arrived...), nil, time.Time{}
+		idle := len(all) == 0 && (now.Sub(busy) >= waitersLinger || w.s.stopping())
+		w.running = !idle
+		w.mu.Unlock()
+		if idle {
+			return
+		}
+		if len(all) > 0 {
+			busy = now
+		}
+		all = slices.DeleteFunc(all, func(c *Cold) bool { return c.step(now, news, settled) })
+		next := busy.Add(waitersLinger)
+		for _, c := range all {
+			if at := c.wakeAt(now); at.Before(next) {
+				next = at
+			}
+		}
+		if !next.After(now) {
+			continue
+		}
+		w.mu.Lock()
+		w.wakeAt = next
+		w.mu.Unlock()
+		timer.Reset(max(time.Until(next), time.Duration(len(all))*passPerRequest))
+		select {
+		case <-w.wake:
+		case <-settled:
+		case <-news:
+		case <-timer.C:
+		case <-w.s.cfg.Stopping:
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package storelink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// Execute commits one batch under the session's present identity and the next
+// sequence number. It waits for a leader. After an error the outcome is
+// unknown; asking again is safe since every op may be repeated. One call at a time.
+func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
+	if _, err := s.await(ctx); err != nil {
+		return nil, err
+	}
+	done := make(chan func() ([]state.OpResult, error), 1)
+	s.start(ops, 0, func(outcome func() ([]state.OpResult, error)) { done <- outcome })
+	select {
+	case outcome := <-done:
+		return outcome()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// depth implements pipeline.
+func (s *Session) depth() (int, <-chan struct{}) {
+	l, changed := s.linkNow()
+	switch {
+	case l == nil:
+		return 0, changed
+	case s.streams(l):
+		return commitstream.InFlightMax, changed
+	}
+	return 1, changed
+}
+
+// streams reports whether the link's batches use a commit stream. Released stores have none.
+func (s *Session) streams(l *link) bool {
+	_, ok := l.conn.(commitstream.Dialer)
+	return ok && s.clusterVersion.Load() >= state.RoundVersion
+}
+
+// start implements pipeline. The batch's number is noted in the arena before it leaves.
+// A link that was given up numbers nothing more: the next greeting says what was sent.
+func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
+	s.mu.Lock()
+	l := s.link
+	if l == nil {
+		s.mu.Unlock()
+		done(func() ([]state.OpResult, error) { return nil, ErrNoLeader })
+		return
+	}
+	s.seq++
+	b := state.Batch{Session: l.id.Session, Incarnation: l.id.Incarnation, Seq: s.seq, Ops: ops}
+	s.cfg.Memory.Note(b.Session, arena.Progress{BatchSent: b.Seq})
+	b.Acked = s.cfg.Memory.Progress().BatchAcked
+	if l.stream == nil || l.stream.ctx.Err() != nil || l.stream.unary && s.streams(l) {
+		l.stream = s.openStream(l)
+	}
+	stream := l.stream
+	s.mu.Unlock()
+	if s.clusterVersion.Load() < 2 {
+		// Until a rolling upgrade is complete, seeding works as before: the numbers are a gap.
+		for i := range ops {
+			ops[i].Issued, ops[i].IfAbsent = false, false
+		}
+	}
+	stream.send(&seqpb.ExecuteRequest{
+		ClusterId: l.id.ClusterID, Founding: l.id.Founding, Pass: []byte(l.id.Pass), Waiting: uint32(callers),
+		Batch: codec.EncodeCommand(make([]byte, 0, 32*len(ops)+32), b),
+	}, func(rep *seqpb.ExecuteReply, err error) {
+		done(func() ([]state.OpResult, error) {
+			if err != nil {
+				return nil, fmt.Errorf("store %s: %w", l.addr, err)
+			}
+			return s.outcome(l, &b, rep)
+		})
+	})
+}
+
+// outcome decodes the leader's reply to a batch, and acts on a refusal.
+func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]state.OpResult, error) {
+	if err := s.checkRefusal(l, rep.Refusal); err != nil {
+		return nil, err
+	}
+	if rep.Growth != 0 {
+		s.growth.Store(rep.Growth)
+	}
+	out, err := codec.DecodeReply(rep.Outcome)
+	if err != nil {
+		return nil, fmt.Errorf("store %s: outcome: %w", l.addr, err)
+	}
+	switch out.Refusal {
+	case state.OK:
+		s.cfg.Memory.Note(b.Session, arena.Progress{BatchAcked: b.Seq})
+		return out.Results, nil
+	case state.RefusedOldBatch:
+		// A late copy, or one overtaken by its own repetition: outgrow it.
+		return nil, fmt.Errorf("store %s: batch %d is old", l.addr, b.Seq)
+	}
+	// The session has ended, or another incarnation has it: the leader will say
+	// which when it is greeted again.
+	s.giveUp(l, fmt.Errorf("batch refused: %v", out.Refusal))
+	return nil, fmt.Errorf("store %s: batch refused: %v", l.addr, out.Refusal)
+}
+
+var errNoOutcome = errors.New("the leader did not answer the batch in time")
+
+// batchStream bounds the batches of a commit stream in time. It ends with its link, at
+// the first error, or when a batch has no answer in time, and then fails all that are in flight.
+type batchStream struct {
+	commitstream.Stream
+	unary    bool
+	patience time.Duration
+	ctx      context.Context
+	end      context.CancelCauseFunc
+
+	mu sync.Mutex
+	// pending has the unanswered batches. Whoever removes one reports its outcome.
+	pending map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error)
+	// silence runs while batches are pending, and restarts with each answer.
+	silence *time.Timer
+}
+
+func (s *Session) openStream(l *link) *batchStream {
+	st := &batchStream{unary: !s.streams(l), patience: l.patience, pending: map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error){}}
+	st.ctx, st.end = context.WithCancelCause(l.ctx)
+	if st.unary {
+		st.Stream = commitstream.Direct{Executor: unaryCalls{st.ctx, l.conn}}
+	} else {
+		st.Stream = l.conn.(commitstream.Dialer).CommitStream()
+	}
+	st.silence = time.AfterFunc(st.patience, func() { st.end(errNoOutcome) })
+	context.AfterFunc(st.ctx, func() {
+		_ = st.Close()
+		st.mu.Lock()
+		pending := st.pending
+		st.pending = nil
+		st.silence.Stop()
+		st.mu.Unlock()
+		for _, done := range pending {
+			done(nil, context.Cause(st.ctx))
+		}
+	})
+	return st
+}
+
+func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+	st.mu.Lock()
+	if st.pending == nil {
+		st.mu.Unlock()
+		done(nil, context.Cause(st.ctx))
+		return
+	}
+	if st.pending[q] = done; len(st.pending) == 1 {
+		st.silence.Reset(st.patience)
+	}
+	st.mu.Unlock()
+	st.StartExecute(q, func(rep *seqpb.ExecuteReply, err error) {
+		if err != nil {
+			st.end(err)
+			return
+		}
+		st.mu.Lock()
+		done := st.pending[q]
+		if delete(st.pending, q); len(st.pending) == 0 {
+			st.silence.Stop()
+		} else {
+			st.silence.Reset(st.patience)
+		}
+		st.mu.Unlock()
+		if done != nil {
+			done(rep, nil)
+		}
+	})
+}
+
+// unaryCalls sends each batch as a call of Store.Execute.
+type unaryCalls struct {
+	ctx  context.Context
+	conn StoreConn
+}
+
+func (u unaryCalls) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
+	go func() { done(u.conn.Execute(u.ctx, q)) }()
+}

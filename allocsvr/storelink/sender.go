@@ -1,0 +1,208 @@
+package storelink
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// pipeline is an Executor that can have several batches in flight. A Session is one.
+type pipeline interface {
+	// depth is how many batches may be in flight now, 0 without a leader. changed is closed when that may differ.
+	depth() (n int, changed <-chan struct{})
+	// start sends a batch, of whose operations the given number have waiting callers. It
+	// calls done once, from any goroutine. The receiver then calls outcome, which may block briefly.
+	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
+}
+
+// serial is the pipeline of a plain Executor.
+type serial struct {
+	ctx context.Context
+	Executor
+}
+
+func (serial) depth() (int, <-chan struct{}) { return 1, nil }
+
+func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult, error))) {
+	results, err := s.Execute(s.ctx, ops)
+	done(func() ([]state.OpResult, error) { return results, err })
+}
+
+// batch is a group of items that is sent as one request.
+type batch struct {
+	items   []Item
+	callers int
+	// alone: no batch is sent while this one is in flight. A batch with releases, which lower
+	// bounds and rely on earlier operations, also waits until no other is in flight.
+	alone bool
+	// begun is when the first attempt was sent, and order counts first attempts.
+	begun time.Time
+	order uint64
+	// outcome is set before the batch enters Queue.answered.
+	outcome func() ([]state.OpResult, error)
+}
+
+// sender is the state of the queue's goroutine.
+type sender struct {
+	*Queue
+	leader pipeline
+	// inFlight and failed are in the order in which they were first sent. While a batch
+	// has failed, only the oldest one is sent, alone, and not before retryAt.
+	inFlight, failed []*batch
+	retryAt          time.Time
+	backoff          time.Duration
+	formed           uint64
+}
+
+func newSender(ctx context.Context, q *Queue) *sender {
+	leader, ok := q.cfg.Executor.(pipeline)
+	if !ok {
+		leader = serial{ctx, q.cfg.Executor}
+	}
+	return &sender{Queue: q, leader: leader, backoff: q.cfg.RetryMin}
+}
+
+func (s *sender) run(ctx context.Context) {
+	defer close(s.done)
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	for s.collect(); ctx.Err() == nil; s.collect() {
+		depth, changed := s.leader.depth()
+		b, wait := s.next(depth)
+		if b != nil {
+			s.send(b)
+			continue
+		}
+		var due <-chan time.Time
+		if wait > 0 {
+			timer.Reset(wait)
+			due = timer.C
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.wake:
+		case <-changed:
+		case <-due:
+		}
+	}
+	for _, b := range slices.Concat(s.failed, s.inFlight) {
+		s.settle(b.items, nil, ErrClosed)
+	}
+	s.abandon()
+	s.cfg.Settled()
+}
+
+// next returns the batch to send now, or else how long to wait (0: until woken).
+func (s *sender) next(depth int) (*batch, time.Duration) {
+	idle := len(s.inFlight) == 0
+	if len(s.inFlight) >= depth || !idle && (s.inFlight[len(s.inFlight)-1].alone || len(s.failed) > 0) {
+		return nil, 0
+	}
+	if len(s.failed) > 0 {
+		if wait := time.Until(s.retryAt); wait > 0 {
+			return nil, wait
+		}
+		b := s.failed[0]
+		for s.failed = s.failed[1:]; len(s.failed) > 0 && len(b.items)+len(s.failed[0].items) <= s.cfg.BatchOps; s.failed = s.failed[1:] {
+			b.items, b.callers = append(b.items, s.failed[0].items...), b.callers+s.failed[0].callers
+		}
+		if b.alone = true; len(s.failed) == 0 {
+			// New items join the retry, so that they do not wait for another commit after an outage.
+			s.take(b, s.cfg.BatchOps-len(b.items), true)
+		}
+		return b, 0
+	}
+	work, releases, wait := s.due()
+	if !work || releases && !idle {
+		return nil, wait
+	}
+	s.formed++
+	b := &batch{begun: time.Now(), order: s.formed}
+	s.take(b, s.cfg.BatchOps, idle)
+	return b, 0
+}
+
+// send asks the items what they want now, and starts the batch unless nothing is left.
+func (s *sender) send(b *batch) {
+	ops, kept := make([]state.Op, len(b.items)), b.items[:0]
+	var moot []Item
+	for _, it := range b.items {
+		if op := &ops[len(kept)]; it.Fill(op) {
+			kept = append(kept, it)
+		} else {
+			*op, moot = state.Op{}, append(moot, it)
+		}
+	}
+	if b.items = kept; len(moot) > 0 {
+		s.settle(moot, nil, ErrMoot)
+		s.cfg.Settled()
+	}
+	if len(kept) == 0 {
+		return
+	}
+	s.inFlight = append(s.inFlight, b)
+	s.leader.start(ops[:len(kept)], b.callers, func(outcome func() ([]state.OpResult, error)) {
+		s.mu.Lock()
+		b.outcome = outcome
+		s.answered = append(s.answered, b)
+		s.mu.Unlock()
+		notify.Ring(s.wake)
+	})
+}
+
+// collect settles the batches that were committed, and keeps those that failed for a retry.
+func (s *sender) collect() {
+	s.mu.Lock()
+	answered := s.answered
+	s.answered = nil
+	s.mu.Unlock()
+	for _, b := range answered {
+		s.inFlight = slices.DeleteFunc(s.inFlight, func(other *batch) bool { return other == b })
+		results, err := b.outcome()
+		if err == nil && len(results) != len(b.items) {
+			err = fmt.Errorf("%d results for %d operations", len(results), len(b.items))
+		}
+		if err != nil {
+			s.retryLater(b, err)
+			continue
+		}
+		s.backoff = s.cfg.RetryMin
+		s.count(b)
+		s.settle(b.items, results, nil)
+	}
+	if len(answered) > 0 {
+		s.cfg.Settled()
+	}
+}
+
+func (s *sender) retryLater(b *batch, err error) {
+	s.cfg.Logger.Debug("batch has no known outcome, will be repeated", zap.Int("ops", len(b.items)), zap.Error(err))
+	s.mu.Lock()
+	s.stats.Retries++
+	s.mu.Unlock()
+	if now := time.Now(); !now.Before(s.retryAt) { // batches that fail together back off once
+		s.retryAt = now.Add(s.cfg.Jitter(s.backoff))
+		s.backoff = min(2*s.backoff, s.cfg.RetryMax)
+	}
+	s.failed = append(s.failed, b)
+	slices.SortFunc(s.failed, func(a, b *batch) int { return cmp.Compare(a.order, b.order) })
+}
+
+func (s *sender) count(b *batch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stats.Batches++
+	s.stats.Ops += uint64(len(b.items))
+	if took := time.Since(b.begun); s.stats.Took == 0 {
+		s.stats.Took = took
+	} else {
+		s.stats.Took += (took - s.stats.Took) / tookWeight
+	}
+}

@@ -1,0 +1,53 @@
+// Package commitstream carries an AllocSvr's batches to its leader, and their outcomes back,
+// on one long-lived connection to the leader's RPC port.
+//
+// The client sends Preface and the server echoes it. Both then use the framing of package
+// frames: an Alloc frame has an ExecuteRequest, and is answered by a Reply frame with an
+// ExecuteReply, or by a Status frame with an error text if the outcome is unknown. The
+// server starts batches in the order in which they arrive.
+package commitstream
+
+import (
+	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Preface opens a connection. It is as long as frames.Preface.
+const Preface = "seqcomm\x01"
+
+// InFlightMax is the most unanswered batches of one stream.
+const InFlightMax = 16
+
+// Executor starts batches. The leader is one, and so is the client's end of a stream.
+type Executor interface {
+	// StartExecute does not wait for the commit. It calls done once, perhaps before it
+	// returns; done must not block. After an error the outcome is unknown.
+	StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error))
+}
+
+// Stream is the AllocSvr's end. One goroutine at a time may call StartExecute.
+type Stream interface {
+	Executor
+	// Close abandons the unanswered batches. Their outcome may still be reported, or never.
+	Close() error
+}
+
+// Dialer is a connection to a store that can open a Stream. The stream may connect lazily.
+type Dialer interface {
+	CommitStream() Stream
+}
+
+// Direct is the Stream to a leader in the same process.
+type Direct struct{ Executor }
+
+// Close implements Stream.
+func (Direct) Close() error { return nil }
+
+func appendMessage(b []byte, kind frames.Kind, number uint64, m interface{ Marshal([]byte) ([]byte, error) }) ([]byte, error) {
+	at := len(b)
+	b, err := m.Marshal(frames.Begin(b, kind, 0, number))
+	if err == nil {
+		frames.Finish(b, at)
+	}
+	return b, err
+}

@@ -1,0 +1,93 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Deferred is the part of an incremental request that a Local answers after Alloc has returned.
+type Deferred interface {
+	// Park must be called once. From then on the items belong to the goroutine that calls
+	// report, with the positions of those that it has finished. report must not block.
+	Park(report func(answered []int, done bool))
+	// Cancel fails the items that still wait, soon.
+	Cancel()
+}
+
+// AllocIncremental implements frames.IncrementalSeq.
+func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
+) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error) {
+	r := s.p.Begin(Alloc, Caller{Protocol: s.protocol, Login: l, BeforeWait: wait})
+	err = errPanicked
+	defer func() {
+		if rest == nil {
+			r.End(err)
+		}
+	}()
+	if r.err != nil {
+		return nil, r.err
+	}
+	if err := r.decodeAlloc(q); err != nil {
+		return nil, s.retryIfSpaceIsNew(r, err, q.MapVersion)
+	}
+	r.Incremental = true
+	if err := r.Run(); err != nil {
+		return nil, err
+	}
+	later := r.Deferred
+	if later != nil {
+		rep.Index, rep.More = r.positions(true), true
+	}
+	s.encodeAlloc(rep, r.Items, q.MapVersion, q.SetVersion)
+	if later == nil {
+		return nil, nil
+	}
+	callerMap, callerSet := q.MapVersion, q.SetVersion
+	return func(send func(*seqpb.AllocReply)) func() {
+		later.Park(func(answered []int, done bool) {
+			rep := &seqpb.AllocReply{Index: make([]uint32, len(answered)), More: !done}
+			for j, i := range answered {
+				rep.Index[j] = uint32(i)
+				r.dropOvertaken(r.Items[i : i+1])
+			}
+			s.encodeAlloc(rep, r.Items, callerMap, callerSet)
+			if done {
+				r.End(nil)
+			}
+			send(rep)
+		})
+		return later.Cancel
+	}, nil
+}
+
+// CurrentIncremental implements frames.IncrementalSeq.
+func (s *Seq) CurrentIncremental(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context, early func(*seqpb.CurrentReply)) error {
+	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, early)
+}
+
+// positions lists the items that are done, or those that are not.
+func (r *Request) positions(done bool) (list []uint32) {
+	for i := range r.Items {
+		if r.Items[i].done == done {
+			list = append(list, uint32(i))
+		}
+	}
+	return list
+}
+
+// answers is how many items a reply answers, and answered returns the i-th of them.
+func answers(items []Item, index []uint32, more bool) int {
+	if more || len(index) > 0 {
+		return len(index)
+	}
+	return len(items)
+}
+
+func answered(items []Item, index []uint32, i int) *Item {
+	if len(index) > 0 {
+		i = int(index[i])
+	}
+	return &items[i]
+}

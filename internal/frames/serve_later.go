@@ -1,0 +1,112 @@
+package frames
+
+import (
+	"context"
+	"runtime"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// moreFollows is the argument of a Reply frame that is not the last one of an incremental request.
+const moreFollows = 1
+
+// IncrementalSeq answers each key of a request when it is ready. The arguments are those of InlineSeq.
+type IncrementalSeq interface {
+	// AllocIncremental answers the warm keys in rep. If others are left it returns rest, which
+	// must be called once, and does not block. The further replies then go to send, from
+	// another goroutine; the last one does not have More set. cancel brings that one soon.
+	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
+	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
+	// CurrentIncremental passes the warm keys to early before it waits, and answers the others in rep.
+	CurrentIncremental(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context, early func(*seqpb.CurrentReply)) error
+}
+
+// laterReplies are the replies of parked calls that are not written yet. They have a lock of
+// their own, because ServerConn.mu is held while a slow client blocks a write.
+type laterReplies struct {
+	// ready has one token, sent when there are replies.
+	ready chan struct{}
+
+	mu  sync.Mutex
+	out []byte
+	// ended has the calls whose last reply is in out.
+	ended []uint64
+}
+
+func (l *laterReplies) add(number uint64, rep *seqpb.AllocReply) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.out = appendReply(l.out, number, rep, rep.More, nil); !rep.More {
+		l.ended = append(l.ended, number)
+	}
+	notify.Ring(l.ready)
+}
+
+func (k *hotCall) answerEarly(rep *seqpb.CurrentReply) {
+	c := k.conn
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.out = appendReply(c.out, k.number, rep, true, nil)
+}
+
+// parkLocked appends the call's first reply, and leaves the others to writeLater.
+func (k *hotCall) parkLocked() {
+	c, number := k.conn, k.number
+	c.out = appendReply(c.out, number, &k.allocRep, true, nil)
+	cancel := k.rest(func(rep *seqpb.AllocReply) { c.later.add(number, rep) })
+	c.cancels[number], k.rest = cancel, nil
+	c.parked++
+	if c.ctx.Err() != nil {
+		cancel()
+	}
+	if !c.writingLater {
+		c.writingLater = true
+		c.wg.Go(c.writeLater)
+	}
+}
+
+// writeLater writes the replies of parked calls. When the connection ends it cancels them,
+// and returns once they have ended.
+func (c *ServerConn) writeLater() {
+	for over := c.ctx.Done(); ; {
+		cancel := false
+		select {
+		case <-c.later.ready:
+			runtime.Gosched() // lets the other replies of the commit join this write
+		case <-over:
+			over, cancel = nil, true
+		}
+		if !c.flushLater(cancel, over == nil) {
+			return
+		}
+	}
+}
+
+// flushLater writes what is ready, and reports whether writeLater is to go on.
+func (c *ServerConn) flushLater(cancelAll, over bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l := &c.later
+	l.mu.Lock()
+	c.out = append(c.out, l.out...)
+	for _, number := range l.ended {
+		delete(c.cancels, number)
+	}
+	c.running, c.parked = c.running-len(l.ended), c.parked-len(l.ended)
+	if l.out, l.ended = l.out[:0], l.ended[:0]; cap(l.out) > 2*flushBytes {
+		l.out = nil
+	}
+	l.mu.Unlock()
+	if cancelAll {
+		for _, cancel := range c.cancels {
+			cancel()
+		}
+	}
+	c.flushLocked()
+	c.idleLocked()
+	c.writingLater = !over || c.parked > 0
+	return c.writingLater
+}

@@ -1,0 +1,39 @@
+package rpc
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/commitstream"
+	"github.com/seqsvr/seqsvr/internal/frames"
+)
+
+// CommitStream implements commitstream.Dialer.
+func (c *StoreConn) CommitStream() commitstream.Stream {
+	return commitstream.Open(func() (net.Conn, error) {
+		conn, err := c.conns.relay.Dial(c.addr, connectTimeout)
+		if err != nil {
+			return nil, err
+		}
+		return c.conns.secure(conn, c.addr, connectTimeout)
+	})
+}
+
+// serveCommits returns what serves the commit streams to a leader. They are open to the
+// same callers as the Store service, and each batch proves its cluster and session.
+func (s *Server) serveCommits(leader commitstream.Executor, lim *limits) func(context.Context, *guestConn, *time.Timer, func()) {
+	return func(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
+		if s.forNodes(ctx, "Store") != nil {
+			return
+		}
+		slow.Stop()
+		activate()
+		c.watch = func([]byte) error {
+			c.guest.Active()
+			return nil
+		}
+		in := &frames.Reader{Src: c, Max: lim.maxMessage, Reserve: lim.reserve, Release: lim.release}
+		commitstream.Serve(c, in, leader, s.trans.stopped)
+	}
+}

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/commitstream"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+)
+
+// localStore is a StoreSvr in the AllocSvr's own process, and its advertised address.
+type localStore struct {
+	addr   string
+	leader commitstream.Executor
+}
+
+// storeConn gives rpc.StoreConn the shape that package allocsvr asks for.
+type storeConn struct {
+	*rpc.StoreConn
+	// local is set if the store is in this process.
+	local commitstream.Executor
+}
+
+func dialStore(d rpc.Dialer, local localStore) func(addr string) (allocsvr.StoreConn, error) {
+	return func(addr string) (allocsvr.StoreConn, error) {
+		c, err := d.Store(addr)
+		if err != nil {
+			return nil, err
+		}
+		if addr == local.addr {
+			return storeConn{c, local.leader}, nil
+		}
+		return storeConn{StoreConn: c}, nil
+	}
+}
+
+func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
+	s, err := c.StoreConn.Session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// CommitStream implements commitstream.Dialer.
+func (c storeConn) CommitStream() commitstream.Stream {
+	if c.local != nil {
+		return commitstream.Direct{Executor: c.local}
+	}
+	return c.StoreConn.CommitStream()
+}

@@ -1,0 +1,136 @@
+// Package combiner gathers the batches of all AllocSvrs of a Set into one commit per round.
+//
+// A commit costs about the same for one key as for a thousand, so throughput depends on
+// how many callers share it. This is the only place on the commit path where a caller
+// waits for other callers.
+package combiner
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	// busyCallers is the load from which a round waits for callers to come back.
+	busyCallers = 12
+	// waitMax limits that wait, as does the duration of the last commit.
+	waitMax = 4 * time.Millisecond
+)
+
+// Batch is an AllocSvr's batch on its way into a commit.
+type Batch struct {
+	// Data is the encoded state.Batch, and Ops the number of its operations.
+	Data []byte
+	Ops  int
+	// Callers is how many of the operations somebody waits for.
+	Callers int
+	// Done receives the outcome. It must not block.
+	Done func(state.Reply, error)
+}
+
+// Commit proposes batches in order and returns one reply for each.
+type Commit func([]Batch) ([]state.Reply, error)
+
+// Combiner commits one round at a time. It runs a goroutine only while it has batches.
+type Combiner struct {
+	commit Commit
+	// limit returns how many batches and operations one commit can hold.
+	limit func() (batches, ops int)
+	// full has one token, sent when the round that is waiting has all that it waits for.
+	full chan struct{}
+
+	mu      sync.Mutex
+	queue   []Batch
+	callers int // the sum of the queue's
+	running bool
+	// The next round starts once it has the expected number of callers, or at the deadline.
+	expected int
+	deadline time.Time
+}
+
+// New returns a Combiner. limit returns how many batches and operations one commit can hold.
+func New(commit Commit, limit func() (batches, ops int)) *Combiner {
+	return &Combiner{commit: commit, limit: limit, full: make(chan struct{}, 1)}
+}
+
+// Add queues a batch and returns at once. Batches are committed in the order of these calls.
+func (c *Combiner) Add(b Batch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queue = append(c.queue, b)
+	c.callers += b.Callers
+	switch {
+	case !c.running:
+		c.running = true
+		go c.run()
+	case c.callers >= c.expected:
+		notify.Ring(c.full)
+	}
+}
+
+func (c *Combiner) run() {
+	for round := c.gather(); len(round) > 0; round = c.gather() {
+		began := time.Now()
+		replies, err := c.commit(round)
+		c.expect(round, time.Since(began))
+		for i, b := range round {
+			if err != nil {
+				b.Done(state.Reply{}, err)
+			} else {
+				b.Done(replies[i], nil)
+			}
+		}
+	}
+}
+
+// gather returns the next round, or nothing if the goroutine is to end.
+func (c *Combiner) gather() []Batch {
+	maxBatches, maxOps := c.limit()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for len(c.queue) > 0 && c.callers < c.expected && len(c.queue) < maxBatches {
+		wait := time.Until(c.deadline)
+		if wait <= 0 {
+			break
+		}
+		c.mu.Unlock()
+		timer := time.NewTimer(wait)
+		select {
+		case <-c.full:
+			timer.Stop()
+		case <-timer.C:
+		}
+		c.mu.Lock()
+	}
+	n, ops := 0, 0
+	for ; n < min(len(c.queue), maxBatches); n++ {
+		if ops += c.queue[n].Ops; n > 0 && ops > maxOps {
+			break
+		}
+		c.callers -= c.queue[n].Callers
+	}
+	round := slices.Clone(c.queue[:n])
+	c.queue = slices.Delete(c.queue, 0, n)
+	c.running = n > 0
+	return round
+}
+
+// expect makes the next round wait for most of the callers that this one answers. Without
+// that, busy callers settle into two groups, and each also waits for the other's commit.
+func (c *Combiner) expect(answered []Batch, took time.Duration) {
+	_, maxOps := c.limit()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	callers := c.callers
+	for _, b := range answered {
+		callers += b.Callers
+	}
+	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
+	if callers >= busyCallers {
+		c.expected = min(callers*7/8, maxOps/2)
+	}
+}

@@ -1,0 +1,100 @@
+package combiner
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const commitTime = 2 * time.Millisecond
+
+// echo answers each batch with its first byte, and passes each round to seen.
+func echo(seen func([]Batch)) Commit {
+	return func(round []Batch) (replies []state.Reply, err error) {
+		seen(round)
+		time.Sleep(commitTime)
+		for _, b := range round {
+			replies = append(replies, state.Reply{Move: sets.MoveID(b.Data[0])})
+		}
+		return replies, nil
+	}
+}
+
+func limit(batches, ops int) func() (int, int) { return func() (int, int) { return batches, ops } }
+
+func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers, calls = 32, 50
+		var commits, shared atomic.Int32
+		c := New(echo(func(round []Batch) {
+			if commits.Add(1) <= calls {
+				shared.Add(int32(len(round)))
+			}
+		}), limit(100, 4096))
+		call := func(id byte) time.Duration {
+			began, done := time.Now(), make(chan state.Reply, 1)
+			c.Add(Batch{Data: []byte{id}, Ops: 1, Callers: 1, Done: func(rep state.Reply, _ error) { done <- rep }})
+			if rep := <-done; rep.Move != sets.MoveID(id) {
+				t.Errorf("batch %d got the reply to %d", id, rep.Move)
+			}
+			return time.Since(began)
+		}
+		var wg sync.WaitGroup
+		for id := range byte(callers) {
+			wg.Go(func() {
+				for range calls {
+					time.Sleep(time.Duration(1+id) * 7 * time.Microsecond)
+					call(id)
+				}
+			})
+		}
+		wg.Wait()
+		if n := shared.Load() / calls; n < callers*3/4 {
+			t.Errorf("%d of %d callers per commit", n, callers)
+		}
+		if first, second := call(0), call(0); first > 2*commitTime || second != commitTime {
+			t.Errorf("lone calls took %v and %v, a commit takes %v", first, second, commitTime)
+		}
+	})
+}
+
+func TestRoundsKeepOrderAndLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var rounds []string
+		c := New(echo(func(round []Batch) {
+			var ids []byte
+			for _, b := range round {
+				ids = append(ids, b.Data...)
+			}
+			rounds = append(rounds, string(ids))
+		}), limit(3, 10))
+		var wg sync.WaitGroup
+		for i, ops := range []int{1, 1, 1, 1, 6, 4, 1, 10} {
+			wg.Add(1)
+			c.Add(Batch{Data: []byte{'a' + byte(i)}, Ops: ops, Done: func(state.Reply, error) { wg.Done() }})
+			synctest.Wait()
+		}
+		wg.Wait()
+		if want := []string{"a", "bcd", "ef", "g", "h"}; !slices.Equal(rounds, want) {
+			t.Errorf("rounds %q, want %q", rounds, want)
+		}
+	})
+}
+
+func TestFailedCommitReachesItsBatches(t *testing.T) {
+	lost, got := errors.New("leadership lost"), make(chan error, 2)
+	c := New(func([]Batch) ([]state.Reply, error) { return nil, lost }, limit(10, 10))
+	for range 2 {
+		c.Add(Batch{Done: func(_ state.Reply, err error) { got <- err }})
+	}
+	if a, b := <-got, <-got; !errors.Is(a, lost) || !errors.Is(b, lost) {
+		t.Errorf("got %v and %v", a, b)
+	}
+}
