@@ -57,12 +57,15 @@ var errSkipped = errors.New("skipped")
 
 // toAwait returns the cold keys that this node should wait for, and skips the others. A key that
 // can be forwarded to another owner does not queue here, where an outage could delay or refuse it.
-func (b backend) toAwait(r *dispatch.Request, cold []int, key func(int) terms.Key, skip func(int)) []int {
+func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(int) terms.Key, skip func(int)) []int {
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
 	}
 	table := b.s.hub.Load() // one snapshot, so that repeats of a key stay together and in order
 	return slices.DeleteFunc(cold, func(i int) bool {
+		if r.CanWait() && sv.ServesExact(key(i)) {
+			return false
+		}
 		if r.CanWait() {
 			if route, err := table.Lookup(key(i)); err != nil || !route.Owned() || route.Owner.Addr == b.s.cfg.Addr {
 				return false
@@ -89,10 +92,13 @@ func (b backend) Alloc(r *dispatch.Request) error {
 			a.Err = errSkipped
 		}
 	}
-	cold := b.toAwait(r, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
+	cold := b.toAwait(r, sv, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
 	switch {
 	case len(cold) == 0:
 	case r.Incremental:
+		if spaces.Exact(asks[cold[0]].Key) {
+			r.Prefer = b.besideLeader(sv)
+		}
 		if c := sv.issuer.StartCold(asks, cold, b.timeout(r)); c != nil {
 			r.Deferred = &deferredAlloc{c, items, asks}
 		}
@@ -105,6 +111,19 @@ func (b backend) Alloc(r *dispatch.Request) error {
 		finishAlloc(&items[i], &asks[i])
 	}
 	return nil
+}
+
+// besideLeader returns the address of the AllocSvr that shares the leader's process, if that is another node.
+func (b backend) besideLeader(sv *serving) string {
+	leader := b.s.session.LeaderNode()
+	if set := sv.hub.Load().Set(sv.Set()); set != nil && leader != b.s.cfg.Node {
+		for _, n := range slices.Backward(set.Nodes) {
+			if n.ID == leader {
+				return n.Addr
+			}
+		}
+	}
+	return ""
 }
 
 // finishAlloc copies the answer of an ask, if it has one, to its item.
@@ -162,7 +181,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	}
 	sc.reads = reads
 	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 {
-		cold = b.toAwait(r, cold, func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
+		cold = b.toAwait(r, sv, cold, func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
 		if len(cold) > 0 {
 			sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
 		}

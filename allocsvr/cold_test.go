@@ -104,13 +104,13 @@ func TestReservationOutlivesAShortTimeout(t *testing.T) {
 		a.take(t, uid(1), 7)
 		a.net.SetDelay(10 * time.Millisecond)
 		begun := time.Now()
-		rep, err := a.Alloc(t.Context(), &seqpb.AllocRequest{Uids: []uint64{2, 1}, TimeoutMs: 1})
+		rep, err := a.Alloc(context.Background(), &seqpb.AllocRequest{Uids: []uint64{2, 1}, TimeoutMs: 1})
 		if err != nil || time.Since(begun) > time.Millisecond || rep.First[1] != 8 || len(rep.Failures) != 1 || rep.Failures[0].Code != seqpb.Code_CODE_BUSY {
 			t.Fatalf("got %v, %v after %v; want 8 for the warm key and busy for the cold one", rep, err, time.Since(begun))
 		}
 		settle()
 		begun = time.Now()
-		if rep, err = a.Alloc(t.Context(), &seqpb.AllocRequest{Uids: []uint64{2}, TimeoutMs: 1}); err != nil || rep.First[0] != 1 || time.Since(begun) != 0 {
+		if rep, err = a.Alloc(context.Background(), &seqpb.AllocRequest{Uids: []uint64{2}, TimeoutMs: 1}); err != nil || rep.First[0] != 1 || time.Since(begun) != 0 {
 			t.Errorf("got %v, %v after %v; want 1 at once", rep, err, time.Since(begun))
 		}
 	})
@@ -137,7 +137,7 @@ func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		gone, cancel := context.WithCancel(t.Context())
+		gone, cancel := context.WithCancel(context.Background())
 		cancel()
 		_, _ = a.Alloc(gone, &seqpb.AllocRequest{Uids: []uint64{1}}) // starts the reservation, and takes no number
 		synctest.Wait()

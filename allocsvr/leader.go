@@ -92,7 +92,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next.issuer = issue.New(issue.Config{
 		Arena: l.arena, Table: next.Table, Window: l.window, Store: l.session, MakeRoom: makeRoom,
 		MaxInFlight: l.cfg.MaxInFlight, MaxWatchedKeys: l.cfg.MaxWatchedKeys, MaxWait: l.cfg.MaxWait,
-		News: l.news.Wait, Settled: l.settled.Wait, Stopping: l.dying, Jitter: l.cfg.Jitter, Count: &l.issued,
+		News: l.news.Wait, Settled: l.settled.Wait, Stopping: l.dying, Leaving: l.leaving.Load, Jitter: l.cfg.Jitter, Count: &l.issued,
 	})
 	l.serving.Store(next)
 	l.changed()

@@ -78,6 +78,7 @@ func (s *Server) Stats() Stats {
 		WindowsSent: s.held.WindowsSent.Load(), WindowsUnsent: s.held.WindowsUnsent.Load(), WindowsTaken: s.held.WindowsTaken.Load(),
 	}
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
+	st.Allocated = s.held.Exact.Load()
 	sv := s.serving.Load()
 	if sv == nil {
 		return st
@@ -117,6 +118,8 @@ type loadBook struct {
 	rate float64 // of all sections, at the last look
 	// sections by their numbers: smoothed rates, and what was taken at the last look.
 	sections []sectionRate
+	// exact is of exact spaces, whose numbers belong to no section.
+	exact sectionRate
 }
 
 type sectionRate struct {
@@ -134,7 +137,10 @@ func (b *loadBook) look(a *arena.Arena, sv *serving) load {
 		b.sv, b.last, dt, b.sections = sv, now, 0, make([]sectionRate, len(sv.All()))
 	}
 	weight := 1 - math.Exp(-dt/rateMemory.Seconds())
-	var l load
+	if exact := sv.ExactIssued(); dt > 0 {
+		b.exact = sectionRate{taken: exact, rate: b.exact.rate + weight*(float64(exact-b.exact.taken)/dt-b.exact.rate)}
+	}
+	l := load{rate: b.exact.rate}
 	for i := range sv.All() {
 		sec, of := &sv.All()[i], &b.sections[i]
 		taken := sec.Taken()

@@ -220,11 +220,14 @@ func (k *call) enqueue(n *node, ops []*op) {
 // aim finds the node to send an op to; prev, if not nil, is one that was found a
 // moment ago. It returns nil if there is none now; the op is then finished or delayed.
 func (k *call) aim(o *op, prev *node) *node {
-	r, err := k.c.routes.hub.Load().Lookup(o.id)
+	r, exact, err := k.c.routes.lookupOp(k.c.routes.hub.Load(), o)
 	if err != nil {
 		k.c.routes.refresh("")
 		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: err})
 		return nil
+	}
+	if o.exact = exact; exact && o.method == methodAlloc && !o.hasID {
+		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
 	}
 	addr := o.aim(&r)
 	if addr == "" {
@@ -265,10 +268,10 @@ func (k *call) settle(o *op, r *reply) {
 	if r.code != codeBounced {
 		o.code, o.cause = r.code, r.cause
 	}
-	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT && o.method == methodAlloc {
-		o.maybe = true
+	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
+		o.unknown, o.maybe = o.unknown+1, o.maybe || o.method == methodAlloc
 	}
-	elsewhere := k.c.routes.doubt(&o.attempt, o.id, r)
+	elsewhere := k.c.routes.doubt(&o.attempt, o.id, o.callersID, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	if refresh {
 		k.c.routes.refreshFor(o.set)

@@ -133,6 +133,10 @@ func (d Difference) Unread() (n int64, ok bool) {
 	return d.Missing - d.InHoles, true
 }
 
+// Exact reports that Unread is the true count. Otherwise it is a lower bound, because some
+// of the missing numbers lie in gaps, and may or may not have been issued.
+func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
+
 // Diff tells for each mark how much its reader has missed; see CurrentMany, also for errors.
 func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	keys := make([]Key, len(marks))

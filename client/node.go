@@ -295,7 +295,7 @@ func (p *pool) follow(t *router.Table) {
 	}
 	for _, n := range stay {
 		n.bounce(func(o *op) bool {
-			r, err := t.Lookup(o.id)
+			r, _, err := p.routes.lookupOp(t, o)
 			return err == nil && r.Owned() && r.Owner.Addr != n.addr && !o.hint.beats(&r)
 		})
 	}

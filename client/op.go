@@ -45,8 +45,10 @@ type op struct {
 	space  *terms.Space // of a table
 	method method
 	n      uint32
-	reqID  [16]byte
-	hasID  bool
+	// callersID: reqID is the caller's. Otherwise the op gets one when it is first sent to an exact space.
+	callersID bool
+	reqID     [16]byte
+	hasID     bool
 
 	state atomic.Uint32
 	// next is an op of the same call that is handed back together with this one.
@@ -70,9 +72,10 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.key, o.id, o.space = req.Key, id, space
 	o.method, o.n = m, uint32(req.N)
 	o.reqID, o.hasID = req.RequestID, req.RequestID != [16]byte{}
+	o.callersID = o.hasID
 	o.state.Store(opHome)
 	o.reply.reset()
-	o.node, o.set, o.epoch = nil, "", 0
+	o.node, o.set, o.epoch, o.exact = nil, "", 0, false
 	if o.history != (history{}) {
 		o.history = history{}
 	}
@@ -86,7 +89,7 @@ func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
 func (o *op) again() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
-		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, attempt: o.attempt,
+		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
 	}
 }
 
@@ -97,6 +100,8 @@ type attempt struct {
 	set  string
 	// epoch is the section's then.
 	epoch terms.Epoch
+	// exact: the key's space was exact then.
+	exact bool
 	history
 }
 
@@ -107,6 +112,8 @@ type history struct {
 	redirects int // since the last back-off
 	waits     int // back-offs
 	denied    int // answers of "not owner", since routes were doubted last
+	// unknown counts the attempts with an unknown outcome.
+	unknown int
 	// maybe: an attempt's outcome is unknown, so no later failure is definite.
 	maybe bool
 	// last failure: its code and cause.
@@ -303,11 +310,11 @@ func deliverAll(batch []*op) {
 // result puts what an op was given into r, which is zero.
 func (o *op) result(r *Result) {
 	r.Key, r.First, r.Count, r.Prev = o.key, int64(o.reply.value), int64(o.n), int64(o.reply.value)-1
-	r.Replayed, r.Repeated = o.reply.replayed, o.maybe
+	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybe
 	if o.reply.hole != nil {
 		r.Discontinuity = o.reply.hole
 	}
-	if o.reply.windowSince > 0 {
+	if o.reply.windowSince > 0 && o.callersID {
 		r.WindowSince = time.UnixMilli(int64(o.reply.windowSince))
 	}
 }

@@ -149,13 +149,16 @@ func (o *attempt) aim(r *router.Route) string {
 
 // doubt keeps what a failed attempt says of the owner, and tells whether
 // another node than the one that was asked is now known to be it.
-func (rs *routes) doubt(o *attempt, id terms.Key, r *reply) (elsewhere bool) {
+func (rs *routes) doubt(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
+	if o.exact && o.node != nil {
+		rs.leaveFailed(o.set, o.node.addr, r.code)
+	}
 	switch r.code {
 	case codeBounced, seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY:
 		return false // nothing against the owner
 	}
 	asked := o.node.addr
-	route, err := rs.hub.Load().Lookup(id)
+	route, _, err := rs.lookup(rs.hub.Load(), id, callersID)
 	if err != nil {
 		return false
 	}
@@ -265,9 +268,9 @@ func (k *call) reroute(t *router.Table) {
 		if o == nil || o.state.Load() != opSent {
 			continue // one that is queued is taken back by its node
 		}
-		r, err := t.Lookup(o.id)
+		r, _, err := k.c.routes.lookupOp(t, o)
 		switch {
-		case err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.beats(&r):
+		case o.exact, err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.beats(&r):
 			o.moved = time.Time{}
 		case o.method == methodCurrent:
 			if k.leave(o) {

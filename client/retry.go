@@ -26,6 +26,8 @@ type retryKey struct {
 	set, addr string
 	code      seqpb.Code
 	cause     error
+	// exact: the key's space was exact at the last attempt.
+	exact bool
 }
 
 func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), cause }
@@ -58,6 +60,9 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 		todo = slices.DeleteFunc(todo, func(k *retryKey) bool {
 			if k.cause == nil {
 				return true
+			}
+			if k.exact {
+				c.routes.leaveFailed(k.set, k.addr, k.code)
 			}
 			next, refresh := decide(outcome{code: k.code, idempotent: true})
 			if refresh || k.addr == "" {
@@ -98,7 +103,10 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	table := c.routes.hub.Load()
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
-		route, err := table.Lookup(k.id)
+		route, exact, err := c.routes.lookup(table, k.id, false)
+		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the key is still reserved from before a switch
+			route, err = table.Lookup(k.id)
+		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil
 		if err == nil && anyNode { // one node per Set: the first key's owner, if it has one
 			if k.addr = cmp.Or(chosen[k.set], k.addr); k.addr == "" {

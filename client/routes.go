@@ -29,6 +29,7 @@ type routes struct {
 	servers []string // bootstrap addresses
 	hub     *router.Hub
 	pool    *pool
+	exact   *exactNodes
 
 	// replace: the next fetched table replaces the held one even if it is older.
 	replace atomic.Bool
@@ -48,7 +49,7 @@ type routes struct {
 }
 
 func newRoutes(opts *options, servers []string, t *router.Table) *routes {
-	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), wants: make(map[string]chan struct{})}
+	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), exact: newExactNodes(), wants: make(map[string]chan struct{})}
 }
 
 // cluster is the name of the cluster, once known.

@@ -21,7 +21,9 @@ type trip struct {
 	set   string // that the batch was routed by
 	since time.Time
 	// last is when the last of its callers goes: then nobody waits for it.
-	last    time.Time
+	last time.Time
+	// silent is when a batch for an exact space is repeated elsewhere; zero for other batches.
+	silent  time.Time
 	timeout uint32 // for the server, in ms
 	// rest are the parts of a refused batch that are to be sent after this one.
 	rest [][]*op
@@ -134,6 +136,7 @@ func (n *node) newTripLocked(l *lane, batch []*op) *trip {
 	var first time.Time
 	first, t.last = deadlines(batch)
 	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWaitMax))
+	t.silent = silentAt(batch, t.since)
 	n.trips = append(n.trips, t)
 	n.wakeLocked(t.since.Add(stalledAfter), t.since)
 	n.wakeLocked(t.last, t.since)
@@ -165,7 +168,12 @@ func (n *node) start(t *trip) {
 	if t.l.method == methodCurrent {
 		s = conn.StartCurrent(t.last, n.currentRequest(t), func(rep *seqpb.CurrentReply, err error) { receive(n, t, rep, err, currentReplies) })
 	} else {
-		s = conn.StartAlloc(t.last, n.allocRequest(t), func(rep *seqpb.AllocReply, err error) { receive(n, t, rep, err, allocReplies) })
+		s = conn.StartAlloc(t.last, n.allocRequest(t), func(rep *seqpb.AllocReply, err error) {
+			if addr := rep.GetPrefer(); addr != "" {
+				n.pool.routes.exact.prefer(t.set, addr)
+			}
+			receive(n, t, rep, err, allocReplies)
+		})
 	}
 	n.mu.Lock()
 	t.started = s
@@ -314,6 +322,7 @@ func (n *node) look() {
 	n.due = time.Time{}
 	refresh := false
 	var over []*trip
+	silent := map[string]bool{} // by Set: whether the node has replied to all its silent batches
 	for _, t := range n.trips {
 		next := t.since.Add(stalledAfter)
 		if !next.After(now) {
@@ -324,10 +333,17 @@ func (n *node) look() {
 			}
 			next = now.Add(stalledAfter)
 		}
-		if !t.last.After(now) {
+		end := t.last
+		if !t.silent.IsZero() && t.silent.Before(end) {
+			if end = t.silent; !end.After(now) && !t.gaveUp {
+				replied, listed := silent[t.set]
+				silent[t.set] = t.replied && (replied || !listed)
+			}
+		}
+		if !end.After(now) {
 			over = n.giveUpLocked(t, over)
-		} else if t.last.Before(next) {
-			next = t.last
+		} else if end.Before(next) {
+			next = end
 		}
 		n.wakeLocked(next, now)
 	}
@@ -335,6 +351,9 @@ func (n *node) look() {
 	n.mu.Unlock()
 	if refresh {
 		n.pool.routes.refresh("")
+	}
+	for set, replied := range silent {
+		n.leaveSilent(set, replied)
 	}
 	for _, t := range over {
 		t.started.Cancel()

@@ -179,8 +179,8 @@ func (w *keyWatch) reroute(t *router.Table) {
 			}
 			continue
 		}
-		r, err := t.Lookup(k.id)
-		if err == nil && r.Owned() && r.Owner.Addr != k.stream.addr && !k.hint.beats(&r) {
+		r, exact, err := w.c.routes.lookup(t, k.id, false)
+		if err == nil && !(exact && k.exact) && r.Owned() && r.Owner.Addr != k.stream.addr && !k.hint.beats(&r) {
 			w.detach(k)
 			k.due = time.Time{}
 		}
@@ -246,8 +246,8 @@ func (w *keyWatch) startAll(to streamTo, keys []int) {
 // aim is where a key is served; "" if nobody is known, and then it is due later.
 func (w *keyWatch) aim(t *router.Table, i int) string {
 	k := &w.keys[i]
-	r, err := t.Lookup(k.id)
-	if err == nil {
+	r, exact, err := w.c.routes.lookup(t, k.id, false)
+	if k.exact = exact; err == nil {
 		if addr := k.attempt.aim(&r); addr != "" {
 			return addr
 		}
@@ -298,7 +298,7 @@ func (w *keyWatch) leave(i int, r *reply) {
 	k := &w.keys[i]
 	k.node, k.code = k.stream.node, r.code
 	w.detach(k)
-	elsewhere := w.c.routes.doubt(&k.attempt, k.id, r)
+	elsewhere := w.c.routes.doubt(&k.attempt, k.id, false, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: true, elsewhere: elsewhere, redirects: k.redirects})
 	if refresh {
 		w.c.routes.refreshFor(k.set)

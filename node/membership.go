@@ -175,21 +175,21 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
 // gate wraps the AllocSvr's connections to the stores. A nil admission lets everything pass.
-func (a *admission) gate(dial storeDialer) storeDialer {
-	if a == nil {
-		return dial
-	}
+func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
 		if err != nil {
 			return nil, err
+		}
+		if a == nil {
+			return conn, nil
 		}
 		return gatedConn{conn, a}, nil
 	}
 }
 
 type gatedConn struct {
-	allocsvr.StoreConn
+	storeConn
 	admission *admission
 }
 
@@ -212,7 +212,7 @@ func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 			return nil, err
 		}
 	}
-	return c.StoreConn.Session(ctx)
+	return c.storeConn.Session(ctx)
 }
 
 // untilLeaderless returns a context that ends once no store has led for a while.

@@ -21,11 +21,11 @@ type storeConn struct {
 	local commitstream.Executor
 }
 
-func dialStore(d rpc.Dialer, local localStore) func(addr string) (allocsvr.StoreConn, error) {
-	return func(addr string) (allocsvr.StoreConn, error) {
+func dialStore(d rpc.Dialer, local localStore) func(addr string) (storeConn, error) {
+	return func(addr string) (storeConn, error) {
 		c, err := d.Store(addr)
 		if err != nil {
-			return nil, err
+			return storeConn{}, err
 		}
 		if addr == local.addr {
 			return storeConn{c, local.leader}, nil
@@ -41,6 +41,9 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	}
 	return s, nil
 }
+
+// Without a commit stream the AllocSvr silently falls back to one batch at a time.
+var _ commitstream.Dialer = gatedConn{}
 
 // CommitStream implements commitstream.Dialer.
 func (c storeConn) CommitStream() commitstream.Stream {

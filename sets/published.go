@@ -37,8 +37,8 @@ type Published struct {
 	Home string
 	// Sets are sorted by name and the same as Map.Sets.
 	Sets []SetInfo
-	// Spaces are all of the cluster's, once one was added since the founding; nil before.
-	// They only grow, at their end.
+	// Spaces are all of the cluster's, once one was added or switched; nil before.
+	// The list only grows, at its end.
 	Spaces []terms.Space
 }
 

@@ -37,10 +37,13 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	s.ID = 0
 	for _, old := range has {
 		if old.Name == s.Name {
-			if s.ID = old.ID; s == old.Declared() {
-				return nil
+			if s.ID = old.ID; s.Layout() != old.Declared() {
+				return refuse("there is a space %q already, %s: choose another name", s.Name, old)
 			}
-			return refuse("there is a space %q already, %s: choose another name", s.Name, old)
+			if s.Exact && !old.Exact {
+				return refuse("there is a space %q already, which is not exact: switch it with seqctl space set %[1]s --exact", s.Name)
+			}
+			return nil
 		}
 	}
 	for _, old := range has {
@@ -53,5 +56,20 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	}
 	next.Map.Entries = append(slices.Clone(d.Map.Entries), Entry{Range: Whole(s), Set: d.Home})
 	next.Map.sort()
+	return d.publish(next)
+}
+
+// SetExact switches one of the spaces that the cluster has, unless it is of that kind already.
+func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.Space) error {
+	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
+	if i < 0 {
+		return refuse("there is no space %q: see seqctl space list", name)
+	}
+	if has[i].Exact == exact {
+		return nil
+	}
+	next := d.Published
+	next.Spaces = slices.Clone(has)
+	next.Spaces[i].Exact, next.Spaces[i].SwitchedMS = exact, max(nowMS, has[i].SwitchedMS+1)
 	return d.publish(next)
 }

@@ -55,6 +55,8 @@ var (
 	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
 	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed.")
 	descBackupOutdated = storeDesc("backup_outdated", "1 if the newest backup that this store knows no longer covers the Set. Absent before the first backup or restore.")
+	descRequests       = storeDesc("request_ids", "Request IDs of exact spaces that the Set remembers.")
+	descRetention      = storeDesc("request_window_effective_seconds", "How long the Set keeps request IDs of exact spaces: 1200, or less while store_memory_mb limits them.")
 	descPeakRate       = storeDesc("key_peak_rate", "Highest recent allocation rate of one key, in numbers per second. Default restore margins derive from it.")
 )
 
@@ -90,8 +92,13 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} else if at := group.LastContact; !at.IsZero() { // else there was none yet
 		gauge(descContact, time.Since(at).Seconds())
 	}
+	var requests int
+	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
 	n.collectState(gauge)
+	_ = n.group.Read(func(st *state.State) { requests, retention = st.Requests.Len(), st.Requests.Retention(time.Now()) })
+	gauge(descRequests, float64(requests))
+	gauge(descRetention, retention.Seconds())
 	expiry.Collect(n.cfg.Certs, ch)
 	gauge(descPeakRate, float64(n.group.Growth().PeakAt(time.Now())))
 	if covers, outdated := n.admin.BackupCoverage(); covers {

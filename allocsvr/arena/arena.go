@@ -184,7 +184,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
 			sp.Space = spaces[i] // known by its keys alone until now; nobody reads it yet
 		}
-		if i < 0 || sp.Space != spaces[i] {
+		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
 		}
 	}

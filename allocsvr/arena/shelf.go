@@ -103,12 +103,32 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		}
 		f(Held{Key: k, Cell: c, Closed: closed, Age: int(m >> markBits)})
 	}
+	if sh.each(see); open && sh.uids == nil {
+		sh.leave(false) // not all of it went, or it did not come free
+	}
+}
+
+// Counters calls f with each open key of the shelf that has numbers, its place on the shelf and
+// its last number. Unlike Look it changes nothing. Hold the Guard.
+func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
+	if !sh.present() {
+		return
+	}
+	sh.each(func(i int, k terms.Key, c Cell) {
+		if cur, bound, closed := c.Load(); bound != 0 && !closed {
+			f(i, k, cur)
+		}
+	})
+}
+
+// each calls f with the shelf's used cells.
+func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	if sh.uids != nil {
 		k := terms.Key{Space: sh.id.space}
 		for i := range uint64(cellsPerPage) {
 			if w := uidCell(sh.mem, i); w[0].Load() != 0 {
 				k.Hi = sh.id.block<<terms.BlockShift | i
-				see(int(i), k, sh.m.cell(w, k))
+				f(int(i), k, sh.m.cell(w, k))
 			}
 		}
 		return
@@ -118,12 +138,20 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		e := nameEntry(sh.mem, i)
 		if w := nameCell(e); w[0].Load() != 0 {
 			k.Hi, k.Lo = e[0].Load(), e[1].Load()
-			see(i, k, sh.m.cell(w, k))
+			f(i, k, sh.m.cell(w, k))
 		}
 	}
-	if open {
-		sh.leave(false) // not all of it went, or it did not come free
+}
+
+// present reports whether the page is still the shelf's.
+func (sh Shelf) present() bool {
+	sh.sec.mu.Lock()
+	defer sh.sec.mu.Unlock()
+	if sh.uids != nil {
+		return sh.sec.pages[sh.id] == sh.uids
 	}
+	tables := sh.m.space(sh.space).names[sh.sec.no].all()
+	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
 // Leave has no name added to the shelf, if the names there can go elsewhere, until

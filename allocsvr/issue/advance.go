@@ -25,6 +25,8 @@ type Advance struct {
 	Presence terms.Presence
 
 	begun *sections.Advance // under way
+	// viaOwner: the last attempt was one without ownership and came to nothing, so the next is the owner's.
+	viaOwner bool
 }
 
 // advancePause is the time until a key is looked at again of which there are no news.
@@ -71,6 +73,11 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 
 // beginAdvance answers an advance, or begins it if that can be done now.
 func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
+	if a.viaOwner = !a.viaOwner && s.cfg.Table.ServesExact(a.Key); a.viaOwner {
+		a.begun = s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone)
+		a.begun.Issued, *wait = a.Issued, sections.Wait{End: a.begun.End()}
+		return false
+	}
 	begun, why, fail := s.cfg.Table.Advance(a.Key, a.To, a.IfNone)
 	switch *wait = why; {
 	case fail != nil:

@@ -36,7 +36,7 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	for i := range asks[:min(seekAhead, len(asks))] {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
 	}
-	alive, ours := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
+	alive, ours, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	var behind map[terms.Key]bool // those in cold: a later ask of one waits its turn
 	for i := range asks {
 		at := &ahead[i%seekAhead]
@@ -51,6 +51,13 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		if a.Err != nil {
 			continue
 		}
+		if viaStores(spaces, a) {
+			cold = append(cold, i)
+			if !spaces.Exact(a.Key) {
+				behind = with(behind, a.Key)
+			}
+			continue
+		}
 		sec := s.cfg.Table.Of(a.Key)
 		ready := sec.Open() && ours.Has(a.Key) && (behind == nil || !behind[a.Key]) && (a.ID == nil || s.begin(a).Kind == requestid.Miss)
 		switch {
@@ -59,13 +66,18 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		case ready && key.found && s.take(in, sec, a, key.cell):
 		case !a.answered():
 			cold = append(cold, i)
-			if behind == nil {
-				behind = map[terms.Key]bool{}
-			}
-			behind[a.Key] = true
+			behind = with(behind, a.Key)
 		}
 	}
 	return cold
+}
+
+func with(set map[terms.Key]bool, k terms.Key) map[terms.Key]bool {
+	if set == nil {
+		set = map[terms.Key]bool{}
+	}
+	set[k] = true
+	return set
 }
 
 // prefetch loads the next names of a batch into the CPU cache.

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -25,7 +27,12 @@ type Cold struct {
 	answered []int
 	report   func(answered []int, done bool)
 
-	deadline, handOver time.Time
+	// commits and releases are collected during a look, and sent together after it.
+	commits  []storelink.Item
+	releases []*sections.Advance
+
+	// After the deadline only operations that were sent are waited for, until giveUp.
+	deadline, giveUp, handOver time.Time
 	// news and settled are the Issuer's signals as of the last look.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
@@ -60,12 +67,12 @@ func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool)
 	}
 	s.cfg.Count.ColdWaits.Add(1)
 	now := time.Now()
-	c := &Cold{s: s, asks: asks, partial: partial, deadline: now.Add(most), handOver: now.Add(min(handOverWait, most/2))}
+	c := &Cold{s: s, asks: asks, partial: partial, deadline: now.Add(most), giveUp: now.Add(max(most, s.cfg.MaxWait)), handOver: now.Add(min(handOverWait, most/2))}
 	c.todo, c.answered = pendings(cold, func(i int) terms.Key { return asks[i].Key }), make([]int, 0, len(cold))
 	slices.SortStableFunc(c.todo, func(a, b pending) int { return a.key.Compare(b.key) })
 	c.news, c.settled = s.signals()
 	if c.look(now); most <= 0 {
-		c.failAll(func(p *pending) *status.Failure { return cmp.Or(p.wait.Late, errReserving) })
+		c.failWaiting(func(p *pending) *status.Failure { return cmp.Or(p.wait.Late, errReserving) })
 	}
 	if c.finish() {
 		return nil
@@ -107,17 +114,13 @@ func (c *Cold) await(ctx context.Context) {
 
 // step does what is due at this time, and reports it.
 func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
-	var over error
-	switch {
+	// No number is issued to a caller who is gone, or as good as.
+	switch gone := c.cancelled.Load() || c.s.stopping(); {
 	case !now.Before(c.deadline):
-		over = context.DeadlineExceeded
-	case c.cancelled.Load() || c.s.stopping():
-		over = context.Canceled
-	}
-	if over != nil {
-		// The callers are gone, or as good as: no number is issued to nobody.
-		c.failAll(func(p *pending) *status.Failure { return c.s.tooLate(p.wait.Late, over) })
-	} else if c.due(now) {
+		c.expire(context.DeadlineExceeded, gone || !now.Before(c.giveUp))
+	case gone:
+		c.expire(context.Canceled, true)
+	case c.due(now):
 		c.news, c.settled = news, settled
 		c.look(now)
 	}
@@ -155,6 +158,9 @@ func (c *Cold) lookAt(p *pending) time.Time {
 // wakeAt is the latest time for the next step.
 func (c *Cold) wakeAt(now time.Time) time.Time {
 	next := c.deadline
+	if !now.Before(next) {
+		next = c.giveUp
+	}
 	for i := range c.todo {
 		p := &c.todo[i]
 		at := c.lookAt(p)
@@ -184,8 +190,13 @@ func (c *Cold) look(now time.Time) {
 	for i := range c.todo {
 		p := &c.todo[i]
 		switch n, inFlight := len(rest), p.wait.End != nil && !closed(p.wait.End); {
-		case n > 0 && rest[n-1].key == p.key && p.replay == nil:
+		case n > 0 && rest[n-1].key == p.key && p.replay == nil && p.commit == nil && rest[n-1].commit == nil:
 			p.follow(rest[n-1])
+		case s.needsStores(&c.asks[p.at], p):
+			if !inFlight && c.lookExact(&c.asks[p.at], p) {
+				c.answered = append(c.answered, p.at)
+				continue
+			}
 		case !inFlight && share <= 0 && p.wait.Raise == nil && p.replay == nil && s.cfg.Table.Serves(p.key):
 			p.follow(last)
 		case !inFlight && s.look(&c.asks[p.at], p):
@@ -204,9 +215,10 @@ func (c *Cold) look(now time.Time) {
 		}
 	}
 	c.todo = rest
+	c.send()
 	c.setCrowded(full)
 	if c.partial && len(rest) < len(c.asks) && !slices.ContainsFunc(rest, func(p pending) bool { return p.wait.End == nil }) {
-		c.failAll(func(*pending) *status.Failure { return errReserving })
+		c.failWaiting(func(*pending) *status.Failure { return errReserving })
 	}
 }
 
@@ -226,11 +238,14 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-func (c *Cold) failAll(why func(*pending) *status.Failure) {
-	for i := range c.todo {
-		c.fail(&c.todo[i], why(&c.todo[i]))
-	}
-	c.todo = nil
+// failWaiting fails all asks but those that the stores are to answer themselves.
+func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
+	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
+		if p.commit == nil {
+			c.fail(&p, why(&p))
+		}
+		return p.commit == nil
+	})
 }
 
 // finish counts the request out if all of it is answered.

@@ -7,7 +7,8 @@
 // wait in their caller's (wait.go).
 //
 // Guarantees:
-//   - A number leaves when, in this order and without a wait in between, the key's section is
+//   - In an exact space (exact.go) a number leaves after its commit. In the others
+//     it leaves when, in this order and without a wait in between, the key's section is
 //     open here, its range is the Set's, the lease holds, and the key had numbers left below
 //     a bound that the store group has made durable.
 //   - The numbers of one ask are consecutive, and follow the key's last number; across a hole
@@ -49,8 +50,10 @@ type Config struct {
 	Settled func() <-chan struct{}
 	// Stopping is closed when callers that wait are to be let go.
 	Stopping <-chan struct{}
-	Jitter   func(time.Duration) time.Duration
-	Count    *Counters
+	// Leaving, if set, reports that the node is about to stop, and takes no more calls for exact spaces.
+	Leaving func() bool
+	Jitter  func(time.Duration) time.Duration
+	Count   *Counters
 }
 
 // Store is the way to the store group.
@@ -80,11 +83,12 @@ type Issuer struct {
 	// WatchReads has a token while a subscription reads keys that are not held.
 	WatchReads chan struct{}
 	waiters    *waiters
+	ids        *terms.IDSource
 }
 
 // New makes an Issuer.
 func New(cfg Config) *Issuer {
-	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1)}
+	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1), ids: terms.NewIDSource()}
 	s.waiters = &waiters{s: s, wake: make(chan struct{}, 1)}
 	return s
 }

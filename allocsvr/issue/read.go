@@ -22,6 +22,8 @@ type Read struct {
 	Presence terms.Presence
 
 	epoch terms.Epoch // of the section when the store was asked
+	// least is the last number of a key that was being released, which the stores may not know yet.
+	least terms.Seq
 }
 
 func (r *Read) fail(f *status.Failure) { r.Value, r.Err = 0, f }
@@ -47,9 +49,12 @@ func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) 
 // ReadReady answers the keys that are held here, and lists the others.
 func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
-	alive, ranges := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
+	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	for i := range reads {
-		if answered, _ := s.readHeld(&reads[i], alive, ranges); !answered {
+		reads[i].least = 0
+		if !alive && spaces.Exact(reads[i].Key) { // it needs no lease
+			cold = append(cold, i)
+		} else if answered, _ := s.readHeld(&reads[i], alive, ranges); !answered {
 			cold = append(cold, i)
 		}
 	}
@@ -66,8 +71,11 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 		return true, true
 	}
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
-		// Also of a closed one: it stands at exactly its last number.
-		if cur, bound, _ := cell.Load(); bound != 0 {
+		switch cur, bound, closed := cell.Load(); {
+		case bound != 0 && closed:
+			// Once the release is applied, another node may allocate if the space has become exact.
+			r.least = max(r.least, cur)
+		case bound != 0:
 			r.Value, r.Presence = cur, terms.PresenceOf(true, cur)
 			return true, true
 		}
@@ -80,17 +88,23 @@ func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most ti
 	s.readCold(ctx, reads, cold, most, s.lookup)
 }
 
-// lookup is Store.Read with the presence of the keys, if the Store reports it.
-func (s *Issuer) lookup(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error) {
-	if session, ok := s.cfg.Store.(*storelink.Session); ok {
+// lookup is Store.Read with the presence of the keys, if the Store reports it. With exact it
+// needs no ownership, and away also has the keys that their owner has reserved.
+func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
+	switch session, ok := s.cfg.Store.(*storelink.Session); {
+	case ok && exact:
+		return session.LookupExact(ctx, keys)
+	case ok:
 		return session.Lookup(ctx, keys)
+	case exact:
+		return nil, nil, nil, errors.New("this store link cannot read exact spaces")
 	}
 	last, away, err = s.cfg.Store.Read(ctx, keys)
 	return last, nil, away, err
 }
 
 // readFunc is lookup.
-type readFunc = func(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error)
+type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error)
 
 // readCold answers the keys listed in cold, which are not held here, by what read says of them.
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most time.Duration, read readFunc) {
@@ -100,63 +114,89 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most ti
 	todo := pendings(cold, func(i int) terms.Key { return reads[i].Key })
 	back := readRetryMin
 	s.persist(ctx, len(reads), most, todo, func(ctx context.Context, todo []pending) []pending {
-		var asked []pending
-		rest := todo[:0]
-		for _, p := range todo {
-			r := &reads[p.at]
-			epoch, wait, fail := s.cfg.Table.Here(r.Key)
-			switch r.epoch = epoch; {
-			case fail != nil:
-				r.fail(fail)
-			case epoch != 0:
-				asked = append(asked, p)
-			default:
-				p.wait = wait
-				rest = append(rest, p)
-			}
-		}
-		err := readStore(ctx, reads, asked, read)
-		again := time.Now().Add(back)
+		pause := back
 		back = min(2*back, readRetryMax)
-		defer s.cfg.Arena.Guard().Enter().Exit()
-		alive, ranges := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
-		for _, p := range asked {
-			r := &reads[p.at]
-			late := sections.ErrMoving
-			if err == nil {
-				answered, ours := s.readHeld(r, alive, ranges)
-				if answered || ours && r.epoch != 0 && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
-					continue
-				}
-			} else if p.wait.Late != sections.ErrMoving {
-				late = s.ReadFailure(err)
+		var exact, owned, rest []pending
+		for _, p := range todo {
+			if s.cfg.Table.ServesExact(p.key) && s.cfg.Table.Closed() == nil {
+				exact = append(exact, p)
+			} else {
+				owned = append(owned, p)
 			}
-			p.wait = sections.Wait{Until: again, Late: late}
-			rest = append(rest, p)
 		}
-		return rest
+		away, err := readStore(ctx, reads, exact, true, read)
+		for _, p := range exact {
+			if err != nil {
+				p.wait = sections.Wait{Until: time.Now().Add(pause), Late: s.ReadFailure(err)}
+				rest = append(rest, p)
+			} else if away[p.at] {
+				owned = append(owned, p)
+			}
+		}
+		return append(rest, s.readOwned(ctx, reads, owned, pause, read)...)
 	}, func(at int, why *status.Failure) { reads[at].fail(why) })
 }
 
-// readStore has the keys answered by the store. Those that are not the Set's now get epoch 0.
-func readStore(ctx context.Context, reads []Read, asked []pending, read readFunc) error {
+// readOwned reads keys that only their owner may answer, and returns those that must wait.
+func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pause time.Duration, read readFunc) (rest []pending) {
+	var asked []pending
+	for _, p := range todo {
+		r := &reads[p.at]
+		epoch, wait, fail := s.cfg.Table.Here(r.Key)
+		switch r.epoch = epoch; {
+		case fail != nil:
+			r.fail(fail)
+		case epoch != 0:
+			asked = append(asked, p)
+		default:
+			p.wait = wait
+			rest = append(rest, p)
+		}
+	}
+	away, err := readStore(ctx, reads, asked, false, read)
+	again := time.Now().Add(pause)
+	defer s.cfg.Arena.Guard().Enter().Exit()
+	alive, ranges := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
+	for _, p := range asked {
+		r := &reads[p.at]
+		late := sections.ErrMoving
+		if err == nil {
+			answered, ours := s.readHeld(r, alive, ranges)
+			if !answered && r.least > r.Value {
+				r.Value, r.Presence = r.least, terms.PresenceOf(true, r.least)
+			}
+			if answered || ours && !away[p.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
+				continue
+			}
+		} else if p.wait.Late != sections.ErrMoving {
+			late = s.ReadFailure(err)
+		}
+		p.wait = sections.Wait{Until: again, Late: late}
+		rest = append(rest, p)
+	}
+	return rest
+}
+
+// readStore has the keys answered by the store. away has the positions of those that it does not answer now.
+func readStore(ctx context.Context, reads []Read, asked []pending, exact bool, read readFunc) (away map[int]bool, err error) {
+	away = map[int]bool{}
 	for part := range slices.Chunk(asked, readKeysMax) {
 		keys := make([]terms.Key, len(part))
 		for j, p := range part {
 			keys[j] = p.key
 		}
-		last, presence, away, err := read(ctx, keys)
+		last, presence, elsewhere, err := read(ctx, keys, exact)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for j, p := range part {
 			reads[p.at].Value, reads[p.at].Presence = last[j], terms.PresenceAt(presence, j)
 		}
-		for _, j := range away {
-			reads[part[j].at].epoch = 0
+		for _, j := range elsewhere {
+			away[part[j].at] = true
 		}
 	}
-	return nil
+	return away, nil
 }
 
 // ReadFailure is the failure of a read that the store did not answer.

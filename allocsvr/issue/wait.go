@@ -20,6 +20,7 @@ type pending struct {
 	original <-chan struct{}
 	// replay is set while the gap before an earlier answer is being read.
 	replay *replay
+	exactState
 }
 
 // pendings are those of the keys listed, of a request.

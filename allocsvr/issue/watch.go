@@ -3,6 +3,7 @@ package issue
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
@@ -37,6 +38,8 @@ const (
 	// watchKeyCost stretches the interval where many keys are watched: one look at
 	// a cell takes about a tenth of it, so looking takes at most a tenth of one core.
 	watchKeyCost = 1500 * time.Nanosecond
+	// exactWatchInterval is the shortest time between two reads of keys in exact spaces, which have no cells.
+	exactWatchInterval = 50 * time.Millisecond
 	// watchAlive is how long a stream is silent at most.
 	watchAlive = time.Second
 	// watchReadWait bounds the reading of keys that are not in the arena.
@@ -110,7 +113,11 @@ func (p *pusher) run(ctx context.Context, kw *keyWatch) error {
 		if kw.left == 0 {
 			return nil
 		}
-		timer.Reset(p.pause())
+		if kw.polls && len(kw.unread) == 0 {
+			timer.Reset(max(p.pause(), exactWatchInterval))
+		} else {
+			timer.Reset(p.pause())
+		}
 	}
 }
 
@@ -142,6 +149,8 @@ type keyWatch struct {
 	left     int   // keys that are still watched
 	unread   []int // keys that are to be read still, since the last look
 	failed   []*seqpb.Failure
+	// polls: the last look found keys of an exact space. pollAll: this look lists them, since none is unread.
+	polls, pollAll bool
 }
 
 // watchedSection is a section with keys that are watched.
@@ -187,7 +196,7 @@ func newKeyWatch(s *Issuer, keys []terms.Key) *keyWatch {
 func (kw *keyWatch) look() (doubtful []int) {
 	r := kw.s.cfg.Table.Ranges()
 	moved := r != kw.ranges
-	kw.ranges = r
+	kw.ranges, kw.polls, kw.pollAll = r, false, len(kw.unread) == 0
 	var found []int
 	rest := kw.sections[:0]
 	for _, ws := range kw.sections {
@@ -222,10 +231,13 @@ func (kw *keyWatch) lookAt(ws *watchedSection, moved bool, doubtful []int) []int
 			doubtful = append(doubtful, i)
 		}
 	}
-	if !ws.sec.Open() {
+	exact := slices.ContainsFunc(ws.keys, func(i int) bool { return kw.s.cfg.Table.Spaces().Exact(kw.keys[i].key) })
+	if kw.polls = kw.polls || exact; exact || !ws.sec.Open() {
 		ws.epoch = 0
 		for _, i := range ws.keys {
-			doubt(i)
+			if !exact || kw.pollAll {
+				doubt(i)
+			}
 		}
 		return doubtful
 	}
@@ -302,11 +314,11 @@ func (kw *keyWatch) ask(ctx context.Context, doubtful []int) {
 }
 
 // readInTurn reads for one subscription at a time.
-func (s *Issuer) readInTurn(ctx context.Context, keys []terms.Key) (last []terms.Seq, presence []uint32, away []int, err error) {
+func (s *Issuer) readInTurn(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	select {
 	case s.WatchReads <- struct{}{}:
 		defer func() { <-s.WatchReads }()
-		return s.lookup(ctx, keys)
+		return s.lookup(ctx, keys, exact)
 	case <-ctx.Done():
 		return nil, nil, nil, ctx.Err()
 	}

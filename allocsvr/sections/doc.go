@@ -17,6 +17,8 @@
 //     calls ask for (raise.go).
 //   - The first numbers after a hole leave together with the hole (Table.TakeFirst).
 //
+// floors.go records the last numbers of quiet keys, and exact.go has what exact spaces need here.
+//
 // The lock of a section never leaves this package. It is held neither while waiting nor by
 // callers whose keys have numbers.
 package sections

@@ -170,6 +170,8 @@ type Advance struct {
 	back   *handBack
 	to     terms.Seq
 	ifNone bool
+	// exact: it needs no ownership, and back only carries the key and the signal.
+	exact bool
 	// sent more than once: an earlier operation may have been carried out.
 	sent int
 	// Issued is as in seqpb.AdvanceRequest. It may be set until SendAdvances.
@@ -192,6 +194,11 @@ func (a *Advance) End() <-chan struct{} { return a.back.done }
 // what to wait for. What it begins must be given to SendAdvances. The order of the cases
 // is their meaning, as in Acquire.
 func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait, *status.Failure) {
+	return t.advance(k, to, ifNone, false)
+}
+
+// advance releases a key that is held even if it need not be raised, if release is set.
+func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -215,7 +222,7 @@ func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait,
 			// Nothing was issued from it, and the store knows of all that was before.
 			delete(sec.holes, k)
 			sec.forgetKey(k)
-		case !closed && (to <= cur || ifNone && cur > 0):
+		case !release && !closed && (to <= cur || ifNone && cur > 0):
 			a.Before, a.Now, a.Existed, a.Settled = cur, cur, true, true
 			return a, Wait{}, nil
 		default:
@@ -253,10 +260,15 @@ type advanceItem Advance
 
 // Fill implements storelink.Item.
 func (a *advanceItem) Fill(op *state.Op) bool {
-	if !a.back.Fill(op) {
+	switch {
+	case a.exact:
+		*op = state.Op{Kind: state.OpAdvanceExact, Key: a.back.key}
+	case a.back.Fill(op):
+		op.Kind = state.OpAdvance
+	default:
 		return false
 	}
-	op.Kind, op.To, op.IfNone = state.OpAdvance, a.to, a.ifNone
+	op.To, op.IfNone = a.to, a.ifNone
 	op.Issued, op.IfAbsent = a.Issued || a.ifNone, a.Issued && a.ifNone
 	a.sent++
 	return true
@@ -267,7 +279,11 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 	if err == nil {
 		res, err = a.answer(res)
 	}
-	a.back.Done(res, err)
+	if a.exact {
+		close(a.back.done)
+	} else {
+		a.back.Done(res, err)
+	}
 }
 
 // answer notes what came of it, and says what that means for the hand-back.

@@ -50,8 +50,9 @@ type manager struct {
 	left    int
 	freezes freezes
 
-	carrier *requestid.Carrier // nil: nothing is carried along
-	warmer  *warmer
+	carrier  *requestid.Carrier // nil: nothing is carried along
+	warmer   *warmer
+	recorder sync.WaitGroup
 }
 
 // event is something that happened to a section elsewhere.
@@ -76,6 +77,7 @@ func newManager(t *Table) *manager {
 	}
 	k.warmer = newWarmer(t)
 	go k.run(ctx)
+	k.recorder.Go(func() { t.recordFloors(ctx) })
 	return k
 }
 
@@ -83,6 +85,7 @@ func newManager(t *Table) *manager {
 func (k *manager) close() {
 	k.stop()
 	<-k.done
+	k.recorder.Wait()
 	k.warmer.close()
 	if k.carrier != nil {
 		k.carrier.Close()
@@ -130,7 +133,7 @@ func (k *manager) run(ctx context.Context) {
 			k.carried.Store(d.Version)
 			k.t.told.Store(true)
 		}
-		k.warmer.called(held)
+		k.warmer.called(k.t.releaseExact(held))
 		k.t.cfg.Changed()
 	}
 }

@@ -208,8 +208,8 @@ func (e *Raise) apply(res state.OpResult) {
 	switch res.Refusal {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		e.sec.notOurs()
-	case state.RefusedRange, state.RefusedFrozen:
-		// On its way into the Set, or out of it, and the news of it to us.
+	case state.RefusedRange, state.RefusedFrozen, state.RefusedKind:
+		// The key is moving between Sets or its space has become exact, and the news is on its way.
 		e.moving = true
 	case state.RefusedClosed:
 		// The directive that says why is on its way.
@@ -268,6 +268,8 @@ func ensureFailure(err error) *status.Failure {
 type Spaces struct {
 	all   []terms.Space
 	steps []*spaceSteps // by the space's id; nil: there is none
+	// special has, by id, the spaces that are exact or have been; nil for the others.
+	special []*terms.Space
 }
 
 // Have tells whether the key's space exists.

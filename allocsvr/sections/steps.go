@@ -92,7 +92,11 @@ type SpaceSteps struct {
 // with has more spaces; what is known of those that were there stays.
 func (s *Spaces) with(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
 	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
-	for _, sp := range all {
+	for i, sp := range all {
+		if sp.Exact || sp.SwitchedMS != 0 {
+			next.special = append(next.special, make([]*terms.Space, max(0, int(sp.ID)+1-len(next.special)))...)
+			next.special[sp.ID] = &all[i]
+		}
 		for len(next.steps) <= int(sp.ID) {
 			next.steps = append(next.steps, nil)
 		}

@@ -139,13 +139,26 @@ func (t *Table) Close() {
 // Session that the sections belong to.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 
-// know takes up the spaces that were added to the cluster. They have room in the arena
+// know takes up the spaces that were added or switched. They have room in the arena
 // before a key of theirs can come.
 func (t *Table) know(all []terms.Space) {
-	if old := t.Spaces(); len(all) > len(old.all) {
+	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
 		t.spaces.Store(old.with(all, t.cfg.Steps))
 	}
+}
+
+// newer reports whether a list of spaces is a later one than old.
+func newer(all, old []terms.Space) bool {
+	if len(all) != len(old) {
+		return len(all) > len(old)
+	}
+	for i := range all {
+		if all[i].SwitchedMS > old[i].SwitchedMS {
+			return true
+		}
+	}
+	return false
 }
 
 // Stage has the request ids of sections that are about to come.
@@ -168,8 +181,8 @@ func (t *Table) Directed(d *seqpb.Directive) {
 // Hurry shortens the rests between sections that are handed back, for all to be gone by then.
 func (t *Table) Hurry(by time.Time) { t.by.Store(&by) }
 
-// Held has keys raised that the last owners of sections had when they were lost, once the
-// directive that gives the sections to this session is carried out.
+// Held takes keys that the leader found reserved. Those of exact spaces are released. The others
+// were a lost owner's, and are reserved anew once the directive with their sections is carried out.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -248,6 +261,8 @@ type Counters struct {
 	Raises, Prefetches atomic.Uint64
 	// Discontinuities are holes that were given to callers, Released are sections.
 	Discontinuities, Released atomic.Uint64
+	// Exact are the numbers of exact spaces that were issued through this node.
+	Exact atomic.Uint64
 	// Evicted are keys that were handed back one by one, Returning those on their way.
 	Evicted   atomic.Uint64
 	Returning atomic.Int64

@@ -101,6 +101,9 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 	}
 	switch out.Refusal {
 	case state.OK:
+		if out.RequestsSinceMS != 0 {
+			s.requestsSince.Store(out.RequestsSinceMS)
+		}
 		s.cfg.Memory.Note(b.Session, arena.Progress{BatchAcked: b.Seq})
 		return out.Results, nil
 	case state.RefusedOldBatch:

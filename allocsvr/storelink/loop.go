@@ -232,7 +232,7 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
-	l.s.setLink(&link{id: l.m.id, addr: a.addr, conn: l.cur.conn, gen: a.gen, patience: l.m.ttl, ctx: l.cur.ctx})
+	l.s.setLink(&link{id: l.m.id, addr: a.addr, store: w.StoreId, conn: l.cur.conn, gen: a.gen, patience: l.m.ttl, ctx: l.cur.ctx})
 	return true
 }
 

@@ -109,6 +109,8 @@ type Session struct {
 	// clusterVersion is the Set's, as the leader reported it; 0 means 1.
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
+	// requestsSince is the last state.Reply.RequestsSinceMS.
+	requestsSince atomic.Int64
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
@@ -127,8 +129,10 @@ type Session struct {
 type link struct {
 	id   Identity
 	addr string
-	conn StoreConn
-	gen  uint64
+	// store is the leader's node name; released leaders do not report it.
+	store string
+	conn  StoreConn
+	gen   uint64
 	// patience bounds one call: an answer may be lost without the stream noticing.
 	patience time.Duration
 	// ctx ends when the stream is given up, and with it every call on the link.
@@ -214,6 +218,18 @@ func (s *Session) Leader() string {
 	return s.link.addr
 }
 
+// LeaderNode is that leader's node name, if it is known.
+func (s *Session) LeaderNode() string {
+	if l, _ := s.linkNow(); l != nil {
+		return l.store
+	}
+	return ""
+}
+
+// RequestsSince is the time (Unix ms) from which the stores know all request IDs of exact
+// spaces, as of the last allocation in one.
+func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
+
 func (s *Session) setLink(k *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -265,11 +281,21 @@ func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq,
 
 // Lookup is Read, and also returns a list for terms.PresenceAt.
 func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
+	return s.lookup(ctx, keys, false)
+}
+
+// LookupExact is Lookup for a caller who need not own the keys. away also lists those
+// that their owner has reserved.
+func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
+	return s.lookup(ctx, keys, true)
+}
+
+func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	l, _ := s.linkNow()
 	if l == nil {
 		return nil, nil, nil, ErrNoLeader
 	}
-	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, Keys: make([]*seqpb.KeyRef, len(keys))}
+	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, AnyNode: anyNode, Keys: make([]*seqpb.KeyRef, len(keys))}
 	for i, k := range keys {
 		req.Keys[i] = keyRef(k)
 	}

@@ -38,7 +38,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 	}
 	later := r.Deferred
 	if later != nil {
-		rep.Index, rep.More = r.positions(true), true
+		rep.Index, rep.More, rep.Prefer = r.positions(true), true, r.Prefer
 	}
 	s.encodeAlloc(rep, r.Items, q.MapVersion, q.SetVersion)
 	if later == nil {

@@ -44,6 +44,8 @@ type Request struct {
 	// Incremental lets Alloc return with pending items, and set Deferred to answer them later.
 	Incremental bool
 	Deferred    Deferred
+	// Prefer is set by a Local for seqpb.AllocReply.Prefer.
+	Prefer string
 	// Scratch is memory that the Local keeps from one request to the next.
 	Scratch any
 
@@ -111,7 +113,7 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
 	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
-	r.op, r.caller.Login, r.progress, r.Incremental, r.Deferred = op, login, progress{}, false, nil
+	r.op, r.caller.Login, r.progress, r.Incremental, r.Deferred, r.Prefer = op, login, progress{}, false, nil, ""
 	r.err = login.May(op.rule)
 }
 

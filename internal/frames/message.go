@@ -132,7 +132,7 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 
 // AppendAllocReply appends the message's encoding.
 func AppendAllocReply(b []byte, r *seqpb.AllocReply) ([]byte, error) {
-	if len(r.Discontinuities) > 0 || len(r.Failures) > 0 || r.Routes != nil {
+	if len(r.Discontinuities) > 0 || len(r.Failures) > 0 || r.Routes != nil || r.Prefer != "" {
 		return r.Marshal(b)
 	}
 	b = appendPacked(b, 1, r.First)

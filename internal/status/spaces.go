@@ -17,7 +17,7 @@ func Spaces(spaces []terms.Space) []*seqpb.Space {
 	}
 	out := make([]*seqpb.Space, 0, len(spaces))
 	for _, s := range spaces {
-		out = append(out, &seqpb.Space{Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed})
+		out = append(out, &seqpb.Space{Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed, Exact: s.Exact, SwitchedMs: s.SwitchedMS})
 	}
 	return out
 }
@@ -41,7 +41,7 @@ func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 		if err != nil {
 			return nil, Malformedf("spaces", "%q: %v", s.Name, err)
 		}
-		out = append(out, terms.Space{ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed})
+		out = append(out, terms.Space{ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed, Exact: s.Exact, SwitchedMS: s.SwitchedMs})
 	}
 	return out, nil
 }

@@ -135,6 +135,10 @@ type Space struct {
 	// Unhashed keeps uids above DenseUIDMax at their own position. It is set for
 	// spaces created in store format 1, whose sections and ranges depend on that.
 	Unhashed bool `since:"2"`
+	// Exact: each allocation is committed before it is answered, instead of being served from a reserved range.
+	Exact bool `since:"4"`
+	// SwitchedMS is when Exact was last changed, in Unix ms; 0 for never. It only grows.
+	SwitchedMS int64 `since:"4"`
 }
 
 // String is NAME:uid:MAX_UID or NAME:name, as configurations have it.
@@ -171,6 +175,12 @@ func ParseSpace(text string) (s Space, err error) {
 // Declared is the space as a configuration or a command states it.
 func (s Space) Declared() Space {
 	s.Unhashed = false
+	return s.Layout()
+}
+
+// Layout is the part of the space that never changes.
+func (s Space) Layout() Space {
+	s.Exact, s.SwitchedMS = false, 0
 	return s
 }
 

@@ -83,6 +83,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkAllocs()
 		in.checkCutover()
 		in.checkArenas()
+		in.checkExactSpaces()
 	}
 	in.checkLost()
 	in.checkCertificates()
@@ -309,6 +310,15 @@ func (s *inspection) checkArenas() {
 				Why: "Its deduplication cache overflowed, so a later retry gets a new number. Increase arena_max_mb, or request_entries_max if it is set, and restart it.",
 			}, "AllocSvr %s deduplicates retries for %v instead of %v", n.Id, time.Duration(have/1000)*time.Second, time.Duration(want)*time.Millisecond)
 		}
+	}
+}
+
+func (s *inspection) checkExactSpaces() {
+	if ms := s.ShortRequestWindowMs; ms != 0 {
+		s.add(Problem{
+			Kind: RequestWindowShort, Command: "seqctl status",
+			Why: "Its stores ran out of room for request IDs, so a later retry gets a new number. Increase store_memory_mb on each store and restart them in turn, or add a Set.",
+		}, "Set %s deduplicates retries in exact spaces for %v instead of 20m0s", s.Name, time.Duration(ms/1000)*time.Second)
 	}
 }
 

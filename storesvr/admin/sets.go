@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -68,19 +69,27 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
-// SpaceAdd gives the cluster another space. Every node learns of it with the map.
+// SpaceAdd gives the cluster another space, or switches one. Every node learns of it with the map.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
-	defer d.noted(ctx, "add space", name+":"+q.Space.GetKind(), &rep.Refusal, &err)
+	what, about := "add space", name+":"+q.Space.GetKind()
+	if q.Change {
+		what, about = "set space", fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
+	}
+	defer d.noted(ctx, what, about, &rep.Refusal, &err)
 	if err := d.directing(); err != nil {
 		return rep, err
 	}
-	kind, err := terms.ParseKind(q.Space.GetKind())
-	if err != nil {
-		return rep, status.Invalidf("%v", err)
+	var c state.Command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
+	if !q.Change {
+		kind, err := terms.ParseKind(q.Space.GetKind())
+		if err != nil {
+			return rep, status.Invalidf("%v", err)
+		}
+		c = state.AddSpace{Space: terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}}
 	}
-	if err := d.decree(ctx, state.AddSpace{Space: terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid()}}); err != nil {
+	if err := d.decree(ctx, c); err != nil {
 		return rep, err
 	}
 	return rep, d.group.Read(func(st *state.State) {

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -77,6 +78,14 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	set.ClockMs = uint64(time.Now().UnixMilli())
 	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
 	set.Stores = o.storeStatuses(&m, applied)
+	for _, sp := range m.Spaces() {
+		if sp.Exact && !m.Switching(sp) {
+			set.ExactSpaces = append(set.ExactSpaces, sp.Name)
+		}
+	}
+	if kept := m.Requests.Retention(time.Now()); kept < requestlog.Window {
+		set.ShortRequestWindowMs = uint64(kept.Milliseconds())
+	}
 	set.Allocs = o.leader.Allocs(&m)
 	for _, n := range m.Lost {
 		set.Lost = append(set.Lost, &seqpb.AllocStatus{Id: n.Node, Addr: n.Addr, State: "lost"})

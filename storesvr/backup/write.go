@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -53,8 +54,7 @@ func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version
 	if _, err := w.Write(h.line()); err != nil {
 		return h, err
 	}
-	_, err = io.Copy(w, r)
-	return h, err
+	return h, snapshots.CopyWithoutRequests(w, r)
 }
 
 // WriteFromDir writes a backup of the store that a directory is of, which must not run.
@@ -88,8 +88,7 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	if _, err := w.Write(Heading{Made: made.UTC(), Set: id.Set}.line()); err != nil {
 		return err
 	}
-	_, err = io.Copy(w, body)
-	return err
+	return snapshots.CopyWithoutRequests(w, body)
 }
 
 // File has f write a file that is there whole, or not at all.

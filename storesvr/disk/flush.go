@@ -79,7 +79,7 @@ type flush struct {
 	next  *changes
 	total int
 	// head is nil once it is in the file.
-	head []byte
+	head *head
 	done bool
 
 	keys    packer
@@ -126,7 +126,7 @@ func (f *flush) write(tx *files.Tx, blocks int) error {
 	f.head, f.done = nil, f.next.remaining() == 0
 	switch {
 	case head != nil:
-		return putHead(tx.Tx, head, &changes{slices.Clone(f.next.lists)})
+		return errors.Join(writeRequests(tx.Tx, head.requests), putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)}))
 	case f.done:
 		return writeJournal(tx.Tx, f.next)
 	}

@@ -87,7 +87,7 @@ func readJournal(path string, tx *files.Tx) ([]*generation, error) {
 		return nil, nil
 	}
 	g := newGeneration()
-	g.head = bytes.Clone(meta(files.KeyState))
+	g.head = &head{encoded: bytes.Clone(meta(files.KeyState))}
 	var sum journalSum
 	var err error
 	if bucket := tx.Bucket(bucketJournal); bucket != nil {

@@ -23,7 +23,7 @@ type moment struct {
 }
 
 // now is this moment. With a head, which is then that of this very moment, its changes are flushed soon.
-func (s *Store) now(head []byte) (m moment, err error) {
+func (s *Store) now(head *head) (m moment, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
@@ -134,7 +134,7 @@ type View struct {
 
 // Snapshot is the state now, after an entry.
 func (s *Store) Snapshot(index uint64, meta *state.Meta) (*View, error) {
-	m, err := s.now(files.EncodeHead(index, meta))
+	m, err := s.now(headOf(index, meta))
 	return &View{moment: m, applied: index, meta: meta.Clone()}, err
 }
 

@@ -5,8 +5,11 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -23,6 +26,10 @@ type overlay struct {
 	progress float64
 	// frozen, oldest first, waits for the flusher. The flusher alone removes from it.
 	frozen []*generation
+	// requestIDs is how many the state has in memory.
+	requestIDs int
+	// requestsFrozen is where they ended at the last generation with a head.
+	requestsFrozen uint64
 	// awaited is how many wait for a flush.
 	awaited int
 	err     error
@@ -76,6 +83,9 @@ func (o *overlay) Delete(k terms.Key) {
 	o.mu.Unlock()
 }
 
+// flushRequests new request IDs start a flush, which bounds the size of its first transaction.
+const flushRequests = 256 << 10
+
 // frozenMax is how many generations wait at most for enough changes to be worth a flush: each lookup asks all.
 const frozenMax = 32
 
@@ -114,16 +124,34 @@ func (o *overlay) backlog() float64 {
 		return 0
 	}
 	waiting := weight(o.frozen[cmp.Or(o.flushing, complete):]...) + weight(o.active)
-	return float64(waiting) / (float64(o.opts.HardKeys) / 2 * (1 + 3*o.progress) / 4)
+	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
+}
+
+// share is the part of the memory for changed keys that request IDs leave. o.mu is held.
+func (o *overlay) share() float64 {
+	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
+}
+
+// head is the state besides the keys, as of the end of a generation.
+type head struct {
+	// encoded is from files.EncodeHead.
+	encoded []byte
+	// requests is nil if the file has them already.
+	requests *requestlog.Log
+}
+
+func headOf(index uint64, meta *state.Meta) *head {
+	requests := meta.Requests.Clone()
+	return &head{files.EncodeHead(index, meta), &requests}
 }
 
 // freeze ends the active generation. One with a head goes to the flusher. o.mu is held.
-func (o *overlay) freeze(head []byte) {
+func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
 	o.active = newGeneration()
 	if head != nil {
-		o.flushAt = spread(o.opts)
+		o.flushAt, o.requestsFrozen = spread(o.opts), head.requests.End()
 		notify.Ring(o.wake)
 	}
 }
@@ -158,9 +186,9 @@ type generation struct {
 	records map[terms.Key]written
 	// gaps are the new ledgers, which few keys have.
 	gaps map[terms.Key][]state.Gap
-	// head is what files.EncodeHead says after all of these changes. It is nil if they may end
+	// head is the rest of the state after all of these changes. It is nil if they may end
 	// within an entry: then they reach the file together with the next generation.
-	head []byte
+	head *head
 
 	sorting sync.Once
 	sorted  []keyed

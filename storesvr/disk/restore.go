@@ -116,6 +116,7 @@ type builder struct {
 	db    *bbolt.DB
 	check func(uint64, *state.Meta) error
 	head  []byte
+	meta  *state.Meta
 	keys  packer
 }
 
@@ -125,7 +126,7 @@ func (b *builder) Head(applied uint64, meta *state.Meta) error {
 			return &files.SnapshotError{What: "it is not for this node", Err: err}
 		}
 	}
-	b.head = files.EncodeHead(applied, meta)
+	b.head, b.meta = files.EncodeHead(applied, meta), meta
 	return nil
 }
 
@@ -159,5 +160,7 @@ func (b *builder) Finish() error {
 	if err := b.commit(); err != nil {
 		return err
 	}
-	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error { return putMeta(tx, files.KeyState, b.head) }))
+	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
+		return errors.Join(writeRequests(tx, &b.meta.Requests), putMeta(tx, files.KeyState, b.head))
+	}))
 }

@@ -200,7 +200,7 @@ func checkStateFile(path string) error {
 			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
 				err = before.Follows(key)
 			}
-		case string(bucketJournal): // readJournal verifies it
+		case string(bucketJournal), string(bucketRequests): // readJournal and readRequests verify them
 		default:
 			err = files.ErrChain
 		}
@@ -241,7 +241,8 @@ func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	if err != nil {
 		return 0, nil, &files.CorruptError{Path: path, What: "meta state", Err: err}
 	}
-	return applied, m, nil
+	m.Requests, err = readRequests(path, tx)
+	return applied, m, err
 }
 
 // Load answers what is in the file: the index of the last entry in it (0: none yet) and the meta state.
@@ -393,6 +394,7 @@ func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mustLocked()
+	s.requestIDs = meta.Requests.Len()
 	for s.backlog() >= 1 {
 		moved := s.moved
 		s.mu.Unlock()
@@ -400,8 +402,8 @@ func (s *Store) Commit(index uint64, meta *state.Meta) {
 		s.mu.Lock()
 		s.mustLocked()
 	}
-	if len(s.complete()) == 0 && (weight(s.frozen...)+weight(s.active) >= s.flushAt || len(s.frozen) >= frozenMax) {
-		s.freeze(files.EncodeHead(index, meta))
+	if len(s.complete()) == 0 && (weight(s.frozen...)+weight(s.active) >= int(float64(s.flushAt)*s.share()) || len(s.frozen) >= frozenMax || meta.Requests.End() >= s.requestsFrozen+flushRequests) {
+		s.freeze(headOf(index, meta))
 	}
 }
 
@@ -412,7 +414,7 @@ func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error
 	if s.err != nil {
 		return s.err
 	}
-	s.freeze(files.EncodeHead(index, meta))
+	s.freeze(headOf(index, meta))
 	last := s.frozen[len(s.frozen)-1]
 	s.awaited++
 	defer func() { s.awaited-- }()

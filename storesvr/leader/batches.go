@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -107,11 +108,12 @@ func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
 		return []state.Reply{rep}, err
 	}
+	round := state.Round{NowMS: time.Now().UnixMilli(), RequestsMax: uint64(l.cfg.RequestsMax)}
 	encoded, size := make([][]byte, len(batches)), 64
 	for i, b := range batches {
 		encoded[i], size = b.Data, size+len(b.Data)
 	}
-	rep, err := l.group.ProposeEncoded(l.ctx, codec.EncodeRound(make([]byte, 0, size), state.Round{}, encoded))
+	rep, err := l.group.ProposeEncoded(l.ctx, codec.EncodeRound(make([]byte, 0, size), round, encoded))
 	if err == nil && len(rep.Batches) != len(batches) {
 		err = &raftnode.UnknownOutcomeError{Err: fmt.Errorf("the round was refused: %v", rep.Refusal)}
 	}

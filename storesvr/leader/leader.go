@@ -54,6 +54,8 @@ type Config struct {
 	Clock     clock.Clock
 	// Probe is nil to trust every advertised address.
 	Probe Probe
+	// RequestsMax is how many request IDs of exact spaces the Set keeps; 0 for no limit.
+	RequestsMax int
 	// NewerBackup, which may be nil, returns a file that proves the state to be a stale copy.
 	NewerBackup func(*state.State) string
 }

@@ -41,7 +41,7 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 					bad = err
 					return
 				}
-				if !st.MaySpeak(k) {
+				if !st.MaySpeak(k) || q.AnyNode && reserved(st, k) {
 					rep.Elsewhere = append(rep.Elsewhere, uint32(len(rep.Value)))
 					rep.Value = append(rep.Value, 0)
 					continue
@@ -56,6 +56,11 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 		}
 	}
 	return rep, nil
+}
+
+func reserved(st *state.State, k terms.Key) bool {
+	rec, _ := st.Keys.Get(k)
+	return st.Reserved(k, rec)
 }
 
 // ReadGaps answers the declared holes of keys, linearizably. It has no cluster

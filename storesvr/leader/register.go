@@ -142,7 +142,7 @@ func (t *term) welcome(ses *state.SessionState, resumed bool, whyNot string) *se
 	cfg := &t.l.cfg
 	w := &seqpb.Welcome{
 		Set: cfg.Set, Session: uint64(ses.ID), Incarnation: uint32(ses.Incarnation), Resumed: resumed, NotResumed: whyNot,
-		BatchSeq: uint64(ses.LastBatch),
+		BatchSeq: uint64(ses.LastBatch), StoreId: cfg.Self.ID,
 	}
 	// A failed state machine refuses everything that follows.
 	_ = t.l.group.Read(func(st *state.State) {

@@ -147,6 +147,7 @@ func (t *term) run() {
 	t.l.cfg.Events.Note(state.Event{Kind: "leader elected", About: t.l.cfg.Self.ID, Detail: fmt.Sprintf("term %d", t.number)})
 	t.l.changed.Give()
 	t.wg.Go(settler{t}.run)
+	t.wg.Go(settler{t}.finishSwitches)
 	for _, duty := range t.duties {
 		t.wg.Go(func() { duty(t.ctx, t.log) })
 	}

@@ -33,6 +33,8 @@ type slice struct {
 	untouched terms.Seq
 	// there: the target has them already.
 	there bool
+	// requestsFrom is the first of the source's request IDs that was not copied yet.
+	requestsFrom uint64
 	// keys and checksum are of the records as they were when the range was frozen.
 	keys     uint64
 	checksum uint64
@@ -159,6 +161,9 @@ func (v *mover) equal(s *slice) error {
 	raised := now.untouched > s.untouched
 	s.untouched = now.untouched
 	if err := v.importAll(s, changedRecords(s.records, now.records), raised); err != nil {
+		return err
+	}
+	if err := v.copyRequests(s); err != nil {
 		return err
 	}
 	var keys, checksum uint64

@@ -228,6 +228,9 @@ func (v *mover) carry(m *sets.Move) error {
 		if err := v.importAll(s, s.records, true); err != nil {
 			return v.orAbort(s, err)
 		}
+		if err := v.copyRequests(s); err != nil {
+			return v.orAbort(s, err)
+		}
 		s.there = true
 	}
 	v.prog.state("frozen")

@@ -138,7 +138,7 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 		return nil, status.Invalid("%v", err)
 	}
 	switch c.(type) {
-	case state.Freeze, state.Thaw, state.Seal, state.Drop, state.Import, state.Activate, state.Discard, state.EndMove:
+	case state.Freeze, state.Thaw, state.Seal, state.Drop, state.Import, state.Activate, state.Discard, state.EndMove, state.ImportRequests:
 		return c, nil
 	case state.UpdateSet, state.Note:
 		return c, nil
@@ -263,6 +263,9 @@ func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.
 	}
 	if r := svc.checkSet(q.ClusterId, q.Set); r != nil {
 		return refuse(r)
+	}
+	if q.RequestIds {
+		return svc.exportRequests(r, q.RequestIdsFrom)
 	}
 	if q.CountOnly {
 		return svc.countKeys(r, after)

@@ -221,7 +221,11 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 	if f.err != nil {
 		return nil, f.err
 	}
-	v, err := f.keys.Snapshot(f.st.Applied, &f.st.Meta)
+	meta := f.st.Meta
+	if f.bugs.SnapshotWithoutRequests {
+		meta.Requests = state.Meta{}.Requests
+	}
+	v, err := f.keys.Snapshot(f.st.Applied, &meta)
 	if err != nil {
 		return nil, err
 	}

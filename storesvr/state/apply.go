@@ -125,6 +125,7 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	var doubtful map[terms.Section]bool
 	// Keys of those returns.
 	var doubted []terms.Key
+	allocated := false
 	for i := range b.Ops {
 		op := &b.Ops[i]
 		if op.Kind == OpVacate {
@@ -134,6 +135,14 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		sec, ok := s.sectionOf(op)
 		if !ok {
 			results[i].Refusal = RefusedInvalid
+			continue
+		}
+		switch op.Kind {
+		case OpAlloc:
+			results[i], allocated = s.alloc(sec, op), true
+			continue
+		case OpAdvanceExact:
+			results[i] = s.advanceExact(b.Session, sec, op)
 			continue
 		}
 		if refusal := s.Sections[sec].admit(b.Session, op.Epoch); refusal != OK && !s.Bugs.SkipEpochFence {
@@ -166,13 +175,16 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		results[i].SectionEpoch = s.Meta.Sections[sec].Epoch
 	}
 	rep.Results, rep.Detail = results, s.Meta.Closed
+	if allocated {
+		rep.RequestsSinceMS = s.RequestsSinceMS()
+	}
 	return OK
 }
 
 // sectionOf finds the section that an op is about; false if the op is malformed.
 func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
-	case OpExtend, OpReturn, OpAdvance:
+	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
 		return op.Key.Section(m.Genesis.Sections), m.validKey(op.Key)
 	case OpRelease:
 		return op.Section, int(op.Section) < len(m.Sections)
@@ -210,5 +222,6 @@ func (m *Meta) Clone() Meta {
 	}
 	// What these point to is replaced, never changed.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
+	c.Requests = m.Requests.Clone()
 	return c
 }

@@ -73,4 +73,6 @@ type Bugs struct {
 	RaiseImports bool
 	// ForgetUntouched lets keys without a record begin at 1, whatever Set they come from.
 	ForgetUntouched bool
+	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
+	SnapshotWithoutRequests bool
 }

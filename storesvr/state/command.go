@@ -186,6 +186,11 @@ const (
 	// was there already, or beyond, and has been handed back all the same. Allowed while
 	// the Set is closed.
 	OpAdvance OpKind = 5
+	// OpAlloc issues Step numbers of a key in an exact space, once per ID. It needs no
+	// ownership, and Epoch is 0. The numbers are those above the result's Floor, up to its Bound.
+	OpAlloc OpKind = 6
+	// OpAdvanceExact is OpAdvance in an exact space. It needs no ownership; Epoch and Cur are 0.
+	OpAdvanceExact OpKind = 7
 )
 
 // Op is one operation of a batch. Fields that a kind does not use are not
@@ -216,6 +221,8 @@ type Op struct {
 	// Move and Part that are vacated.
 	Move sets.MoveID
 	Part sets.Part
+	// ID is the request ID of an OpAlloc.
+	ID [16]byte `since:"4"`
 }
 
 // MovesVersion grows when a Set must know another command of moves to take part in

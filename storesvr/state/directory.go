@@ -117,7 +117,7 @@ func (m *Meta) validMap(p sets.Published) bool {
 }
 
 func startsWith(all, first []terms.Space) bool {
-	return len(all) >= len(first) && slices.Equal(all[:len(first)], first)
+	return len(all) >= len(first) && slices.EqualFunc(all[:len(first)], first, func(a, b terms.Space) bool { return a.Layout() == b.Layout() })
 }
 
 // learn keeps the newer map. The directory Set has none to learn.

@@ -14,6 +14,9 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
+	if s.exact(op.Key) {
+		return OpResult{Refusal: RefusedKind}
+	}
 	old := s.touch(op.Key)
 	var rec Record
 	var refusal Refusal

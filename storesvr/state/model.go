@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
 // State is the whole state machine. It is not safe for concurrent use.
@@ -78,6 +79,11 @@ type Meta struct {
 	Lost []LostNode `since:"2"`
 	// Recovery tracks growth, backups and restores.
 	Recovery Recovery `since:"3"`
+	// Switched has, per space, the SwitchedMS of the last finished switch. It is never changed in place.
+	Switched map[terms.SpaceID]int64 `since:"4"`
+	// Requests has the request IDs of exact spaces. It is large, so the state file and
+	// snapshots store it beside the encoded Meta. Backups leave it out.
+	Requests requestlog.Log `since:"never"`
 }
 
 // Spaces of the cluster: those of its founding, and what was added since.
@@ -172,7 +178,7 @@ type Record struct {
 	// Moved: the record came here with its range and nobody has acquired it since
 	// (then Epoch is 0). An owner that still wants to hand the key back held it
 	// before the range had left, and left with it what it had to say.
-	// An advance with Issued sets it for the same reason: a return below the floor is a retry.
+	// OpAlloc and an advance with Issued set it for the same reason: a return below the floor is a retry.
 	Moved bool
 }
 

@@ -60,6 +60,10 @@ const (
 	RefusedOldStore
 	// RefusedLease: leases have another length by now.
 	RefusedLease
+	// RefusedKind: the operation is for exact spaces and the key's is ordinary, or the reverse.
+	RefusedKind
+	// RefusedCount: the request ID was used with another count, which is Bound − Floor.
+	RefusedCount
 )
 
 // Reply is what Apply answers.
@@ -78,6 +82,8 @@ type Reply struct {
 	Move sets.MoveID
 	// Detail is the directory's refusal in words, or why the Set is closed.
 	Detail string
+	// RequestsSinceMS is Meta.RequestsSinceMS after a batch with an OpAlloc.
+	RequestsSinceMS int64 `since:"4"`
 	// Batches has the reply to each batch of a Round. They are encoded one by one.
 	Batches []Reply `since:"never"`
 }
@@ -106,6 +112,8 @@ type OpResult struct {
 	SectionEpoch terms.Epoch
 	// Existed: the key of an advance with Issued existed before it.
 	Existed bool `since:"2"`
+	// Replayed: the numbers of an OpAlloc are those of an earlier one with the same ID.
+	Replayed bool `since:"4"`
 }
 
 var refusalNames = [...]string{
@@ -134,6 +142,8 @@ var refusalNames = [...]string{
 	RefusedOldArena:    "arena is an old copy",
 	RefusedOldStore:    "state is an old copy",
 	RefusedLease:       "not the present length of leases",
+	RefusedKind:        "other kind of space",
+	RefusedCount:       "request id used with another count",
 }
 
 func (r Refusal) String() string { return nameOf("refusal", uint8(r), refusalNames[:]) }

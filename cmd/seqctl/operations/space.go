@@ -13,18 +13,21 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func SpaceCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "space",
-		Short: "Show the spaces of keys, or add one",
+		Short: "Show, add or switch the spaces of keys",
 		Example: `  seqctl space list
   seqctl space add inbox:name
   seqctl --space inbox alloc ann`,
-	}, spaceListCommand(a), spaceAddCommand(a))
+	}, spaceListCommand(a), spaceAddCommand(a), spaceSetCommand(a))
 }
 
 type spaceJSON struct {
@@ -32,10 +35,11 @@ type spaceJSON struct {
 	Kind string `json:"kind"`
 	// MaxUID is there for uids only.
 	MaxUID uint64 `json:"max_uid,omitempty"`
+	Exact  bool   `json:"exact"`
 }
 
 func spaceOf(s terms.Space) spaceJSON {
-	j := spaceJSON{Name: s.Name, Kind: s.Kind.String()}
+	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact}
 	if s.Kind == terms.KindUID {
 		j.MaxUID = s.MaxUID
 	}
@@ -57,7 +61,7 @@ func spaceListCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			t := app.NewTable("SPACE", "KEYS", "?>LARGEST")
+			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST")
 			for _, s := range cl.Routes().Spaces {
 				j := spaceOf(s)
 				if a.AsJSON(j) {
@@ -67,7 +71,7 @@ func spaceListCommand(a *app.App) *cobra.Command {
 				if s.Kind == terms.KindUID {
 					largest = fmt.Sprint(s.MaxUID)
 				}
-				t.Row(j.Name, j.Kind+"s", largest)
+				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest)
 			}
 			a.PrintTable(t)
 			return nil
@@ -76,10 +80,12 @@ func spaceListCommand(a *app.App) *cobra.Command {
 }
 
 func spaceAddCommand(a *app.App) *cobra.Command {
-	return &cobra.Command{
+	var exact bool
+	cmd := &cobra.Command{
 		Use:   "add NAME:KIND[:MAX]",
 		Short: "Add a space of names, or of uids up to MAX; it cannot be removed",
 		Example: `  seqctl space add inbox:name
+  seqctl space add chat:name --exact
   seqctl space add device:uid
   seqctl space add device:uid:1000000
   seqctl space add member:uid:18446744073709551615   # for snowflakes and other large uids`,
@@ -94,7 +100,8 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
-			if err := AddSpace(c.Context(), a, s); err != nil {
+			s.Exact = exact
+			if s, err = addSpace(c.Context(), a, s); err != nil {
 				return err
 			}
 			if !a.AsJSON(spaceOf(s)) {
@@ -103,25 +110,97 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
+	cmd.Flags().BoolVar(&exact, "exact", false, "commit each allocation with its request ID, so that a machine loss skips no number")
+	return cmd
+}
+
+func spaceSetCommand(a *app.App) *cobra.Command {
+	var exact bool
+	cmd := &cobra.Command{
+		Use:   "set NAME --exact=true|false",
+		Short: "Make a space exact or ordinary while it serves",
+		Long: `Make a space exact or ordinary while it serves. No number is skipped.
+
+With --exact, the command returns once all reserved ranges have been released. If it
+is interrupted the switch goes on; run it again to wait for the end.`,
+		Example: `  seqctl space set conv --exact
+  seqctl space set conv --exact=false`,
+		Args: app.One("space"),
+		RunE: func(c *cobra.Command, args []string) error {
+			if !c.Flags().Changed("exact") {
+				return cli.Usagef("nothing to change: give --exact or --exact=false")
+			}
+			s, err := SetExact(c.Context(), a, args[0], exact)
+			if err == nil && !a.AsJSON(spaceOf(s)) {
+				fmt.Fprintf(&a.Out, "space %s is %s now\n", s.Name, map[bool]string{true: "exact", false: "ordinary"}[exact])
+			}
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&exact, "exact", false, "commit each allocation (true), or serve from reserved ranges (false)")
+	return cmd
 }
 
 // AddSpace adds a space and waits until it can be used.
 func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
-	how := app.AdminCall{Repeatable: true, Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
-	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID}}
-	if _, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SpaceAdd, q); err != nil {
-		return err
+	_, err := addSpace(ctx, a, s)
+	return err
+}
+
+func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
+	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}})
+}
+
+// SetExact switches a space, and waits until every Set has followed.
+func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.Space, error) {
+	s, err := putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Change: true})
+	for err == nil {
+		var all []answers.Set
+		if all, err = AllSets(ctx, a, ""); err != nil {
+			return s, fmt.Errorf("space %s was switched, but not all Sets have confirmed it: %w", name, err)
+		}
+		if !slices.ContainsFunc(all, func(set answers.Set) bool { return slices.Contains(set.Said.ExactSpaces, name) != exact }) {
+			break
+		}
+		if !notify.Pause(ctx, 50*time.Millisecond) {
+			return s, app.Interruption(app.AdminCall{Interrupted: "the switch goes on: run the command again to wait for its end"})
+		}
 	}
-	return awaitSpace(ctx, a, s.Name)
+	return s, err
+}
+
+// putSpace adds or changes a space, waits until the nodes know it, and returns it.
+func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
+	if q.Change || q.Space.Exact { // a released server would ignore the setting
+		all, err := AllSets(ctx, a, "")
+		if err != nil {
+			return terms.Space{}, err
+		}
+		if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < state.RoundVersion }); i >= 0 {
+			return terms.Space{}, fmt.Errorf("exact spaces need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
+				state.RoundVersion, all[i].Name, all[i].ClusterVersion)
+		}
+	}
+	how := app.AdminCall{Repeatable: true, Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
+	rep, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SpaceAdd, q)
+	if err != nil {
+		return terms.Space{}, err
+	}
+	spaces, err := status.ParseSpaces([]*seqpb.Space{rep.Space})
+	if err != nil {
+		return terms.Space{}, err
+	}
+	return spaces[0], awaitSpace(ctx, a, spaces[0])
 }
 
 // awaitSpace ends when every reachable server knows the space, so that the next command can use it.
-func awaitSpace(ctx context.Context, a *app.App, name string) error {
+func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
+	name := space.Name
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	cl, err := a.Dial(ctx)
 	if err != nil {
-		return fmt.Errorf("space %s was added, but: %w", name, err)
+		return fmt.Errorf("space %s was recorded, but: %w", name, err)
 	}
 	defer cl.Close()
 	addrs := slices.Clone(a.Servers)
@@ -133,18 +212,18 @@ func awaitSpace(ctx context.Context, a *app.App, name string) error {
 	lagging := make([]bool, len(addrs))
 	var polls sync.WaitGroup
 	for i, addr := range addrs {
-		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, name) })
+		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, space) })
 	}
 	polls.Wait()
 	// Other nodes may be cut off from the directory; the SDK retries at them.
 	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
-		return fmt.Errorf("space %s was added, but %s has not heard of it yet: wait, and see seqctl space list", name, addrs[i])
+		return fmt.Errorf("space %s was recorded, but %s has not heard of it yet: wait, and see seqctl space list", name, addrs[i])
 	}
 	return nil
 }
 
 // lacksSpace polls a node until it knows the space or fails to answer. It is true if ctx ends first.
-func lacksSpace(ctx context.Context, a *app.App, addr, name string) bool {
+func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space) bool {
 	conn, err := a.Dialer.Seq(addr)
 	if err != nil {
 		return false
@@ -154,7 +233,7 @@ func lacksSpace(ctx context.Context, a *app.App, addr, name string) bool {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(a.Timeout, 2*time.Second))
 		routes, err := conn.GetRoutes(call, &seqpb.RoutesRequest{})
 		cancel()
-		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool { return s.Name == name }) {
+		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool { return s.Name == space.Name && s.SwitchedMs >= space.SwitchedMS }) {
 			return false
 		}
 		if !notify.Pause(ctx, 10*time.Millisecond) {

@@ -40,7 +40,25 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		}
 		r.Spaces = append(r.Spaces, space.Name)
 	}
+	for _, saved := range r.newestSpaces() {
+		if saved.Exact {
+			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
+				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
+			}
+		}
+	}
 	return nil
+}
+
+// newestSpaces returns the spaces of the backup that knows the newest Set map.
+func (r *restoring) newestSpaces() []terms.Space {
+	newest := r.files[0].Meta
+	for i := range r.files {
+		if m := r.files[i].Meta; m.Published.Map.Version > newest.Published.Map.Version {
+			newest = m
+		}
+	}
+	return newest.Spaces()
 }
 
 // settings is the metadata with the newest users and cutover among the backups.

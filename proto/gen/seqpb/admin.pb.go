@@ -213,6 +213,12 @@ type SetStatus struct {
 
 	// The Set holds the cluster's directory.
 	Directory bool `protobuf:"varint,21,opt,name=directory" json:"directory,omitempty"`
+
+	// The spaces that are exact in this Set, with no reservation left from before a switch.
+	ExactSpaces []string `protobuf:"bytes,40,rep,name=exact_spaces" json:"exact_spaces,omitempty"`
+
+	// How long their request IDs are kept, if that is less than it should be; else 0.
+	ShortRequestWindowMs uint64 `protobuf:"varint,41,opt,name=short_request_window_ms" json:"short_request_window_ms,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -345,6 +351,20 @@ func (x *SetStatus) GetDirectory() bool {
 		return x.Directory
 	}
 	return false
+}
+
+func (x *SetStatus) GetExactSpaces() []string {
+	if x != nil {
+		return x.ExactSpaces
+	}
+	return nil
+}
+
+func (x *SetStatus) GetShortRequestWindowMs() uint64 {
+	if x != nil {
+		return x.ShortRequestWindowMs
+	}
+	return 0
 }
 
 type StoreStatus struct {

@@ -200,6 +200,9 @@ type AllocReply struct {
 
 	// Further replies follow.
 	More bool `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
+
+	// Frames only: the address of the node that serves this Set's exact spaces fastest, if it is another one.
+	Prefer string `protobuf:"bytes,11,opt,name=prefer" json:"prefer,omitempty"`
 }
 
 func (x *AllocReply) Reset() { *x = AllocReply{} }
@@ -276,6 +279,13 @@ func (x *AllocReply) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *AllocReply) GetPrefer() string {
+	if x != nil {
+		return x.Prefer
+	}
+	return ""
 }
 
 // Discontinuity declares that numbers from..to (inclusive) of the key at
@@ -911,6 +921,12 @@ type Space struct {
 
 	// Every uid is its own position, also above 2^32-1. Set only for spaces created in store format 1.
 	Unhashed bool `protobuf:"varint,5,opt,name=unhashed" json:"unhashed,omitempty"`
+
+	// Each allocation is committed before it is answered, and any AllocSvr of the key's Set serves it.
+	Exact bool `protobuf:"varint,6,opt,name=exact" json:"exact,omitempty"`
+
+	// When exact was last changed (Unix ms); 0 for never.
+	SwitchedMs int64 `protobuf:"varint,7,opt,name=switched_ms" json:"switched_ms,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -952,6 +968,20 @@ func (x *Space) GetUnhashed() bool {
 		return x.Unhashed
 	}
 	return false
+}
+
+func (x *Space) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *Space) GetSwitchedMs() int64 {
+	if x != nil {
+		return x.SwitchedMs
+	}
+	return 0
 }
 
 type Range struct {

@@ -11,6 +11,9 @@ import (
 type SpaceAddRequest struct {
 	// Its id is the cluster's to choose.
 	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+
+	// Add nothing, but set space.exact on the existing space of that name.
+	Change bool `protobuf:"varint,2,opt,name=change" json:"change,omitempty"`
 }
 
 func (x *SpaceAddRequest) Reset() { *x = SpaceAddRequest{} }
@@ -24,6 +27,13 @@ func (x *SpaceAddRequest) GetSpace() *Space {
 		return x.Space
 	}
 	return nil
+}
+
+func (x *SpaceAddRequest) GetChange() bool {
+	if x != nil {
+		return x.Change
+	}
+	return false
 }
 
 type SpaceAddReply struct {

@@ -211,6 +211,10 @@ type ExportRequest struct {
 
 	// Answer only how many there are, which takes far less.
 	CountOnly bool `protobuf:"varint,8,opt,name=count_only" json:"count_only,omitempty"`
+
+	// Answer the range's request IDs instead of its records, from this position in the Set's list of them.
+	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids" json:"request_ids,omitempty"`
+	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from" json:"request_ids_from,omitempty"`
 }
 
 func (x *ExportRequest) Reset() { *x = ExportRequest{} }
@@ -268,6 +272,20 @@ func (x *ExportRequest) GetCountOnly() bool {
 	return false
 }
 
+func (x *ExportRequest) GetRequestIds() bool {
+	if x != nil {
+		return x.RequestIds
+	}
+	return false
+}
+
+func (x *ExportRequest) GetRequestIdsFrom() uint64 {
+	if x != nil {
+		return x.RequestIdsFrom
+	}
+	return 0
+}
+
 type ExportReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
@@ -284,6 +302,10 @@ type ExportReply struct {
 
 	// Where keys without a record stand in this Set. The target's must not be below the source's.
 	Untouched uint64 `protobuf:"varint,9,opt,name=untouched" json:"untouched,omitempty"`
+
+	// With request_ids: where to go on, and since when (Unix ms) the Set's list is complete.
+	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next" json:"request_ids_next,omitempty"`
+	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms" json:"request_ids_since_ms,omitempty"`
 }
 
 func (x *ExportReply) Reset() { *x = ExportReply{} }
@@ -337,6 +359,20 @@ func (x *ExportReply) GetChecksum() uint64 {
 func (x *ExportReply) GetUntouched() uint64 {
 	if x != nil {
 		return x.Untouched
+	}
+	return 0
+}
+
+func (x *ExportReply) GetRequestIdsNext() uint64 {
+	if x != nil {
+		return x.RequestIdsNext
+	}
+	return 0
+}
+
+func (x *ExportReply) GetRequestIdsSinceMs() int64 {
+	if x != nil {
+		return x.RequestIdsSinceMs
 	}
 	return 0
 }

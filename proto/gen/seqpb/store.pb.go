@@ -770,6 +770,9 @@ type Welcome struct {
 
 	// What the session shows with all that it asks for; nobody else may know it.
 	Pass []byte `protobuf:"bytes,16,opt,name=pass" json:"pass,omitempty"`
+
+	// The leader's node name.
+	StoreId string `protobuf:"bytes,40,opt,name=store_id" json:"store_id,omitempty"`
 }
 
 func (x *Welcome) Reset() { *x = Welcome{} }
@@ -881,6 +884,13 @@ func (x *Welcome) GetPass() []byte {
 		return x.Pass
 	}
 	return nil
+}
+
+func (x *Welcome) GetStoreId() string {
+	if x != nil {
+		return x.StoreId
+	}
+	return ""
 }
 
 // HeartbeatAck renews the lease from the send time of heartbeat `number`.
@@ -1247,6 +1257,9 @@ type ReadRequest struct {
 	ClusterId string    `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Keys      []*KeyRef `protobuf:"bytes,2,rep,name=keys" json:"keys,omitempty"`
 	Founding  string    `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
+
+	// The caller need not own the keys. Those with a reservation are then listed in elsewhere.
+	AnyNode bool `protobuf:"varint,4,opt,name=any_node" json:"any_node,omitempty"`
 }
 
 func (x *ReadRequest) Reset() { *x = ReadRequest{} }
@@ -1274,6 +1287,13 @@ func (x *ReadRequest) GetFounding() string {
 		return x.Founding
 	}
 	return ""
+}
+
+func (x *ReadRequest) GetAnyNode() bool {
+	if x != nil {
+		return x.AnyNode
+	}
+	return false
 }
 
 type ReadReply struct {

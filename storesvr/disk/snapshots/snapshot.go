@@ -18,16 +18,18 @@ import (
 //
 //	kind (1 byte) · payload length (4, little-endian) · CRC32C of kind, length and payload (4) · payload
 //
-// First one head chunk (the applied index and the meta state), then chunks of
+// First one head chunk (the applied index and the meta state), then the request IDs
+// of exact spaces if there are any (their head, then their chunks), then chunks of
 // records with their ledgers, in key order; last the trailer with the
 // totals and the checksum of all before it. Nothing follows the trailer.
 const (
 	SnapshotMagic   = "SEQSNAP\n"
 	snapshotVersion = 2
 
-	chunkHead    = 1
-	chunkRecords = 2
-	chunkTrailer = 3
+	chunkHead     = 1
+	chunkRecords  = 2
+	chunkTrailer  = 3
+	chunkRequests = 4
 
 	chunkHeaderBytes = 1 + 4 + 4
 	// chunkTarget is when a chunk of keys is sent; chunkMax is what a reader accepts.
@@ -103,6 +105,9 @@ func Write(w io.Writer, src Source) (Summary, error) {
 	if err := c.chunk(chunkHead, files.EncodeHead(c.sum.Applied, c.sum.Meta)); err != nil {
 		return c.sum, err
 	}
+	if err := c.requests(&c.sum.Meta.Requests); err != nil {
+		return c.sum, err
+	}
 	var value []byte
 	send := func() error {
 		err := c.chunk(chunkRecords, c.buf)
@@ -125,11 +130,16 @@ func Write(w io.Writer, src Source) (Summary, error) {
 		return c.sum, err
 	}
 	sum := c.sum
+	return sum, c.trailer()
+}
+
+func (c *chunkWriter) trailer() error {
+	sum := c.sum
 	t := binary.LittleEndian.AppendUint64(nil, sum.Records)
 	t = binary.LittleEndian.AppendUint64(t, c.n)
 	t = binary.LittleEndian.AppendUint64(t, sum.Bytes)
 	t = binary.LittleEndian.AppendUint32(t, sum.Checksum)
-	return sum, c.chunk(chunkTrailer, t)
+	return c.chunk(chunkTrailer, t)
 }
 
 type chunkReader struct {
@@ -200,7 +210,8 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 	if err != nil {
 		return 0, nil, &files.SnapshotError{What: "head", Err: err}
 	}
-	return applied, meta, nil
+	meta.Requests, err = c.requests()
+	return applied, meta, err
 }
 
 // Read streams a snapshot into sink and verifies every part of it.

@@ -1,6 +1,8 @@
 package codec
 
 import (
+	"encoding/binary"
+
 	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
@@ -25,7 +27,8 @@ const (
 // EncodeRound appends the encoding of a round whose batches EncodeCommand has encoded
 // already. They take the place of c.Batches.
 func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
-	dst = pack.Len(append(dst, state.RoundVersion, tagRound), len(batches))
+	dst = binary.AppendVarint(append(dst, state.RoundVersion, tagRound), c.NowMS)
+	dst = pack.Len(pack.Uvarint(dst, c.RequestsMax), len(batches))
 	for _, b := range batches {
 		dst = append(dst, b[2:]...) // without its version and tag
 	}
@@ -33,6 +36,7 @@ func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
 }
 
 func (r reader) round() (c state.Round) {
+	c.NowMS, c.RequestsMax = r.Varint("time"), r.Uvarint("request ids")
 	c.Batches = pack.Items(r.Reader, r.Count("batches", batchBytesMin), r.batch)
 	return c
 }
@@ -64,10 +68,10 @@ func (r reader) batch() state.Batch {
 
 func putOp(dst []byte, op *state.Op) []byte {
 	head := byte(op.Kind)
-	if op.Key.Lo != 0 && (op.Kind == state.OpExtend || op.Kind == state.OpReturn || op.Kind == state.OpAdvance) {
+	if op.Key.Lo != 0 && op.Kind != state.OpRelease && op.Kind != state.OpVacate {
 		head |= opFingerprint
 	}
-	if op.IfNone && op.Kind == state.OpAdvance {
+	if op.IfNone && advances(op.Kind) {
 		head |= opIfNone
 	}
 	if op.Issued {
@@ -82,7 +86,9 @@ func putOp(dst []byte, op *state.Op) []byte {
 		return pack.Uvarint(pack.Uvarint(putKey(dst, op.Key), op.Cur), op.Step)
 	case state.OpReturn:
 		return pack.Uvarint(putKey(dst, op.Key), op.Cur)
-	case state.OpAdvance:
+	case state.OpAlloc:
+		return append(pack.Uvarint(putKey(dst, op.Key), op.Step), op.ID[:]...)
+	case state.OpAdvance, state.OpAdvanceExact:
 		return pack.Uvarint(pack.Uvarint(putKey(dst, op.Key), op.Cur), op.To)
 	case state.OpVacate:
 		return pack.Uvarint(pack.Uvarint(dst, op.Move), op.Part)
@@ -91,23 +97,30 @@ func putOp(dst []byte, op *state.Op) []byte {
 	}
 }
 
+func advances(k state.OpKind) bool { return k == state.OpAdvance || k == state.OpAdvanceExact }
+
 func (r reader) op(op *state.Op) {
 	at := r.Offset()
 	head := r.Byte("op kind")
 	op.Kind = state.OpKind(head & opKindMask)
 	op.Epoch = r.epoch()
-	if op.Kind == state.OpAdvance && r.version >= 2 {
+	if advances(op.Kind) && r.version >= 2 {
 		op.Issued, op.IfAbsent = head&opIssued != 0, head&opIfAbsent != 0
 		head &^= opIssued | opIfAbsent
 	}
 	switch {
+	case op.Kind >= state.OpAlloc && r.version < state.RoundVersion:
+		r.FailAt(at, "op kind %d is not part of version %d", op.Kind, r.version)
+	case head&^opFingerprint == byte(state.OpAlloc):
+		op.Key, op.Step = r.key(head&opFingerprint != 0), r.seq("count")
+		r.Copy("request id", op.ID[:])
 	case op.Kind == state.OpExtend && head&^opFingerprint == byte(state.OpExtend):
 		op.Key = r.key(head&opFingerprint != 0)
 		op.Cur, op.Step = r.seq("cur"), r.seq("step")
 	case op.Kind == state.OpReturn && head&^opFingerprint == byte(state.OpReturn):
 		op.Key = r.key(head&opFingerprint != 0)
 		op.Cur = r.seq("cur")
-	case op.Kind == state.OpAdvance && head&^(opFingerprint|opIfNone) == byte(state.OpAdvance):
+	case advances(op.Kind) && head&^(opFingerprint|opIfNone) == byte(op.Kind):
 		op.IfNone = head&opIfNone != 0
 		op.Key = r.key(head&opFingerprint != 0)
 		op.Cur, op.To = r.seq("cur"), r.seq("target")
@@ -126,6 +139,8 @@ const (
 	resultHole        = 0x20
 	// resultExisted exists from version 2 on.
 	resultExisted = 0x40
+	// resultReplayed exists from version 4 on.
+	resultReplayed = 0x80
 )
 
 func putResults(dst []byte, results []state.OpResult) []byte {
@@ -158,6 +173,9 @@ func putResult(dst []byte, res *state.OpResult) []byte {
 	if res.Existed {
 		head |= resultExisted
 	}
+	if res.Replayed {
+		head |= resultReplayed
+	}
 	dst = pack.Uvarint(pack.Uvarint(append(dst, head), res.Floor), res.Bound)
 	dst = pack.Uvarint(dst, res.SectionEpoch)
 	if res.HoleTo != 0 {
@@ -172,6 +190,9 @@ func (r reader) result(res *state.OpResult) {
 	head := r.Byte("result")
 	if r.version >= 2 {
 		res.Existed, head = head&resultExisted != 0, head&^resultExisted
+	}
+	if r.version >= state.RoundVersion {
+		res.Replayed, head = head&resultReplayed != 0, head&^resultReplayed
 	}
 	if head&^(resultHole|resultRefusalMask) != 0 {
 		r.FailAt(at, "unknown flags in result head %#x", head)

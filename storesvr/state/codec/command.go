@@ -24,6 +24,7 @@ var commands = [...]state.Command{
 	37: state.PutUser{}, 38: state.DropUser{}, 39: state.PutUsers{}, 40: state.BeginCutover{}, 41: state.EndCutover{}, 42: state.Note{},
 	43: state.SetVersion{}, 44: state.SetKey{}, 45: state.Preload{}, 46: state.RemoveLost{},
 	47: state.NoteRecovery{}, 48: state.RestoreUsers{}, tagRound: state.Round{},
+	50: state.SetExact{}, 51: state.FinishSwitch{}, 52: state.ImportRequests{},
 }
 
 var tags = func() map[reflect.Type]byte {

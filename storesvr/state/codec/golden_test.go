@@ -34,6 +34,13 @@ var (
 			{Kind: state.OpAdvance, Epoch: 21, Key: sampleName, IfNone: true, Issued: true, IfAbsent: true},
 		},
 	}
+	samplesSince4 = map[reflect.Type]any{
+		resultsType: []state.OpResult{{Floor: 22, Bound: 23, Replayed: true}, {Refusal: state.RefusedKind}, {Refusal: state.RefusedCount}},
+		reflect.TypeFor[[]state.Op](): []state.Op{
+			{Kind: state.OpAlloc, Key: sampleName, Step: 24, ID: [16]byte{25, 15: 26}},
+			{Kind: state.OpAdvanceExact, Key: uid(27), To: 28, IfNone: true, Issued: true},
+		},
+	}
 	samples = map[reflect.Type]any{
 		recordsType: sampleRecords,
 		resultsType: []state.OpResult{
@@ -88,6 +95,9 @@ func (s *sampler) fill(v reflect.Value, path string) {
 			v.Set(reflect.ValueOf(sample))
 		}
 		if more, ok := samplesSince2[t]; ok && s.version >= 2 {
+			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
+		}
+		if more, ok := samplesSince4[t]; ok && s.version >= 4 {
 			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
 		}
 	case reflect.Map:

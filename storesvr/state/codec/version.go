@@ -3,7 +3,6 @@ package codec
 import (
 	"math"
 	"reflect"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -24,7 +23,7 @@ func commandSince(c state.Command) byte {
 		return 2
 	case state.NoteRecovery, state.RestoreUsers:
 		return state.RecoveryVersion
-	case state.Round:
+	case state.Round, state.SetExact, state.FinishSwitch, state.ImportRequests:
 		return state.RoundVersion
 	}
 	return 1
@@ -107,17 +106,29 @@ func versionOf(v reflect.Value) byte {
 
 // opsVersion and resultsVersion are versionOf without reflection, for the long lists of every commit.
 func opsVersion(ops []state.Op) byte {
-	if slices.ContainsFunc(ops, func(op state.Op) bool { return op.Issued || op.IfAbsent }) {
-		return 2
+	version := byte(1)
+	for i := range ops {
+		switch op := &ops[i]; {
+		case op.Kind == state.OpAlloc || op.Kind == state.OpAdvanceExact:
+			return state.RoundVersion
+		case op.Issued || op.IfAbsent:
+			version = 2
+		}
 	}
-	return 1
+	return version
 }
 
 func resultsVersion(results []state.OpResult) byte {
-	if slices.ContainsFunc(results, func(res state.OpResult) bool { return res.Existed }) {
-		return 2
+	version := byte(1)
+	for i := range results {
+		switch res := &results[i]; {
+		case res.Replayed:
+			return state.RoundVersion
+		case res.Existed:
+			version = 2
+		}
 	}
-	return 1
+	return version
 }
 
 // unused treats nil and empty alike, because equal states must have equal bytes.

@@ -1,0 +1,239 @@
+package issue
+
+import (
+	"cmp"
+	"errors"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/requestid"
+	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// In an exact space each ask becomes one state.OpAlloc. That needs no ownership, lease or
+// arena. Every such operation has a request ID, so the queue repeats it safely.
+//
+// Around a switch (see storesvr/state/exact.go) the key's owner is involved in two ways: it
+// releases a reservation that is left, and it checks its own cache for the request ID.
+
+// refusedPause is the time until an operation that the stores refused for now is sent again.
+const refusedPause = 5 * time.Millisecond
+
+var (
+	errInDoubt  = &status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT, Message: "the stores did not confirm the allocation in time: retry with the same request ID"}
+	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
+)
+
+// atOnce is the Wait of a key that can be looked at again without delay.
+var atOnce = func() sections.Wait {
+	done := make(chan struct{})
+	close(done)
+	return sections.Wait{End: done}
+}()
+
+// exactState is what a pending ask knows about its way through the stores.
+type exactState struct {
+	// commit is the operation in the queue, or its result.
+	commit *commit
+	// reserved: the stores refused because the owner has a reservation.
+	reserved bool
+	// cacheChecked and storesChecked: the request ID is not in that place.
+	cacheChecked, storesChecked bool
+}
+
+// commit is a state.OpAlloc in the queue. res and err are set before done is closed.
+type commit struct {
+	key terms.Key
+	id  [IDBytes]byte
+	n   uint32
+	// sent counts the attempts. It is negative once the caller has given up.
+	sent atomic.Int32
+	res  state.OpResult
+	err  error
+	done chan struct{}
+}
+
+// Fill implements storelink.Item.
+func (c *commit) Fill(op *state.Op) bool {
+	*op = state.Op{Kind: state.OpAlloc, Key: c.key, Step: terms.Seq(c.n), ID: c.id}
+	return c.sent.Add(1) > 0
+}
+
+// Done implements storelink.Item.
+func (c *commit) Done(res state.OpResult, err error) {
+	c.res, c.err = res, err
+	close(c.done)
+}
+
+// withdraw stops the operation if it was never sent. With force it also stops further attempts.
+func (c *commit) withdraw(force bool) (neverSent bool) {
+	if force {
+		return c.sent.Swap(math.MinInt32) == 0
+	}
+	return c.sent.CompareAndSwap(0, math.MinInt32)
+}
+
+// ViaStores reports whether an ask goes to the stores, from any node of its Set: because its
+// space is exact, or was a moment ago and may know its request ID.
+func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
+
+func viaStores(spaces *sections.Spaces, a *Ask) bool {
+	sp := spaces.EverExact(a.Key)
+	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
+}
+
+// needsStores is ViaStores for an ask that has been waiting.
+func (s *Issuer) needsStores(a *Ask, p *pending) bool {
+	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
+}
+
+// lookExact is Issuer.look for an ask that needsStores. It adds what is to be sent to c.
+func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
+	s, t := c.s, c.s.cfg.Table
+	if p.commit != nil {
+		return s.committed(a, p)
+	}
+	if a.token != nil { // it began before the switch
+		a.token.Abort()
+		a.token, p.cacheChecked = nil, true
+	}
+	p.original = nil
+	sp := t.Spaces().EverExact(a.Key)
+	checkCache := !p.cacheChecked && sp.Exact && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
+	var fail *status.Failure
+	switch {
+	case !t.Ranges().Has(a.Key), !t.Serves(a.Key) && (p.reserved || checkCache):
+		var epoch terms.Epoch
+		if epoch, p.wait, fail = t.Here(a.Key); epoch != 0 {
+			p.wait = atOnce
+		}
+		p.reserved = false // ask the stores again if the owner changes meanwhile
+	case t.Closed() != nil:
+		fail = t.Closed()
+	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
+		fail = sections.ErrStopping
+	case checkCache:
+		return s.checkCache(a, p)
+	case p.reserved:
+		var release *sections.Advance
+		if release, p.wait, fail = t.Release(a.Key); release != nil {
+			c.releases, p.wait = append(c.releases, release), sections.Wait{End: release.End()}
+		}
+		p.reserved = false
+	default:
+		p.commit = &commit{key: a.Key, n: a.N, done: make(chan struct{})}
+		if a.ID != nil {
+			p.commit.id = *a.ID
+		} else {
+			p.commit.id = s.ids.Next()
+		}
+		c.commits, p.wait = append(c.commits, p.commit), sections.Wait{End: p.commit.done}
+	}
+	if fail != nil {
+		a.Fail(fail)
+	}
+	return fail != nil
+}
+
+// checkCache looks for an answer that this node gave before the space became exact.
+func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
+	switch was := s.begin(a); {
+	case a.answered():
+		return true
+	case was.Kind == requestid.Hit:
+		p.replay = s.declareAgain(a.Key, was.First)
+		p.wait = sections.Wait{End: p.replay.done}
+	case was.Kind == requestid.Miss && a.token != nil:
+		p.wait = atOnce // lookExact gives the token back
+	default:
+		p.wait = sections.Wait{Late: errUnderWay, Until: time.Now().Add(pollPause)}
+	}
+	return false
+}
+
+// committed answers an ask with the result of its operation, or says in p how it goes on.
+func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
+	c, t := p.commit, s.cfg.Table
+	p.commit = nil
+	var fail *status.Failure
+	switch res, sent := c.res, c.sent.Load(); {
+	case c.err != nil && sent > 0, res.Refusal == state.RefusedClosed && sent > 1:
+		fail = errInDoubt // a closed Set may have lost the first attempt
+	case c.err != nil:
+		if !errors.As(c.err, &fail) {
+			fail = sections.ErrStopping
+		}
+	case res.Refusal == state.OK:
+		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
+		if a.ID != nil {
+			a.Since = max(s.requestsSince(), uint64(t.Spaces().EverExact(a.Key).SwitchedMS))
+		}
+		t.Committed(a.N, res.HoleTo != 0)
+		return true
+	case res.Refusal == state.RefusedHeld:
+		p.reserved, p.wait = true, atOnce
+	case res.Refusal == state.RefusedKind && !t.Spaces().Exact(a.Key):
+		p.storesChecked, p.wait = true, atOnce
+	case res.Refusal == state.RefusedKind:
+		p.wait = sections.Wait{Until: time.Now().Add(refusedPause), Late: errSwitched}
+	case res.Refusal == state.RefusedRange, res.Refusal == state.RefusedFrozen:
+		p.wait = sections.Wait{Until: time.Now().Add(refusedPause), Late: sections.ErrMoving}
+	case res.Refusal == state.RefusedClosed:
+		fail = cmp.Or(t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
+	case res.Refusal == state.RefusedExhausted:
+		fail = sections.ErrExhausted
+	case res.Refusal == state.RefusedCount:
+		fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", &requestid.MismatchError{Key: a.Key, Was: uint32(res.Bound - res.Floor), Want: a.N})
+	default:
+		fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses the key: %v", res.Refusal)
+	}
+	if fail != nil {
+		a.Fail(fail)
+	}
+	return fail != nil
+}
+
+func (s *Issuer) requestsSince() uint64 {
+	if session, ok := s.cfg.Store.(*storelink.Session); ok {
+		return session.RequestsSince()
+	}
+	return 0
+}
+
+// send starts what lookExact has collected.
+func (c *Cold) send() {
+	t := c.s.cfg.Table
+	t.SendAdvances(c.releases)
+	if fail := t.Submit(c.commits); fail != nil {
+		for _, op := range c.commits {
+			op.Done(state.OpResult{}, fail)
+		}
+	}
+	c.releases, c.commits = nil, nil
+}
+
+// expire fails the asks whose time is over. An operation that has been sent is waited for
+// until force is set, because until then its caller can still get a definite answer.
+func (c *Cold) expire(why error, force bool) {
+	rest := c.todo[:0]
+	for i := range c.todo {
+		p := &c.todo[i]
+		switch op := p.commit; {
+		case op != nil && closed(op.done) && c.s.committed(&c.asks[p.at], p):
+			c.answered = append(c.answered, p.at)
+		case p.commit == nil || op.withdraw(force):
+			c.fail(p, c.s.tooLate(p.wait.Late, why))
+		case force:
+			c.fail(p, errInDoubt)
+		default:
+			rest = append(rest, *p)
+		}
+	}
+	c.todo = rest
+}

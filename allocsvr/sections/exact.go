@@ -1,0 +1,73 @@
+package sections
+
+import (
+	"slices"
+
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// EverExact returns the key's space if that is exact or has been, and otherwise nil.
+func (s *Spaces) EverExact(k terms.Key) *terms.Space {
+	if int(k.Space) < len(s.special) {
+		return s.special[k.Space]
+	}
+	return nil
+}
+
+// Exact reports whether the key's space is exact.
+func (s *Spaces) Exact(k terms.Key) bool {
+	sp := s.EverExact(k)
+	return sp != nil && sp.Exact
+}
+
+// ServesExact reports whether the key is in an exact space and in a range that the Set serves now.
+func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
+
+// Release starts to release a key's reservation, also one that only the stores know of. Its
+// results are those of Advance.
+func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
+	return t.advance(k, 0, false, true)
+}
+
+// releaseExact releases those of the keys that are in exact spaces, and returns the others.
+func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
+	var releases []*Advance
+	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
+		if !t.Spaces().Exact(k) {
+			return false
+		}
+		if a, _, _ := t.Release(k); a != nil { // otherwise the leader asks again
+			releases = append(releases, a)
+		}
+		return true
+	})
+	t.SendAdvances(releases)
+	return keys
+}
+
+// AdvanceExact is Advance for a key of an exact space, on any node. If the result is not
+// Settled, the key is reserved, moving, or no longer in an exact space.
+func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
+	return &Advance{to: to, ifNone: ifNone, exact: true, back: &handBack{sec: t.Of(k), key: k, done: make(chan struct{})}}
+}
+
+// Submit queues operations that callers wait for, all or none.
+func (t *Table) Submit(items []storelink.Item) *status.Failure {
+	if err := t.cfg.Queue.Submit(storelink.Urgent, items...); err != nil {
+		return submitFailure(err)
+	}
+	return nil
+}
+
+// Committed counts numbers that the stores have issued through this node.
+func (t *Table) Committed(n uint32, afterGap bool) {
+	t.cfg.Count.Exact.Add(uint64(n))
+	if afterGap {
+		t.cfg.Count.Discontinuities.Add(1)
+	}
+}
+
+// ExactIssued is the count of those numbers since the process started.
+func (t *Table) ExactIssued() uint64 { return t.cfg.Count.Exact.Load() }

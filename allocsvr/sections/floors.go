@@ -1,0 +1,143 @@
+package sections
+
+import (
+	"context"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// The gap after a machine loss starts at the key's floor in the stores. Serving from a
+// reservation does not move that floor, so the recorder does: it sweeps the arena, and sends
+// the last number of each key that has not changed for quietSweeps sweeps. The key stays warm.
+// A missed record only widens a declared gap.
+const (
+	// sweepEvery and quietSweeps make a key's record leave 6 to 9 s after its last use.
+	sweepEvery  = 3 * time.Second
+	quietSweeps = 2
+	// A sweep that took long is followed by sweepRest times as long a pause.
+	sweepRest = 30
+	// recordsMax records are queued at a time, so that they leave room for prefetches.
+	recordsMax  = storelink.DefaultBatchOps
+	recordPause = 20 * time.Millisecond
+)
+
+// mark is what the last sweep saw of a key: 14 bits that depend on the key and its last
+// number, and in the lowest two for how many sweeps that has been so, plus one.
+type mark uint16
+
+const (
+	markAge      mark = 3
+	markRecorded mark = quietSweeps + 1
+)
+
+func markOf(k terms.Key, cur terms.Seq) mark {
+	return mark((k.Hi*0x9e3779b97f4a7c15)>>32+uint64(cur)) << 2
+}
+
+// sweptSection is what the recorder remembers of a section.
+type sweptSection struct {
+	epoch terms.Epoch
+	// taken is Section.Taken before the last sweep. unrecorded: that sweep left keys for later.
+	taken      uint64
+	unrecorded bool
+	marks      map[arena.Shelf][]mark
+}
+
+// recordFloors runs the recorder until ctx ends.
+func (t *Table) recordFloors(ctx context.Context) {
+	swept := make([]sweptSection, len(t.sections))
+	for pause := sweepEvery; notify.Pause(ctx, pause) && !t.lost.Load(); {
+		began, rested := time.Now(), time.Duration(0)
+		var records []storelink.Item
+		for i := range t.sections {
+			if records = t.sweep(&t.sections[i], &swept[i], records); len(records) >= recordsMax {
+				from := time.Now()
+				t.sendRecords(ctx, records)
+				records, rested = nil, rested+time.Since(from)
+			}
+		}
+		took := time.Since(began)
+		t.sendRecords(ctx, records)
+		pause = max(sweepEvery-took, sweepRest*(took-rested))
+	}
+}
+
+// sendRecords queues records once the stores keep up.
+func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
+	for len(records) > 0 {
+		n := min(len(records), recordsMax)
+		if t.cfg.Queue.Stats().Queued < recordsMax && t.cfg.Queue.Submit(storelink.Prefetch, records[:n]...) == nil {
+			records = records[n:]
+		} else if !notify.Pause(ctx, recordPause) {
+			return
+		}
+	}
+}
+
+// sweep appends the records that are due in a section.
+func (t *Table) sweep(sec *Section, was *sweptSection, records []storelink.Item) []storelink.Item {
+	epoch, taken := sec.Serving(), sec.Taken()
+	if epoch != was.epoch {
+		*was = sweptSection{epoch: epoch, taken: was.taken, unrecorded: true}
+	}
+	if epoch == 0 || taken == was.taken && !was.unrecorded {
+		return records
+	}
+	old := was.marks
+	was.taken, was.unrecorded, was.marks = taken, false, make(map[arena.Shelf][]mark, len(old))
+	for _, shelf := range t.cfg.Arena.Shelves(sec.no) {
+		marks := old[shelf]
+		in := t.cfg.Arena.Guard().Enter()
+		shelf.Counters(func(place int, k terms.Key, cur terms.Seq) {
+			marks = append(marks, make([]mark, max(0, place+1-len(marks)))...)
+			m, now := &marks[place], markOf(k, cur)
+			switch {
+			case *m&^markAge != now || *m&markAge == 0:
+				*m = now | 1
+			case *m&markAge < markRecorded:
+				if *m++; *m&markAge == markRecorded && cur > 0 {
+					records = append(records, &floorRecord{sec, epoch, k, cur})
+				}
+			}
+			was.unrecorded = was.unrecorded || *m&markAge != markRecorded
+		})
+		in.Exit()
+		was.marks[shelf] = marks
+	}
+	return records
+}
+
+// floorRecord moves a key's floor up to its last number. It is the smallest possible
+// reservation, which every cluster version understands.
+type floorRecord struct {
+	sec   *Section
+	epoch terms.Epoch
+	key   terms.Key
+	cur   terms.Seq
+}
+
+// Fill implements storelink.Item. The key must still be open: a reservation after its release would take it again.
+func (r *floorRecord) Fill(op *state.Op) bool {
+	sec := r.sec
+	sec.mu.Lock()
+	defer sec.mu.Unlock()
+	if !sec.servingAt(r.epoch) || sec.returning[r.key] != nil || !sec.t.Ranges().Has(r.key) {
+		return false
+	}
+	defer sec.t.cfg.Arena.Guard().Enter().Exit()
+	cell, ok := sec.t.cfg.Arena.Find(r.key)
+	if !ok {
+		return false
+	}
+	cur, bound, closed := cell.Load()
+	*op = state.Op{Kind: state.OpExtend, Epoch: r.epoch, Key: r.key, Cur: cur, Step: 1}
+	return bound != 0 && !closed && cur == r.cur
+}
+
+// Done implements storelink.Item. The result is of no use to the node.
+func (*floorRecord) Done(state.OpResult, error) {}

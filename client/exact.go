@@ -1,0 +1,149 @@
+package client
+
+import (
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
+)
+
+// Any AllocSvr of a Set serves the keys of exact spaces. The client sends them all to one
+// node, so that they share batches, and moves on to another when that one fails or is silent.
+// Each allocation has a request ID, so it can be repeated there.
+
+const (
+	// silentAfter is how long a batch may stay unanswered before it is repeated on another
+	// node. It doubles with each repetition, up to silentDoublings times, for slow disks.
+	silentAfter     = 250 * time.Millisecond
+	silentDoublings = 3
+	// A node is avoided for avoidFailed if it did not reply at all, and for avoidSlow if
+	// it replied, but could not commit. In an election that happens to all nodes.
+	avoidFailed = 10 * time.Second
+	avoidSlow   = time.Second
+)
+
+// exactNodes chooses each Set's node for exact spaces.
+type exactNodes struct {
+	ids *terms.IDSource
+
+	mu sync.Mutex
+	// chosen is by Set; avoided has, by address, until when other nodes are preferred.
+	chosen  map[string]string
+	avoided map[string]time.Time
+}
+
+func newExactNodes() *exactNodes {
+	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}}
+}
+
+// of returns the Set's node, or the zero Node if the table lists none.
+func (e *exactNodes) of(set *router.SetRoutes, random *lockedRand) router.Node {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	chosen := e.chosen[set.Name]
+	for i := range set.Nodes {
+		if set.Nodes[i].Addr == chosen {
+			return set.Nodes[i]
+		}
+	}
+	if len(set.Nodes) == 0 {
+		return router.Node{}
+	}
+	start := random.intN(len(set.Nodes))
+	best := set.Nodes[start]
+	for i := range set.Nodes {
+		if n := set.Nodes[(start+i)%len(set.Nodes)]; e.avoided[n.Addr].Before(e.avoided[best.Addr]) {
+			best = n
+		}
+	}
+	e.chosen[set.Name] = best.Addr
+	return best
+}
+
+// avoid makes the Set's calls leave a node.
+func (e *exactNodes) avoid(set, addr string, d time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	now := time.Now()
+	for other, until := range e.avoided {
+		if until.Before(now) {
+			delete(e.avoided, other)
+		}
+	}
+	if until := now.Add(d); until.After(e.avoided[addr]) {
+		e.avoided[addr] = until
+	}
+	if e.chosen[set] == addr {
+		delete(e.chosen, set)
+	}
+}
+
+// prefer follows a node's advice to use another one, unless that one is being avoided.
+func (e *exactNodes) prefer(set, addr string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if time.Now().After(e.avoided[addr]) {
+		e.chosen[set] = addr
+	}
+}
+
+// spaceOf returns the table's version of a key's space, or nil.
+func spaceOf(t *router.Table, k terms.Key) *terms.Space {
+	for i := range t.Spaces {
+		if t.Spaces[i].ID == k.Space {
+			return &t.Spaces[i]
+		}
+	}
+	return nil
+}
+
+// lookup is Table.Lookup, except that in an exact space the Owner is the Set's chosen node.
+// A caller's own request ID goes to the real owner shortly after a switch, since that node may know it.
+func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
+	route, err = t.Lookup(k)
+	sp := spaceOf(t, k)
+	if err != nil || sp == nil || !sp.Exact {
+		return route, false, err
+	}
+	if !callersID || !sp.Overlaps() {
+		route.Owner = r.exact.of(t.Set(route.Set), r.opts.rand)
+	}
+	return route, true, nil
+}
+
+// lookupOp is lookup for an op.
+func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
+	return r.lookup(t, o.id, o.callersID)
+}
+
+// leaveFailed chooses another node for a Set's exact spaces if a failure says that this one cannot serve them.
+func (r *routes) leaveFailed(set, addr string, code seqpb.Code) {
+	switch code {
+	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
+		r.exact.avoid(set, addr, avoidSlow)
+	}
+}
+
+// silentAt is when a batch for an exact space is given up; zero for other batches.
+func silentAt(batch []*op, sent time.Time) time.Time {
+	doublings, exact := 0, true
+	for _, o := range batch {
+		doublings, exact = max(doublings, min(o.unknown, silentDoublings)), exact && o.exact
+	}
+	if !exact {
+		return time.Time{}
+	}
+	return sent.Add(silentAfter << doublings)
+}
+
+// leaveSilent moves the calls for exact spaces away from a node that has not answered a batch.
+func (n *node) leaveSilent(set string, replied bool) {
+	d := avoidFailed
+	if replied {
+		d = avoidSlow
+	}
+	n.pool.routes.exact.avoid(set, n.addr, d)
+	n.bounce(func(o *op) bool { return o.exact })
+}

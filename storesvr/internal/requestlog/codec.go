@@ -1,0 +1,100 @@
+package requestlog
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// A Log is stored as its head and its chunks. All fields are little-endian and of fixed size:
+//
+//	head:  the Header's fields in order (8 bytes each) · the number of entries (8)
+//	chunk: NowMS (8) · AgeMS (8) · entries
+//	entry: position (8) · ID (16) · first number (8) · count (4) · space (2)
+const (
+	chunkHeadBytes = 16
+	// EntryBytes is the size of an encoded entry.
+	EntryBytes = 38
+)
+
+var le = binary.LittleEndian
+
+type head struct {
+	Header
+	Entries uint64
+}
+
+// AppendHead appends the encoding of all but the chunks.
+func (l *Log) AppendHead(b []byte) []byte {
+	b, _ = binary.Append(b, le, head{l.Header, uint64(l.Len())}) // of fixed size, so it cannot fail
+	return b
+}
+
+// Append appends the chunk's encoding.
+func (c *Chunk) Append(b []byte) []byte {
+	b = le.AppendUint64(le.AppendUint64(b, uint64(c.NowMS)), uint64(c.AgeMS))
+	for i := range c.Entries {
+		b = c.Entries[i].Append(b)
+	}
+	return b
+}
+
+// Append appends the entry's encoding.
+func (e *Entry) Append(b []byte) []byte {
+	b = le.AppendUint64(le.AppendUint64(le.AppendUint64(b, uint64(e.Position)), e.ID[0]), e.ID[1])
+	return le.AppendUint16(le.AppendUint32(le.AppendUint64(b, uint64(e.First)), e.Count), uint16(e.Space))
+}
+
+// ParseEntries reads a list of entries.
+func ParseEntries(b []byte) ([]Entry, error) {
+	if len(b)%EntryBytes != 0 {
+		return nil, fmt.Errorf("%d bytes are no list of request IDs", len(b))
+	}
+	entries := make([]Entry, 0, len(b)/EntryBytes)
+	for ; len(b) > 0; b = b[EntryBytes:] {
+		e := Entry{
+			Position: terms.Position(le.Uint64(b)), ID: [2]uint64{le.Uint64(b[8:]), le.Uint64(b[16:])},
+			First: terms.Seq(le.Uint64(b[24:])), Count: le.Uint32(b[32:]), Space: terms.SpaceID(le.Uint16(b[36:])),
+		}
+		if e.First == 0 || e.First > terms.MaxSeq || e.Count == 0 {
+			return nil, fmt.Errorf("a request ID with %d numbers from %d", e.Count, e.First)
+		}
+		entries = append(entries, e)
+	}
+	return entries, nil
+}
+
+// ParseHead returns the Header in an encoded head, and how many entries follow it.
+func ParseHead(b []byte) (h Header, entries uint64, err error) {
+	var v head
+	if n, err := binary.Decode(b, le, &v); err != nil || n != len(b) {
+		return h, 0, errors.New("the head of the request IDs has the wrong size")
+	}
+	return v.Header, v.Entries, nil
+}
+
+// Parse reads a Log from its encoded head, and from as many chunks as that announces.
+func Parse(encodedHead []byte, nextChunk func(number uint64) ([]byte, error)) (l Log, err error) {
+	var left uint64
+	if l.Header, left, err = ParseHead(encodedHead); err != nil {
+		return Log{}, err
+	}
+	for left > 0 {
+		number, want := l.First+uint64(len(l.Chunks)), min(left, ChunkEntries)
+		b, err := nextChunk(number)
+		if err != nil {
+			return Log{}, err
+		}
+		if uint64(len(b)) != chunkHeadBytes+want*EntryBytes {
+			return Log{}, fmt.Errorf("chunk %d of the request IDs has %d bytes, want %d entries", number, len(b), want)
+		}
+		c := Chunk{NowMS: int64(le.Uint64(b)), AgeMS: int64(le.Uint64(b[8:]))}
+		if c.Entries, err = ParseEntries(b[chunkHeadBytes:]); err != nil {
+			return Log{}, err
+		}
+		l.Chunks, left = append(l.Chunks, c), left-want
+	}
+	return l, nil
+}

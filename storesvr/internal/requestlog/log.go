@@ -1,0 +1,209 @@
+// Package requestlog remembers the allocations of exact spaces by their request IDs.
+//
+// A Log is replicated state: the same calls in the same order give the same Log on every
+// replica. Entries are appended in chunks, and the oldest chunk is dropped when it is older
+// than Window or when the Log is over its capacity. Written entries never change, so a
+// Clone is cheap, and a flush writes only the chunks that are new.
+package requestlog
+
+import (
+	"encoding/binary"
+	"hash/maphash"
+	"math/bits"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+const (
+	// Window is how long entries are kept, as far as the capacity allows.
+	Window = 20 * time.Minute
+	// ChunkEntries is the size of all chunks but the last.
+	ChunkEntries = 1024
+	// tickMax is the most that one Tick ages the entries, so that a clock that jumps expires none early.
+	tickMax = time.Minute
+)
+
+// Request identifies an allocation.
+type Request struct {
+	Space    terms.SpaceID
+	Position terms.Position
+	// ID is the request ID, combined with the rest of the key's fingerprint.
+	ID [2]uint64
+}
+
+// RequestOf returns the Request for a key and a request ID.
+func RequestOf(k terms.Key, id [16]byte) Request {
+	return Request{k.Space, k.Position(), [2]uint64{binary.BigEndian.Uint64(id[:]) ^ k.Lo, binary.BigEndian.Uint64(id[8:])}}
+}
+
+// Entry is a Request and its numbers. It repeats the Request's fields so that it packs into 40 bytes.
+type Entry struct {
+	Position terms.Position
+	ID       [2]uint64
+	First    terms.Seq
+	Count    uint32
+	Space    terms.SpaceID
+}
+
+// Request returns what identifies the entry.
+func (e *Entry) Request() Request { return Request{e.Space, e.Position, e.ID} }
+
+// Answered returns the entry for a request and its numbers.
+func (r Request) Answered(first terms.Seq, count uint32) Entry {
+	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
+}
+
+// Chunk is a run of entries. NowMS and AgeMS are the Header's when the last one was added.
+type Chunk struct {
+	NowMS, AgeMS int64
+	Entries      []Entry
+}
+
+// Header is the part of a Log besides its entries.
+type Header struct {
+	// First is the number of the oldest chunk. Chunks are numbered from 0.
+	First uint64
+	// NowMS is the leader's time at the last Tick (Unix ms). AgeMS counts the time that has passed, without jumps.
+	NowMS, AgeMS int64
+	// SinceMS is the time after which no allocation is missing; 0 if none ever was.
+	SinceMS int64
+	// EvictedMS is the time of the newest entry that was dropped for lack of room.
+	EvictedMS int64
+	// Capacity is the most entries that are kept; 0 for no limit yet.
+	Capacity uint64
+}
+
+// Log is empty as the zero value. It is not safe for concurrent use.
+type Log struct {
+	Header
+	Chunks []Chunk
+	// index is derived from the entries, when first needed.
+	index *index
+}
+
+// Clone returns a Log that later changes of l do not affect, and vice versa.
+func (l *Log) Clone() Log {
+	c := Log{Header: l.Header, Chunks: slices.Clone(l.Chunks)}
+	if n := len(c.Chunks); n > 0 {
+		c.Chunks[n-1].Entries = slices.Clip(c.Chunks[n-1].Entries)
+	}
+	return c
+}
+
+// Used reports whether the Log differs from the zero value.
+func (l *Log) Used() bool { return l.Header != Header{} || len(l.Chunks) > 0 }
+
+// Len is the number of entries.
+func (l *Log) Len() int {
+	if n := len(l.Chunks); n > 0 {
+		return (n-1)*ChunkEntries + len(l.Chunks[n-1].Entries)
+	}
+	return 0
+}
+
+// Start is the number of the oldest entry, and End that of the next one. Entries are numbered from 0.
+func (l *Log) Start() uint64 { return l.First * ChunkEntries }
+
+// End: see Start.
+func (l *Log) End() uint64 { return l.Start() + uint64(l.Len()) }
+
+// At returns the entry of a number in [Start, End).
+func (l *Log) At(number uint64) *Entry {
+	return &l.Chunks[number/ChunkEntries-l.First].Entries[number%ChunkEntries]
+}
+
+// Tick advances the clock, sets the capacity unless that is 0, and drops the chunks that have expired.
+func (l *Log) Tick(nowMS int64, capacity uint64) {
+	l.AgeMS += min(max(nowMS-l.NowMS, 0), tickMax.Milliseconds())
+	if l.NowMS = nowMS; capacity != 0 {
+		l.Capacity = capacity
+	}
+	l.trim()
+}
+
+func (l *Log) trim() {
+	for len(l.Chunks) > 1 {
+		oldest := l.Chunks[0]
+		if expired := l.AgeMS-oldest.AgeMS > Window.Milliseconds(); !expired {
+			if l.Capacity == 0 || uint64(l.Len()-ChunkEntries) < l.Capacity {
+				return
+			}
+			l.EvictedMS = oldest.NowMS
+		}
+		l.Chunks[0] = Chunk{}
+		l.Chunks, l.First, l.SinceMS = l.Chunks[1:], l.First+1, max(l.SinceMS, oldest.NowMS+1)
+	}
+}
+
+// Retention is how long entries are kept at present: Window, or less after an eviction.
+func (l *Log) Retention(now time.Time) time.Duration {
+	if l.EvictedMS == 0 {
+		return Window
+	}
+	return min(max(now.Sub(time.UnixMilli(l.EvictedMS)), time.Millisecond), Window)
+}
+
+// Find returns the entry of a request, or nil.
+func (l *Log) Find(r Request) *Entry {
+	x := l.indexed()
+	// Numbers are stored plus one, so 0 ends a chain, and so does a dropped entry.
+	for at, start := *x.head(r), l.Start(); at > start; {
+		if e := l.At(at - 1); e.Request() == r {
+			return e
+		}
+		back := uint64(*x.link(at - 1))
+		if back == 0 {
+			break
+		}
+		at -= back
+	}
+	return nil
+}
+
+// Add appends an entry, which Find must not know.
+func (l *Log) Add(e Entry) {
+	x := l.indexed()
+	if n := len(l.Chunks); n == 0 || len(l.Chunks[n-1].Entries) == ChunkEntries {
+		l.Chunks = append(l.Chunks, Chunk{Entries: make([]Entry, 0, ChunkEntries)})
+		l.trim()
+	}
+	x.add(e.Request(), l.End(), l.Start())
+	last := &l.Chunks[len(l.Chunks)-1]
+	last.Entries, last.NowMS, last.AgeMS = append(last.Entries, e), l.NowMS, l.AgeMS
+}
+
+// index is a hash table whose chains run from newer to older entries, so dropping entries needs no change to it.
+type index struct {
+	seed  maphash.Seed
+	heads []uint64
+	// links has, for each entry, the distance to the next older one in its chain. It is a ring.
+	links []uint32
+}
+
+// indexed returns an index that has room for one more entry.
+func (l *Log) indexed() *index {
+	if l.index == nil || l.Len() >= len(l.index.links) {
+		size := 1 << bits.Len(uint(max(l.Len(), ChunkEntries-1)))
+		l.index = &index{seed: maphash.MakeSeed(), heads: make([]uint64, size/2), links: make([]uint32, size)}
+		for n, start, end := l.Start(), l.Start(), l.End(); n < end; n++ {
+			l.index.add(l.At(n).Request(), n, start)
+		}
+	}
+	return l.index
+}
+
+func (x *index) head(r Request) *uint64 {
+	return &x.heads[maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})&uint64(len(x.heads)-1)]
+}
+
+func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }
+
+func (x *index) add(r Request, number, start uint64) {
+	head, back := x.head(r), uint64(0)
+	if *head > start {
+		back = number + 1 - *head
+	}
+	*x.link(number), *head = uint32(back), number+1
+}

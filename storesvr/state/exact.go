@@ -1,0 +1,186 @@
+package state
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
+)
+
+// In an exact space the state machine issues the numbers itself (OpAlloc), for any session.
+//
+// A switch needs no coordination between nodes, because the two kinds exclude each other per
+// key: OpExtend is refused in an exact space, and OpAlloc is refused in an ordinary one and
+// while the key's owner holds a reservation. The owner releases such a key when it is called
+// for, or when the leader's scan has found it.
+
+type (
+	// SetExact switches a space. It is a command of the directory.
+	SetExact struct {
+		Space string
+		Exact bool
+		NowMS int64
+	}
+	// FinishSwitch records that this Set has no reservation left from before a space became exact.
+	FinishSwitch struct {
+		Space      terms.SpaceID
+		SwitchedMS int64
+	}
+	// ImportRequests takes request IDs of a migration chunk that is being imported.
+	ImportRequests struct {
+		Move sets.MoveID
+		Part sets.Part
+		// SinceMS is the time from which the source's IDs are complete.
+		NowMS, SinceMS int64
+		// Entries are in the encoding of package requestlog.
+		Entries string
+	}
+)
+
+func (c SetExact) apply(s *State, index uint64, rep *Reply) Refusal {
+	return direct(s, index, rep, func(d *sets.Directory) error { return d.SetExact(c.Space, c.Exact, c.NowMS, s.Spaces()) })
+}
+
+func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
+	finished := map[terms.SpaceID]int64{}
+	maps.Copy(finished, s.Switched)
+	finished[c.Space] = max(finished[c.Space], c.SwitchedMS)
+	s.Switched = finished
+	return OK
+}
+
+// Switching reports whether a space has become exact, and may still have reservations in this Set.
+func (m *Meta) Switching(sp terms.Space) bool { return sp.Exact && m.Switched[sp.ID] < sp.SwitchedMS }
+
+func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
+	in, refusal := s.inAt(c.Move, c.Part)
+	if refusal != OK {
+		return refusal
+	}
+	if in == nil || in.Phase != InImporting {
+		return RefusedOldPart
+	}
+	entries, err := requestlog.ParseEntries([]byte(c.Entries))
+	if err != nil || slices.ContainsFunc(entries, func(e requestlog.Entry) bool { return !in.Range.Contains(e.Space, e.Position) }) {
+		return RefusedInvalid
+	}
+	s.Requests.Tick(c.NowMS, 0)
+	s.Requests.SinceMS = max(s.Requests.SinceMS, c.SinceMS)
+	for _, e := range entries {
+		if s.Requests.Find(e.Request()) == nil {
+			s.Requests.Add(e)
+		}
+	}
+	return OK
+}
+
+// RequestsSinceMS is the time (Unix ms) from which the Set knows all request IDs of its exact spaces.
+func (m *Meta) RequestsSinceMS() int64 {
+	since := max(m.Requests.SinceMS, m.Requests.NowMS-requestlog.Window.Milliseconds())
+	if n := len(m.Recovery.Restores); n > 0 {
+		since = max(since, m.Recovery.Restores[n-1])
+	}
+	return since
+}
+
+func allocates(b Batch) bool {
+	return slices.ContainsFunc(b.Ops, func(op Op) bool { return op.Kind == OpAlloc })
+}
+
+func (m *Meta) exact(k terms.Key) bool {
+	spaces := m.Spaces()
+	for i := range spaces {
+		if spaces[i].ID == k.Space {
+			return spaces[i].Exact
+		}
+	}
+	return false
+}
+
+// Reserved reports whether a record belongs to the present owner of its section, who may
+// have issued numbers above its floor.
+func (m *Meta) Reserved(k terms.Key, rec Record) bool {
+	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
+}
+
+// admitExact is the fence of operations without an owner. It returns the key's record.
+func (s *State) admitExact(k terms.Key) (Record, Refusal) {
+	if refusal := s.admitKey(k); refusal != OK {
+		return Record{}, refusal
+	}
+	if !s.exact(k) {
+		return Record{}, RefusedKind
+	}
+	rec, _ := s.record(k)
+	if s.Reserved(k, rec) {
+		return rec, RefusedHeld
+	}
+	return rec, OK
+}
+
+// alloc issues numbers, or repeats those of an earlier operation with the same ID. The ID is
+// looked up first, so a refusal proves that no earlier attempt has taken numbers.
+func (s *State) alloc(sec terms.Section, op *Op) OpResult {
+	if op.Step == 0 || op.Step > math.MaxUint32 {
+		return OpResult{Refusal: RefusedInvalid}
+	}
+	request := requestlog.RequestOf(op.Key, op.ID)
+	if e := s.Requests.Find(request); e != nil {
+		return s.replay(op, e)
+	}
+	if s.Closed != "" {
+		return OpResult{Refusal: RefusedClosed}
+	}
+	rec, refusal := s.admitExact(op.Key)
+	if refusal != OK {
+		return OpResult{Refusal: refusal}
+	}
+	if s.Untouched != 0 { // writes the gap of a restore
+		rec = s.touch(op.Key)
+	}
+	lost, last := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec), rec.Floor
+	if lost {
+		last = rec.Bound
+	}
+	if terms.MaxSeq-last < op.Step {
+		return OpResult{Refusal: RefusedExhausted}
+	}
+	if lost {
+		rec = s.declareLost(sec, op.Key, rec)
+	}
+	res := OpResult{Floor: last, Bound: last + op.Step}
+	if rec.HoleAtFloor {
+		res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(s.Keys.Gaps(op.Key), last)
+	}
+	// Moved lets the last owner repeat its release, whose reply it may not have received.
+	rec.Floor, rec.Bound, rec.Epoch, rec.HoleAtFloor, rec.Moved = res.Bound, res.Bound, 0, false, true
+	s.put(op.Key, rec)
+	s.grew(op.Key, last, res.Bound, false)
+	s.Requests.Add(request.Answered(last+1, uint32(op.Step)))
+	return res
+}
+
+func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
+	res := OpResult{Floor: e.First - 1, Bound: e.First - 1 + terms.Seq(e.Count)}
+	if terms.Seq(e.Count) != op.Step {
+		res.Refusal = RefusedCount
+		return res
+	}
+	gaps := s.Keys.Gaps(op.Key)
+	for len(gaps) > 0 && gaps[len(gaps)-1].To > res.Floor {
+		gaps = gaps[:len(gaps)-1]
+	}
+	res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(gaps, res.Floor)
+	res.Replayed = true
+	return res
+}
+
+func (s *State) advanceExact(session terms.SessionID, sec terms.Section, op *Op) OpResult {
+	if _, refusal := s.admitExact(op.Key); refusal != OK {
+		return OpResult{Refusal: refusal}
+	}
+	return s.advance(session, sec, &Op{Key: op.Key, To: op.To, IfNone: op.IfNone, Issued: op.Issued, IfAbsent: op.IfAbsent})
+}
