@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
 // source is a store of which only the time of its backups matters.
@@ -23,7 +25,9 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	if s.fails.Load() {
 		return time.Time{}, nil, errors.New("no disk")
 	}
-	return time.Now(), io.NopCloser(strings.NewReader("the state")), nil
+	var b bytes.Buffer
+	_, err := snapshots.Write(&b, sampleState{})
+	return time.Now(), io.NopCloser(&b), err
 }
 
 func TestAKeeperKeepsTheNewestAndSaysWhatFails(t *testing.T) {

@@ -63,7 +63,7 @@ func checkContents(t *testing.T, s *Store, want *state.MapKeys) {
 // manualFlush returns a flush of all changes that the background flusher does not see.
 func manualFlush(s *Store, index uint64) *flush {
 	g := newGeneration()
-	g.records, g.gaps, g.head = s.active.records, s.active.gaps, files.EncodeHead(index, testMeta())
+	g.records, g.gaps, g.head = s.active.records, s.active.gaps, headOf(index, testMeta())
 	return newFlush(s, []*generation{g})
 }
 
@@ -113,7 +113,7 @@ func TestVerifyIncludesJournal(t *testing.T) {
 		s.Put(nameKey(n), state.Record{Floor: 5, Bound: 5})
 	}
 	f := manualFlush(s, applied)
-	f.head = files.EncodeHead(applied, meta)
+	f.head = headOf(applied, meta)
 	if after, err := VerifyState(crashAfterStep(t, f)); err != nil || f.done || after.Keys != before.Keys+1000 {
 		t.Fatalf("%d keys, %v, flush done: %v; want %d", after.Keys, err, f.done, before.Keys+1000)
 	}

@@ -156,8 +156,8 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 		res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(s.Keys.Gaps(op.Key), last)
 	}
 	// Moved lets the last owner repeat its release, whose reply it may not have received.
-	rec.Floor, rec.Bound, rec.Epoch, rec.HoleAtFloor, rec.Moved = res.Bound, res.Bound, 0, false, true
-	s.put(op.Key, rec)
+	rec.HoleAtFloor, rec.Moved = false, true
+	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
 	s.Requests.Add(request.Answered(last+1, uint32(op.Step)))
 	return res

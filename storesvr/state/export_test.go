@@ -25,3 +25,5 @@ func (e *Events) Bytes() (n int) {
 	}
 	return n
 }
+
+func (s *State) Join(kr KeyedRecord) { s.join(&kr) }

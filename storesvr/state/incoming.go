@@ -131,11 +131,12 @@ func (s *State) join(kr *KeyedRecord) bool {
 		if s.Bugs.KeepLeftovers {
 			return false
 		}
-		next = Record{Floor: old.Floor, Bound: old.Floor, HoleAtFloor: old.HoleAtFloor, Moved: true, Raised: next.Raised}
-		if next == old {
+		kept := old.releasedAt(old.Floor)
+		kept.Moved, kept.Raised = true, next.Raised
+		if kept == old {
 			return false
 		}
-		s.Keys.Put(kr.Key, next)
+		s.Keys.Put(kr.Key, kept)
 		return true
 	}
 	if len(kr.Gaps) > 0 {

@@ -153,7 +153,8 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if !op.Issued {
 		declare(s.Keys, op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
 	}
-	s.put(op.Key, Record{Floor: op.To, Bound: op.To, HoleAtFloor: !op.Issued, Moved: rec.Moved || op.Issued})
+	rec.HoleAtFloor, rec.Moved = !op.Issued, rec.Moved || op.Issued
+	s.put(op.Key, rec.releasedAt(op.To))
 	s.grew(op.Key, now, op.To, true)
 	res := advanced(now, op.To)
 	res.Existed = op.Issued

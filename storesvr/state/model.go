@@ -182,6 +182,13 @@ type Record struct {
 	Moved bool
 }
 
+// releasedAt returns the record with the given last number and no reservation. Transitions
+// derive a record from the previous one, so that they keep the fields they do not know.
+func (r Record) releasedAt(last terms.Seq) Record {
+	r.Floor, r.Bound, r.Epoch = last, last, 0
+	return r
+}
+
 // MostIssued is the highest number that may have been issued of a record's key at the
 // moment of the meta state, whoever held it. It is what a backup says of a key.
 func (m *Meta) MostIssued(rec Record) terms.Seq {

@@ -96,7 +96,7 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
 			// It stands at its floor, also if the part thaws before the epoch is settled.
-			s.put(k, Record{Floor: rec.Floor, Bound: rec.Floor, HoleAtFloor: rec.HoleAtFloor})
+			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))
 		}

@@ -30,6 +30,15 @@ func startSeqsvr(ctx context.Context, box *sandbox) (deployment, error) {
 	return s, s.start(ctx)
 }
 
+// startSeqsvrExact makes the space exact. The SDK then gives every call a request ID.
+func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
+	s, err := startSeqsvr(ctx, box)
+	if err == nil {
+		_, err = box.output("seqctl", "space", "set", space, "--exact", "--server", box.addr(0))
+	}
+	return s, err
+}
+
 func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
 	if _, err := box.output("seqsvr", "init", "--nodes", seqsvrPeers(box), "--out", box.file("tls")); err != nil {
 		return nil, err

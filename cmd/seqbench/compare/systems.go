@@ -35,6 +35,7 @@ const (
 
 var systems = []system{
 	{"seqsvr", "seqsvr", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvr},
+	{"seqsvr-exact", "seqsvr, exact space", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrExact},
 	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS},
 	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated},
 	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS},

@@ -1,0 +1,131 @@
+package state_test
+
+import (
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	. "github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// oneOwner is a Set with one section and one key. Session 1 owns the section; session 2 owns nothing.
+type oneOwner struct {
+	*State
+	t   *testing.T
+	key terms.Key
+}
+
+func newOneOwner(t *testing.T) *oneOwner {
+	w := &oneOwner{New(NewMapKeys()), t, terms.Key{Space: 1, Hi: 42}}
+	w.apply(Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll())
+	w.apply(Register{Node: "a1", Addr: "a1:7100"})
+	w.apply(Register{Node: "a2", Addr: "a2:7100"})
+	w.apply(Assign{Assignments: []Assignment{{To: 1}}})
+	return w
+}
+
+// apply passes a command through its encoding, as the log does.
+func (w *oneOwner) apply(c Command) Reply {
+	w.t.Helper()
+	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	rep := w.Apply(w.Applied+1, c)
+	if rep.Refusal != OK {
+		w.t.Fatalf("%+v: %v", c, rep.Refusal)
+	}
+	return rep
+}
+
+func (w *oneOwner) setExact(exact bool) {
+	w.t.Helper()
+	w.apply(SetExact{Space: terms.DefaultSpace, Exact: exact, NowMS: int64(w.Applied)})
+}
+
+func (w *oneOwner) do(session terms.SessionID, op Op) OpResult {
+	w.t.Helper()
+	if op.Key = w.key; op.Kind != OpAlloc && op.Kind != OpAdvanceExact {
+		op.Epoch = 1
+	}
+	batch := Batch{Session: session, Incarnation: 1, Seq: terms.BatchSeq(w.Applied), Ops: []Op{op}}
+	rep := w.apply(Round{NowMS: int64(w.Applied), Batches: []Batch{batch}}).Batches[0]
+	if rep.Refusal != OK {
+		return OpResult{Refusal: rep.Refusal}
+	}
+	return rep.Results[0]
+}
+
+func (w *oneOwner) must(op Op) {
+	w.t.Helper()
+	if res := w.do(1, op); res.Refusal != OK {
+		w.t.Fatalf("%+v: %v", op, res.Refusal)
+	}
+}
+
+func (w *oneOwner) expect(session terms.SessionID, op Op, want OpResult) {
+	w.t.Helper()
+	if got := w.do(session, op); got != want {
+		w.t.Fatalf("got %+v, want %+v", got, want)
+	}
+	if err := Check(w.State); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func allocOp(id byte, n terms.Seq) Op { return Op{Kind: OpAlloc, ID: [16]byte{id}, Step: n} }
+
+func TestAnySessionAllocatesAndRepeatsExactNumbers(t *testing.T) {
+	w := newOneOwner(t)
+	w.setExact(true)
+	w.expect(2, allocOp(1, 3), OpResult{Bound: 3})
+	w.expect(1, allocOp(2, 1), OpResult{Floor: 3, Bound: 4})
+	w.expect(1, allocOp(1, 3), OpResult{Bound: 3, Replayed: true})
+	w.expect(1, allocOp(1, 2), OpResult{Bound: 3, Refusal: RefusedCount})
+	w.expect(1, allocOp(3, 0), OpResult{Refusal: RefusedInvalid})
+	w.key.Hi++
+	w.expect(1, allocOp(1, 1), OpResult{Bound: 1}) // an ID belongs to its key
+
+	w.apply(Expire{Session: 1, Incarnation: 1})
+	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
+}
+
+func TestAKeyIsEitherReservedOrExact(t *testing.T) {
+	w := newOneOwner(t)
+	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
+	w.must(Op{Kind: OpExtend, Step: 100})
+
+	w.setExact(true)
+	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedHeld})
+	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind})
+	w.must(Op{Kind: OpReturn, Cur: 5})
+	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
+	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner repeats its release
+
+	w.setExact(false)
+	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})
+	w.expect(2, allocOp(2, 1), OpResult{Refusal: RefusedKind})
+	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16})
+}
+
+func TestAReservationLostDuringASwitchIsADeclaredGap(t *testing.T) {
+	w := newOneOwner(t)
+	w.must(Op{Kind: OpExtend, Step: 100})
+	w.setExact(true)
+	w.apply(Expire{Session: 1, Incarnation: 1})
+	first := w.do(2, allocOp(1, 1))
+	if first.Bound != 101 || first.HoleFrom != 1 || first.HoleTo != 100 {
+		t.Fatalf("%+v", first)
+	}
+	w.expect(2, allocOp(2, 1), OpResult{Floor: 101, Bound: 102})
+	first.Replayed = true
+	w.expect(2, allocOp(1, 1), first)
+}
+
+func TestAnExactKeyEndsAtMaxSeq(t *testing.T) {
+	w := newOneOwner(t)
+	w.setExact(true)
+	w.must(Op{Kind: OpAdvanceExact, To: terms.MaxSeq - 1, Issued: true})
+	w.expect(2, allocOp(1, 2), OpResult{Refusal: RefusedExhausted})
+	w.expect(2, allocOp(1, 1), OpResult{Floor: terms.MaxSeq - 1, Bound: terms.MaxSeq})
+}
