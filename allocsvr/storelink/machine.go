@@ -102,7 +102,11 @@ const (
 )
 
 // backOffMin is the first pause after every store was tried in vain.
-const backOffMin = 20 * time.Millisecond
+// It doubles after backOffRepeats pauses, so it is still short when an election ends.
+const (
+	backOffMin     = 20 * time.Millisecond
+	backOffRepeats = 16
+)
 
 // machine decides. It is not safe for concurrent use, and does no I/O.
 type machine struct {
@@ -194,7 +198,7 @@ func (m *machine) try(now time.Duration) []action {
 	if m.barred || m.tries > len(m.stores) {
 		m.tries = 0
 		m.phase = resting
-		m.until = now + m.jitter(min(backOffMin<<min(m.rests, 10), m.patience()))
+		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.patience()))
 		m.rests++
 		return nil
 	}

@@ -146,7 +146,7 @@ func TestCommandsOnAnExactSpace(t *testing.T) {
 		{"--space conv --output json gaps a", `{"key":"a","gaps":[{"from":4,"to":5,"cause":"advance"}]}` + "\n"},
 	})
 	key := client.Name("conv", "a")
-	if r, err := c.sdk.Alloc(c.ctx, key); err != nil || r.First != 6 || r.Discontinuity == nil || r.Prev != 3 {
+	if r, err := c.sdk.Alloc(c.ctx, key); err != nil || r.First != 6 || r.Discontinuity == nil || r.Discontinuity.From != 4 {
 		t.Fatalf("after the gap: %+v, %v", r, err)
 	}
 	diffs, err := c.sdk.Diff(c.ctx, []client.Mark{{Key: key, Last: 1}, {Key: key, Last: 5}})

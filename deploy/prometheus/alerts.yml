@@ -84,7 +84,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The deduplication window of {{ $labels.node_id }} is shorter than configured"
+          summary: "The deduplication window of {{ or $labels.node_id $labels.set }} is shorter than configured"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrrequestwindowshort
 
       - alert: SeqsvrCertificateExpiring

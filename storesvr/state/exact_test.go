@@ -97,7 +97,7 @@ func TestAKeyIsEitherReservedOrExact(t *testing.T) {
 
 	w.setExact(true)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedHeld})
-	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind})
+	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
 	w.must(Op{Kind: OpReturn, Cur: 5})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
 	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner repeats its release
@@ -105,7 +105,7 @@ func TestAKeyIsEitherReservedOrExact(t *testing.T) {
 	w.setExact(false)
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})
 	w.expect(2, allocOp(2, 1), OpResult{Refusal: RefusedKind})
-	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16})
+	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
 }
 
 func TestAReservationLostDuringASwitchIsADeclaredGap(t *testing.T) {

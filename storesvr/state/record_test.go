@@ -64,7 +64,7 @@ func TestTransitionsChangeOnlyTheirRecordFields(t *testing.T) {
 		"lose the owner": {true, func(w *oneOwner) {
 			w.apply(Expire{Session: 1, Incarnation: 1})
 			w.apply(Settle{Epoch: 1, Keys: []terms.Key{w.key}, Done: true})
-		}, "Floor Epoch"},
+		}, "Floor"},
 		"import an older copy": {true, func(w *oneOwner) { w.Join(KeyedRecord{Key: w.key, Floor: 3, Bound: 3}) }, "Bound Epoch Moved"},
 		"migrate": {false, func(w *oneOwner) {
 			rec, _ := w.Keys.Get(w.key)
