@@ -63,7 +63,7 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.Space) error {
 	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
 	if i < 0 {
-		return refuse("there is no space %q: see seqctl space list", name)
+		return refuse("there is no space %q", name)
 	}
 	if has[i].Exact == exact {
 		return nil

@@ -145,6 +145,18 @@ func TestCommandsOnAnExactSpace(t *testing.T) {
 		{"--space conv --output json advance a --to 5", `{"key":"a","before":3,"current":5,"imported":1,"raised":1,"unchanged":0,"rejected":0}` + "\n"},
 		{"--space conv --output json gaps a", `{"key":"a","gaps":[{"from":4,"to":5,"cause":"advance"}]}` + "\n"},
 	})
+	if out := c.ctl("space add conv:name"); out != "the cluster has the exact space conv:name now\n" {
+		t.Errorf("adding it again: %q", out)
+	}
+	for args, want := range map[string]string{
+		"nope --exact":       `error: refused: there is no space "nope": see seqctl space list` + "\n",
+		"conv":               "nothing to change",
+		"conv --exact false": "--exact=false",
+	} {
+		if code, _, errs := ctl(c.Endpoints().RPC, strings.Fields("space set "+args)...); code == 0 || !strings.Contains(errs, want) {
+			t.Errorf("%s: exit %d, %q", args, code, errs)
+		}
+	}
 	key := client.Name("conv", "a")
 	if r, err := c.sdk.Alloc(c.ctx, key); err != nil || r.First != 6 || r.Discontinuity == nil || r.Discontinuity.From != 4 {
 		t.Fatalf("after the gap: %+v, %v", r, err)

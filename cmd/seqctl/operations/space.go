@@ -105,7 +105,7 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			if !a.AsJSON(spaceOf(s)) {
-				fmt.Fprintf(&a.Out, "the cluster has space %s now\n", s)
+				fmt.Fprintf(&a.Out, "the cluster has %sspace %s now\n", map[bool]string{true: "the exact "}[s.Exact], s)
 			}
 			return nil
 		},
@@ -125,7 +125,12 @@ With --exact, the command returns once all reserved ranges have been released. I
 is interrupted the switch goes on; run it again to wait for the end.`,
 		Example: `  seqctl space set conv --exact
   seqctl space set conv --exact=false`,
-		Args: app.One("space"),
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) != 1 {
+				return cli.Usagef("want one space, and --exact or --exact=false")
+			}
+			return nil
+		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if !c.Flags().Changed("exact") {
 				return cli.Usagef("nothing to change: give --exact or --exact=false")

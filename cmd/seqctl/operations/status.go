@@ -158,6 +158,9 @@ func printSteps(a *app.App, s *answers.Set) {
 		if l.Max != l.Min {
 			policy += fmt.Sprintf("-%d, %v", l.Max, time.Duration(l.TargetMS)*time.Millisecond)
 		}
+		if slices.Contains(s.Said.GetExactSpaces(), l.Space) {
+			policy = "none (exact)"
+		}
 		mean := "-"
 		if l.Raises > 0 {
 			mean = fmt.Sprintf("%.0f", float64(l.Numbers)/float64(l.Raises))
