@@ -67,6 +67,7 @@ linters:
             - "**/internal/**/*.go"
             - "!**/cmd/internal/**/*.go"
             - "!**/cmd/seqchaos/internal/**/*.go"
+            - "!**/cmd/seqsvr/internal/**/*.go"
             - "!**/cmd/seqctl/internal/**/*.go"
             - "!**/storesvr/**/*.go"
             - "!**/node/internal/**/*.go"

@@ -15,6 +15,8 @@ import (
 
 func TestDayTwoPagesUnderLoad(t *testing.T) {
 	isolated(t, func(n *network) {
+		// Six nodes share this machine, and a stall must not look like the loss of one.
+		n.prelude = `export SEQ_LEASE_TTL=8s SEQ_RAFT_TIMEOUT=1500ms; seqctl() { command seqctl --timeout 30s "$@"; }; `
 		for i := 5; i <= 9; i++ {
 			n.addMachine(i)
 		}

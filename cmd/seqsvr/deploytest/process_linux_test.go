@@ -48,12 +48,14 @@ func TestMain(m *testing.M) {
 type shell struct {
 	*testing.T
 	dir string
+	// prelude comes before every script.
+	prelude string
 }
 
 func newShell(t *testing.T) *shell {
 	testenv.Slow(t)
 	t.Parallel()
-	s := &shell{t, t.TempDir()}
+	s := &shell{T: t, dir: t.TempDir()}
 	s.must(build())
 	return s
 }
@@ -73,7 +75,7 @@ func (s *shell) read(name string) string {
 }
 
 func (s *shell) command(script string) *exec.Cmd {
-	cmd := exec.CommandContext(s.Context(), "sh", "-ec", script)
+	cmd := exec.CommandContext(s.Context(), "sh", "-ec", s.prelude+script)
 	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
 	return cmd
 }
