@@ -348,3 +348,38 @@ func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
 	}
 	expectUnfinished(false)
 }
+
+func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	r, dir, port := newCutoverRig(t), t.TempDir(), unusedPort(t)
+	for _, ca := range []string{dir, dir + "/other"} {
+		expectRun(t, r.server, "", "certs init "+ca+" --cluster old", 0)
+		expectRun(t, r.server, "", "certs node r 127.0.0.1 --dir "+ca, 0)
+	}
+	old := r.connect(redistest.Start(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-auth-clients", "no").Addr, 0)
+	r.replies(old, "SET seq:a 57", "OK")
+	start := "cutover start --yes --timeout 30s --pattern seq:* --redis 127.0.0.1:" + port
+	expectRun(t, r.server, "", start+" --redis-tls", 1, "--redis-ca")
+	expectRun(t, r.server, "", start+" --redis-ca "+dir+"/r.key", 2, "no certificate")
+	expectRun(t, r.server, "", start+" --redis-ca "+dir+"/ca.crt", 0)
+	r.replies(r.port, "INCR seq:a", "58")
+
+	// A failed handshake has executed nothing, so the client may retry.
+	useCertificate := func(dir string) {
+		r.replies(old, fmt.Sprintf("CONFIG SET tls-cert-file %s/r.crt tls-key-file %[1]s/r.key", dir), "OK")
+	}
+	useCertificate(dir + "/other")
+	if err := old.ClientKillByFilter(t.Context(), "TYPE", "normal").Err(); err != nil {
+		t.Fatal(err)
+	}
+	awaitReply(t, r.port.Options().Addr, "INCR seq:a", "unknown authority")
+	r.replies(r.port, "INCR seq:a", "TRYAGAIN")
+	useCertificate(dir)
+	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
+
+	r.succeeds("here")
+	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
+	r.succeeds("end")
+	r.replies(r.port, "INCR seq:a", "59")
+}

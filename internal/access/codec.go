@@ -10,11 +10,16 @@ const formatVersion = 1
 // other: without one an older program can read it.
 const cutoverVersion = 2
 
+// cutoverCAVersion adds the CA after the cutover. It needs cluster version 4.
+const cutoverCAVersion = 3
+
 // Encode appends the encoding of a list to dst.
 func (u *Users) Encode(dst []byte) []byte {
 	version := byte(formatVersion)
 	if u.Cutover != nil {
-		version = cutoverVersion
+		if version = cutoverVersion; u.Cutover.CA != "" {
+			version = cutoverCAVersion
+		}
 	}
 	dst = pack.Texts(pack.Uvarint(append(dst, version), u.Version), u.Key)
 	dst = pack.Len(dst, len(u.List))
@@ -23,6 +28,9 @@ func (u *Users) Encode(dst []byte) []byte {
 	}
 	if u.Cutover != nil {
 		dst = u.Cutover.Encode(dst)
+	}
+	if version == cutoverCAVersion {
+		dst = pack.Texts(dst, u.Cutover.CA)
 	}
 	return dst
 }
@@ -46,11 +54,14 @@ func DecodeUsers(b []byte) (u Users, err error) {
 		return u, nil
 	}
 	r := pack.NewReader("users", b)
-	version := r.Format(formatVersion, cutoverVersion)
+	version := r.Format(formatVersion, cutoverCAVersion)
 	u.Version, u.Key = r.Uvarint("version"), r.Text("key")
 	u.List = pack.Items(r, r.Count("users", userBytesMin), func() User { return ReadUser(r) })
-	if version == cutoverVersion {
+	if version >= cutoverVersion {
 		c := ReadCutover(r)
+		if version >= cutoverCAVersion {
+			c.CA = r.Text("ca")
+		}
 		u.Cutover = &c
 	}
 	if err := r.End(); err != nil {

@@ -24,7 +24,12 @@ type Cutover struct {
 	Pattern string
 	// Names is the space that has the keys which are no uids.
 	Names string
+	// CA has the certificates, in PEM, that the server's is verified against; empty for the system's.
+	CA string `since:"4"`
 }
+
+// caMax limits Cutover.CA, which every node receives with each change of the users.
+const caMax = 64 << 10
 
 // cutoverPrefix is of what a cut-over keeps in the other server for itself.
 const cutoverPrefix = "seqsvr:cutover"
@@ -81,6 +86,8 @@ func (c *Cutover) Check() error {
 		return errors.New("a cutover without an id")
 	case c.Addr == "" || len(c.Addr)+len(c.User)+len(c.Password) > 4<<10:
 		return errors.New("the address of the Redis server is missing, or too long")
+	case len(c.CA) > caMax:
+		return fmt.Errorf("the CA certificates have %d bytes, and at most %d are allowed: pass only the CA of this server", len(c.CA), caMax)
 	case c.Pattern == "" || len(c.Pattern) > prefixMax || strings.ContainsAny(c.Pattern, `[]\`):
 		return fmt.Errorf("pattern %q: want up to %d characters, with * for any and ? for one", c.Pattern, prefixMax)
 	case c.Names == "" || len(c.Names) > nameMax:

@@ -21,4 +21,6 @@ func TestGoldenUserList(t *testing.T) {
 	check("users")
 	users.Cutover = &Cutover{ID: "id", Addr: "redis:6379", User: "user", Password: "password", DB: 3, TLS: true, Pattern: "seq:*", Names: "conv"}
 	check("cutover")
+	users.Cutover.CA = "certificates"
+	check("cutover-ca")
 }

@@ -3,6 +3,7 @@ package marks
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -40,9 +41,28 @@ func Open(at access.Cutover, cluster Cluster, conns int, patience time.Duration)
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
 	if at.TLS {
-		o.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+		o.Dialer = tlsDialer(at.CA, patience)
 	}
 	return &Marks{c: redis.NewClient(o), at: at, cluster: cluster}
+}
+
+// tlsDialer reports a failed handshake as a failed dial, because no command has been sent.
+func tlsDialer(ca string, timeout time.Duration) func(context.Context, string, string) (net.Conn, error) {
+	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: &tls.Config{MinVersion: tls.VersionTLS12}}
+	if ca != "" {
+		d.Config.RootCAs = x509.NewCertPool()
+		d.Config.RootCAs.AppendCertsFromPEM([]byte(ca)) // an empty pool fails the handshake
+	}
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := d.DialContext(ctx, network, addr)
+		if op, ok := errors.AsType[*net.OpError](err); err == nil || ok && op.Op == "dial" {
+			return conn, err
+		}
+		if errors.As(err, new(x509.UnknownAuthorityError)) {
+			err = fmt.Errorf("%w: pass its CA to seqctl cutover start --redis-ca", err)
+		}
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+	}
 }
 
 // Close ends the connections.

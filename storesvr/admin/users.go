@@ -150,7 +150,7 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 	}
 	defer d.noted(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
 	c := access.Cutover{
-		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names,
+		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names, CA: pb.Ca,
 	}
 	var running *access.Cutover
 	if err := d.group.Read(func(st *state.State) { running = st.Users.Cutover }); err != nil {
@@ -178,7 +178,7 @@ func (d directory) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *s
 	}
 	return rep, d.group.Read(func(st *state.State) {
 		if c := st.Meta.Users.Cutover; c != nil {
-			rep.Cutover = &seqpb.Cutover{Id: c.ID, Addr: c.Addr, User: c.User, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names}
+			rep.Cutover = &seqpb.Cutover{Id: c.ID, Addr: c.Addr, User: c.User, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names, Ca: c.CA}
 		}
 	})
 }

@@ -21,6 +21,7 @@ import (
 func BenchmarkAppend(b *testing.B) {
 	const writers = 16
 	db, seqsvr := startPostgreSQL(b).open(b), startSeqsvr(b, 3, 2)
+	addSpace(b, seqsvr, "exact:name", "--exact")
 	numbers, err := client.Dial(b.Context(), seqsvr.Addrs())
 	must(b, err)
 	defer numbers.Close()
@@ -43,6 +44,7 @@ func BenchmarkAppend(b *testing.B) {
 	}{
 		{"counter-row", func(ctx context.Context, room, id string) error { return appendWithCounterRow(ctx, db, room, id, body) }},
 		{"msglog", logIn("conv")},
+		{"msglog-exact", logIn("exact")},
 	}
 	for _, rooms := range []int64{1, 10_000} {
 		for _, system := range systems {

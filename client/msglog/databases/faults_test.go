@@ -42,6 +42,7 @@ var tables = []struct {
 	unfenced   bool
 }{
 	{name: "ranged", kind: "name"},
+	{name: "gapless", kind: "name", spaceFlags: []string{"--exact"}},
 	{name: "inboxes", kind: "uid"},
 	{name: "unfenced", kind: "name", unfenced: true},
 }

@@ -114,13 +114,13 @@ func askCutover(ctx context.Context, a *app.App) (*access.Cutover, error) {
 	if err != nil || c == nil {
 		return nil, err
 	}
-	return &access.Cutover{ID: c.Id, Addr: c.Addr, User: c.User, DB: c.Db, TLS: c.Tls, Pattern: c.Pattern, Names: c.Names}, nil
+	return &access.Cutover{ID: c.Id, Addr: c.Addr, User: c.User, DB: c.Db, TLS: c.Tls, Pattern: c.Pattern, Names: c.Names, CA: c.Ca}, nil
 }
 
 // BeginCutover records a cutover in the cluster.
 func BeginCutover(ctx context.Context, a *app.App, how app.AdminCall, c *access.Cutover) error {
 	_, err := app.Ask(ctx, a, how, (*rpc.AdminConn).CutoverBegin, &seqpb.CutoverBeginRequest{Cutover: &seqpb.Cutover{
-		Id: c.ID, Addr: c.Addr, User: c.User, Password: c.Password, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names,
+		Id: c.ID, Addr: c.Addr, User: c.User, Password: c.Password, Db: c.DB, Tls: c.TLS, Pattern: c.Pattern, Names: c.Names, Ca: c.CA,
 	}})
 	return err
 }

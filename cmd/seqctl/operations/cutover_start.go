@@ -3,6 +3,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"encoding/pem"
 	"fmt"
 	"strings"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -21,6 +23,7 @@ import (
 type cutoverStart struct {
 	cutoverFlags
 	at                                    access.Cutover
+	caFile                                string
 	ignoreDB, ignoreTTL, allowEmpty, lost bool
 }
 
@@ -44,6 +47,9 @@ After a Redis failover or a password change, run it again with the new address o
 			if strings.Contains(s.at.Addr, "://") {
 				return cli.Usagef("--redis takes HOST:PORT here, not a URL: pass its other parts as --db, --user, --redis-tls and REDIS_PASSWORD")
 			}
+			if err := s.readCA(); err != nil {
+				return cli.Usagef("--redis-ca: %w", err)
+			}
 			return s.run(a, c)
 		},
 	}
@@ -53,6 +59,7 @@ After a Redis failover or a password change, run it again with the new address o
 	fs.Uint32Var(&s.at.DB, "db", 0, "Redis database number, which applications also select on the Redis ports")
 	fs.StringVar(&s.at.User, "user", "", "Redis user")
 	fs.BoolVar(&s.at.TLS, "redis-tls", false, "connect to Redis with TLS")
+	fs.StringVar(&s.caFile, "redis-ca", "", "CA certificate file for Redis, which is passed to the nodes; implies --redis-tls (default the system's CAs)")
 	fs.BoolVar(&s.ignoreDB, "ignore-db", false, "applications will use database 0 on the Redis ports, whatever --db is")
 	fs.BoolVar(&s.ignoreTTL, "ignore-ttl", false, "accept keys with a TTL, although they never expire in seqsvr")
 	fs.BoolVar(&s.allowEmpty, "allow-empty", false, "start although no key matches")
@@ -60,6 +67,26 @@ After a Redis failover or a password change, run it again with the new address o
 	redisport.DeclareFlag(fs)
 	s.declare(c)
 	return c
+}
+
+// readCA keeps only the file's certificates, so that a private key beside them is not sent to the nodes.
+func (s *cutoverStart) readCA() error {
+	if s.caFile == "" {
+		return nil
+	}
+	text, err := files.ReadSettings(s.caFile)
+	if err != nil {
+		return err
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			s.at.CA += string(pem.EncodeToMemory(block))
+		}
+	}
+	if s.at.TLS = true; s.at.CA == "" {
+		return fmt.Errorf("%s has no certificate in PEM", s.caFile)
+	}
+	return nil
 }
 
 func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {

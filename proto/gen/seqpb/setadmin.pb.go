@@ -784,6 +784,9 @@ type Cutover struct {
 
 	// The space of those that are no uids.
 	Names string `protobuf:"bytes,8,opt,name=names" json:"names,omitempty"`
+
+	// The certificates, in PEM, that verify the server; empty for the system's. Needs cluster version 4.
+	Ca string `protobuf:"bytes,9,opt,name=ca" json:"ca,omitempty"`
 }
 
 func (x *Cutover) Reset() { *x = Cutover{} }
@@ -844,6 +847,13 @@ func (x *Cutover) GetPattern() string {
 func (x *Cutover) GetNames() string {
 	if x != nil {
 		return x.Names
+	}
+	return ""
+}
+
+func (x *Cutover) GetCa() string {
+	if x != nil {
+		return x.Ca
 	}
 	return ""
 }
