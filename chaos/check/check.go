@@ -109,6 +109,7 @@ func (c *checker) checkKey(k *keyOps) {
 	c.checkOrder(l)
 	c.checkHoles(l)
 	c.checkLoss(l)
+	c.checkExact(k)
 	c.checkAvailable(k)
 }
 

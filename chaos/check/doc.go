@@ -7,6 +7,8 @@
 // unknown outcome may have consumed (G3)? is no hole larger than the faults
 // before it allow (G4)? how long was nobody served (G5)?
 //
+// In the spaces of History.Exact, the numbers of each key must also be exactly 1..n.
+//
 // It never raises a false alarm: what it reports cannot have happened in a
 // correct cluster. With the ledger in the history it misses nothing that the
 // clients can see, with one stated exception: when operations of unknown

@@ -30,6 +30,8 @@ const (
 	Undeclared Kind = "undeclared hole"
 	// Unannounced: the first answer after a declared hole does not say so (G3).
 	Unannounced Kind = "unannounced hole"
+	// Inexact: the numbers of a key in an exact space are not 1..n, with one answer for each request (G3).
+	Inexact Kind = "not 1..n"
 	// ExcessLoss: more numbers were lost than the faults allow (G4).
 	ExcessLoss Kind = "excess loss"
 	// Unavailable: a key was not served for longer than allowed, or never again (G5).
@@ -47,7 +49,7 @@ func (k Kind) Guarantee() string {
 		return "G1"
 	case Reorder, StaleRead, FutureRead, TornRead:
 		return "G2"
-	case Undeclared, Unannounced:
+	case Undeclared, Unannounced, Inexact:
 		return "G3"
 	case ExcessLoss:
 		return "G4"
@@ -94,6 +96,8 @@ type Report struct {
 
 	Keys      int `json:"keys"`
 	Allocated int `json:"allocated"`
+	// ExactKeys counts the keys that were checked for the numbers 1..n.
+	ExactKeys int `json:"exact_keys,omitempty"`
 	// Failed and Unknown count operations by outcome.
 	Failed  int `json:"failed"`
 	Unknown int `json:"unknown"`

@@ -22,6 +22,7 @@ type header struct {
 	Seed       uint64      `json:"seed"`
 	Step       int64       `json:"step,omitempty"`
 	Skipped    []string    `json:"skipped,omitempty"`
+	Exact      []string    `json:"exact,omitempty"`
 	Simulation *Simulation `json:"simulation,omitempty"`
 }
 
@@ -44,7 +45,7 @@ func (h *History) Write(w io.Writer) error {
 	b := bufio.NewWriterSize(w, 1<<16)
 	enc := json.NewEncoder(b)
 	enc.SetEscapeHTML(false)
-	if err := enc.Encode(header{History: Version, Seed: h.Seed, Step: h.Step, Skipped: h.Skipped, Simulation: h.Simulation}); err != nil {
+	if err := enc.Encode(header{History: Version, Seed: h.Seed, Step: h.Step, Skipped: h.Skipped, Exact: h.Exact, Simulation: h.Simulation}); err != nil {
 		return err
 	}
 	for i := range h.Ops {
@@ -178,7 +179,7 @@ func (r *reader) takeHeader(b []byte) string {
 	if hd.History != Version {
 		return fmt.Sprintf("format version %d: this program reads version %d", hd.History, Version)
 	}
-	r.h = &History{Seed: hd.Seed, Step: hd.Step, Skipped: hd.Skipped, Simulation: hd.Simulation}
+	r.h = &History{Seed: hd.Seed, Step: hd.Step, Skipped: hd.Skipped, Exact: hd.Exact, Simulation: hd.Simulation}
 	return ""
 }
 

@@ -3,6 +3,7 @@ package history
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -148,11 +149,20 @@ type History struct {
 	Step int64
 	// Skipped names faults that were asked for but could not be injected here.
 	Skipped []string
-	Ops     []Op
-	Faults  []Fault
-	Ledger  []Gap
+	// Exact names the spaces that were exact throughout. Their allocations have request IDs,
+	// and each was repeated until it was answered.
+	Exact  []string
+	Ops    []Op
+	Faults []Fault
+	Ledger []Gap
 	// Simulation is the part of the run that took place in the simulator, if any.
 	Simulation *Simulation
+}
+
+// InSpaces reports whether a key, "SPACE/TEXT", is in one of the spaces.
+func InSpaces(spaces []string, key string) bool {
+	space, _, _ := strings.Cut(key, "/")
+	return slices.Contains(spaces, space)
 }
 
 // Simulation is the result of a simulated run, which checks its own operations.

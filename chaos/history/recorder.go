@@ -11,6 +11,7 @@ import (
 type Recorder struct {
 	start time.Time
 	last  atomic.Int64
+	exact []string
 
 	mu     sync.Mutex
 	logs   []*Log
@@ -20,6 +21,12 @@ type Recorder struct {
 
 // NewRecorder starts the clock.
 func NewRecorder() *Recorder { return &Recorder{start: time.Now()} }
+
+// Exact names the spaces for History.Exact. It must be called before the clients start.
+func (r *Recorder) Exact(spaces ...string) { r.exact = spaces }
+
+// IsExact reports whether a key is in one of those spaces.
+func (r *Recorder) IsExact(key string) bool { return InSpaces(r.exact, key) }
 
 // Stamp is the time since the start, made strictly growing: it is larger than
 // any stamp that was given out before.
@@ -79,6 +86,7 @@ func (r *Recorder) History() *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := &History{
+		Exact:  r.exact,
 		Faults: append([]Fault(nil), r.faults...),
 		Ledger: append([]Gap(nil), r.ledger...),
 	}

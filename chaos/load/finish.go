@@ -2,6 +2,7 @@ package load
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"sync"
 	"time"
@@ -18,8 +19,9 @@ const (
 // Finish brings a run to its end when the faults are over: it allocates once
 // from each key, which declares any hole at the end and shows that the service
 // is back, reads it, and adds its ledger to the history. It repeats what fails
-// until the context is done.
+// until the context is done. In exact spaces it first repeats each unanswered request.
 func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Target) error {
+	open := unanswered(rec.History())
 	work := make(chan string)
 	errs := make(chan error, finishers)
 	ctx, cancel := context.WithCancel(ctx)
@@ -29,7 +31,7 @@ func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Ta
 		log := rec.Client()
 		wg.Go(func() {
 			for key := range work {
-				if err := finish(ctx, rec, log, key, target); err != nil {
+				if err := finish(ctx, rec, log, key, open[key], target); err != nil {
 					errs <- err
 					cancel()
 					return
@@ -55,7 +57,25 @@ func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Ta
 	}
 }
 
-func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key string, target Target) error {
+// unanswered has, by key, the requests in exact spaces that have no answer yet.
+func unanswered(h *history.History) map[string][]Request {
+	open, seen := map[string][]Request{}, map[Request]bool{}
+	for _, answered := range []bool{true, false} {
+		for i := range h.Ops {
+			o := &h.Ops[i]
+			r := Request{Key: o.Key, N: o.N, ID: o.Request}
+			if r.ID.IsZero() || (o.Outcome == history.OK) != answered || seen[r] || !history.InSpaces(h.Exact, o.Key) {
+				continue
+			}
+			if seen[r] = true; !answered {
+				open[o.Key] = append(open[o.Key], r)
+			}
+		}
+	}
+	return open
+}
+
+func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key string, open []Request, target Target) error {
 	until := func(what string, try func(context.Context) bool) error {
 		for {
 			callCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -70,8 +90,14 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 			}
 		}
 	}
-	if err := until("allocate", func(ctx context.Context) bool { return one(ctx, log, target, Request{Key: key, N: 1}) }); err != nil {
-		return err
+	last := Request{Key: key, N: 1}
+	if rec.IsExact(key) {
+		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp())) // stamps are unique
+	}
+	for _, r := range append(open, last) {
+		if err := until("allocate", func(ctx context.Context) bool { return one(ctx, log, target, r) }); err != nil {
+			return err
+		}
 	}
 	if err := until("read", func(ctx context.Context) bool { return read(ctx, log, target, []string{key}) }); err != nil {
 		return err

@@ -69,6 +69,7 @@ func Run(ctx context.Context, cfg Config, rec *history.Recorder, target func(cli
 	var wg sync.WaitGroup
 	for i := range cfg.Clients {
 		w := newWorker(cfg, i, rec.Client(), target(i))
+		w.exact = rec.IsExact
 		wg.Go(func() { w.run(ctx) })
 	}
 	wg.Wait()
@@ -82,6 +83,8 @@ type worker struct {
 	target Target
 	rng    *rand.Rand
 	zipf   *rand.Zipf
+	// exact reports whether each allocation of a key needs a request ID.
+	exact func(key string) bool
 	// sent are requests with an id that may be sent again; bounded.
 	sent []Request
 }
@@ -175,9 +178,8 @@ func (w *worker) request(nMax uint32) Request {
 		return w.sent[w.rng.IntN(len(w.sent))]
 	}
 	r := Request{Key: w.key(), N: 1 + w.rng.Uint32N(nMax)}
-	if w.rng.Float64() < w.cfg.WithID {
-		binary.BigEndian.PutUint64(r.ID[:8], w.rng.Uint64())
-		binary.BigEndian.PutUint64(r.ID[8:], w.rng.Uint64()|1)
+	if w.rng.Float64() < w.cfg.WithID || w.exact(r.Key) {
+		r.ID = w.newID()
 		if len(w.sent) < sentMax {
 			w.sent = append(w.sent, r)
 		} else {
@@ -185,6 +187,12 @@ func (w *worker) request(nMax uint32) Request {
 		}
 	}
 	return r
+}
+
+func (w *worker) newID() (id history.RequestID) {
+	binary.BigEndian.PutUint64(id[:8], w.rng.Uint64())
+	binary.BigEndian.PutUint64(id[8:], w.rng.Uint64()|1)
+	return id
 }
 
 // one makes a single recorded allocation.
@@ -198,7 +206,11 @@ func one(ctx context.Context, log *history.Log, target Target, r Request) bool {
 func (w *worker) many(ctx context.Context) bool {
 	var rs []Request
 	for _, k := range w.distinctKeys() {
-		rs = append(rs, Request{Key: k, N: 1 + w.rng.Uint32N(3)})
+		r := Request{Key: k, N: 1 + w.rng.Uint32N(3)}
+		if w.exact(k) {
+			r.ID = w.newID()
+		}
+		rs = append(rs, r)
 	}
 	return many(ctx, w.log, w.target, rs)
 }

@@ -123,7 +123,10 @@ func TestEachTrapOfDisastersIsSurvived(t *testing.T)     { survive(t, disasterTr
 // defectSeeds is how many runs may miss a defect: whether it does harm is a matter of moments.
 const defectSeeds = 8
 
-func TestEachDefenceAgainstDisastersIsNeeded(t *testing.T) {
+func TestEachDefenceAgainstDisastersIsNeeded(t *testing.T) { findDefects(t, defects) }
+
+func findDefects(t *testing.T, defects []defect) {
+	t.Helper()
 	testenv.Slow(t)
 	for _, d := range defects {
 		t.Run(d.name, func(t *testing.T) {

@@ -33,6 +33,9 @@
 // AllocSvrs each, between which ranges go there and back beside all other faults
 // (sets.go), some moves being called off.
 //
+// Some runs also have an exact space, whose keys must get exactly the numbers 1..n, and
+// switch the other spaces in both directions (exact.go).
+//
 // Every sixth seed has its stores on real files (disks.go). A crash leaves there what was
 // committed to them; records that were not flushed are lost, and bits flip. All others
 // have disks in memory, which keep everything. Where the kernel says what of a file is on
@@ -48,6 +51,7 @@
 //	go test ./chaos/sim -run ViolateNothing -failovers=10000   the full count
 //	go test ./chaos/sim -run ViolateNothing -seed=N -count=10  one seed again
 //	go test ./chaos/sim -run ViolateNothing -sets              every seed with two Sets
+//	go test ./chaos/sim -run ViolateNothing -exact             every seed with exact spaces
 //
 // The traps (traps_test.go, movetraps_test.go, settraps_test.go, defects_test.go) are scenarios played step by step,
 // each with one rule switched off, which the checkers must notice, and with it on.

@@ -147,7 +147,7 @@ func (c *Cluster) compareIssued(found []*replica) {
 
 func parseKey(text string) (terms.Key, error) {
 	name, rest, _ := strings.Cut(text, "/")
-	for _, s := range terms.DefaultSpaces() {
+	for _, s := range append(terms.DefaultSpaces(), exactSpace) {
 		if s.Name == name {
 			return s.Parse(rest)
 		}

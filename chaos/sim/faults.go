@@ -273,6 +273,7 @@ var actions = map[string]action{
 	"old-stores":     {weight: 1, alone: true, inject: injectOldStores},
 	"replace-store":  {weight: 3, inject: injectReplaceStore},
 	"set-lease":      {weight: 2, inject: injectSetLease},
+	"switch-space":   {inject: injectSwitchSpace}, // see Options.withExact
 	"migrate":        {weight: 30, sets: true, inject: injectMigrate},
 	"partition-sets": {weight: 6, sets: true, inject: injectPartitionSets},
 	"restart-everything": {weight: 1, inject: func(x *nemesis) bool {

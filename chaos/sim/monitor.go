@@ -84,6 +84,9 @@ func (f *following) Leaves(reply *network.Message) {
 	}
 	idle := idleKeys(rep)
 	for _, g := range f.ghosts {
+		if inDoubt(rep, g.index) {
+			continue
+		}
 		if idle[uint32(g.index)] {
 			f.m.ghosts.Return(g.id, unasked)
 			continue
@@ -112,7 +115,9 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, first := range rep.First {
-		if idle[uint32(i)] {
+		// The stores may have committed numbers that only a replay makes known.
+		replayed := slices.Contains(rep.Replayed, uint32(i))
+		if idle[uint32(i)] && !replayed {
 			continue
 		}
 		key := keyText(req, i)
@@ -120,7 +125,11 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 			m.violationLocked("%s answered number 0 for %s without a failure", by, key)
 			continue
 		}
-		m.issue(key, span{first, first + uint64(count(req, i)) - 1, by})
+		s := span{first: first, last: first + uint64(count(req, i)) - 1, by: by, replayed: replayed}
+		if i < len(req.RequestIds) {
+			copy(s.id[:], req.RequestIds[i])
+		}
+		m.issue(key, s)
 	}
 }
 
@@ -128,6 +137,12 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 func (m *monitor) issue(key string, s span) {
 	spans := m.issued[key]
 	at := sort.Search(len(spans), func(i int) bool { return spans[i].first > s.first })
+	if at > 0 {
+		if was := &spans[at-1]; was.first == s.first && was.last == s.last && was.id == s.id && (was.replayed || s.replayed) {
+			was.replayed = was.replayed && s.replayed
+			return
+		}
+	}
 	if at > 0 && spans[at-1].last >= s.first {
 		m.violationLocked("duplicate: %s issued %d..%d of %s, %s had issued %d..%d",
 			s.by, s.first, s.last, key, spans[at-1].by, spans[at-1].first, spans[at-1].last)
@@ -146,6 +161,9 @@ func (m *monitor) issue(key string, s span) {
 type span struct {
 	first, last uint64
 	by          string
+	id          history.RequestID
+	// replayed: so far it has been seen in replays only.
+	replayed bool
 }
 
 func (m *monitor) answers(issues []issue) {
@@ -163,6 +181,8 @@ type issue struct {
 	n     uint32
 	by    string
 	at    int64 // a stamp of the history
+	// added: the id is the SDK's, and the caller gave none.
+	added bool
 }
 
 // issuesOf are the keys of an answer that took numbers.
@@ -195,6 +215,14 @@ type repeatable struct {
 func (m *monitor) settle(h *history.History) {
 	clients := *h
 	clients.Ops = slices.DeleteFunc(slices.Clone(h.Ops), func(o history.Op) bool { return o.Client == m.ghosts.Number() })
+	// The history does not show the IDs that the SDK adds to calls in exact spaces.
+	callers := map[history.RequestID]bool{}
+	for i := range clients.Ops {
+		callers[clients.Ops[i].Request] = true
+	}
+	for i := range m.answered {
+		m.answered[i].added = !m.answered[i].id.IsZero() && !callers[m.answered[i].id]
+	}
 	for _, x := range untold(m.answered, &clients) {
 		m.violation("told that nothing was allocated: %s gave %d..%d of %s to a call that was told so, or was given others", x.by, x.first, x.first+int64(x.n)-1, x.key)
 	}
@@ -204,14 +232,17 @@ func (m *monitor) settle(h *history.History) {
 		first int64
 	}
 	all := map[taken]bool{}
-	for i := range h.Ops {
-		if o := &h.Ops[i]; o.Outcome == history.OK && !o.Request.IsZero() {
+	for i := range clients.Ops {
+		if o := &clients.Ops[i]; o.Outcome == history.OK {
 			all[taken{o.Key, o.Request, o.First}] = true
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.repeatable {
+		if !callers[r.id] {
+			r.id = history.RequestID{}
+		}
 		if t := (taken{r.key, r.id, r.answer.First}); all[t] {
 			m.ghosts.Return(r.ghost, unasked)
 		} else {
@@ -226,7 +257,8 @@ func (m *monitor) settle(h *history.History) {
 //
 // A call without a request id makes one attempt whose outcome is open, its last. One
 // with an id may make many, so that here it only must not have been told that it got
-// nothing; what it was told besides is the window's business.
+// nothing; what it was told besides is the window's business. If the SDK added the id,
+// any earlier call without one may be its caller.
 func untold(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
@@ -238,10 +270,14 @@ func untold(issues []issue, h *history.History) (all []issue) {
 		first int64
 	}
 	told := map[numbers]bool{}
-	open := map[call][]int64{} // when they were called
+	open := map[call][]int64{}   // when they were called
+	accepted := map[call]int64{} // when the first was called that did not fail
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		c := call{o.Key, o.Request, o.N}
+		if at, ok := accepted[c]; o.Kind == history.Alloc && o.Outcome != history.Failed && (!ok || o.Call < at) {
+			accepted[c] = o.Call
+		}
 		switch {
 		case o.Kind != history.Alloc || o.Outcome == history.Failed:
 		case !o.Request.IsZero() || o.Outcome == history.Unknown:
@@ -255,6 +291,12 @@ func untold(issues []issue, h *history.History) (all []issue) {
 	}
 	slices.SortFunc(issues, func(a, b issue) int { return int(a.at - b.at) })
 	for _, x := range issues {
+		if x.added {
+			if at, ok := accepted[call{x.key, history.RequestID{}, x.n}]; !ok || at > x.at {
+				all = append(all, x)
+			}
+			continue
+		}
 		if x.id.IsZero() && told[numbers{x.key, x.first}] {
 			continue
 		}
@@ -319,6 +361,16 @@ func idleKeys(rep *seqpb.AllocReply) map[uint32]bool {
 		idle[i] = true
 	}
 	return idle
+}
+
+// inDoubt reports whether a reply leaves open if its key i took numbers.
+func inDoubt(rep *seqpb.AllocReply, i int) bool {
+	for _, f := range rep.Failures {
+		if int(f.Index) == i {
+			return f.Code == seqpb.Code_CODE_UNKNOWN_RESULT
+		}
+	}
+	return false
 }
 
 func count(req *seqpb.AllocRequest, i int) uint32 {

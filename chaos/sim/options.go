@@ -35,6 +35,8 @@ type Options struct {
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32
+	// ExactKeys is how many keys there are in a further space, which is exact throughout.
+	ExactKeys int
 	// Crowd is how many keys more there are, of which each gets one number at first: what
 	// moves with a section is then not a handful.
 	Crowd int
@@ -60,6 +62,8 @@ type Options struct {
 	// the faults are over.
 	Patience time.Duration
 
+	// snapshotEvery is how often the stores consider a snapshot; 0 for their default.
+	snapshotEvery time.Duration
 	// newDrive, if set, makes the stores' disks, each in a directory of Files.
 	newDrive func(dir string) drive
 	// atEnd, if set, is called before every key is asked for once more.
@@ -132,6 +136,8 @@ type Report struct {
 	Evicted uint64
 	// Moves between Sets that came to their end, and the parts that were moved.
 	Moves, Parts int
+	// ExactKeys were checked for the numbers 1..n.
+	ExactKeys int
 	// NumbersLost were declared lost.
 	NumbersLost int64
 	// Unserved is the longest that a key went without success, by fault.

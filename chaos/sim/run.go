@@ -45,6 +45,7 @@ func (c *Cluster) run(rep *Report) {
 		c.startAlloc(id)
 	}
 	c.foundSets()
+	c.addExactSpace()
 	clients, err := c.dialClients()
 	if err != nil {
 		rep.Violations = append(rep.Violations, "clients: "+err.Error())
@@ -212,7 +213,7 @@ func (c *Cluster) wind(rep *Report) {
 		}
 	}
 	rep.Evicted = c.evicted.Load()
-	rep.NumbersLost = verdict.NumbersLost
+	rep.NumbersLost, rep.ExactKeys = verdict.NumbersLost, verdict.ExactKeys
 	rep.Unserved = map[string]time.Duration{}
 	for name, ms := range verdict.MaxUnavailableMS {
 		rep.Unserved[name] = time.Duration(ms) * time.Millisecond
@@ -233,6 +234,9 @@ func (c *Cluster) keys() []string {
 	}
 	for i := range c.opt.Names {
 		keys = append(keys, fmt.Sprintf("conv/room-%d", i))
+	}
+	for i := range c.opt.ExactKeys {
+		keys = append(keys, fmt.Sprintf("%s/room-%d", exactSpace.Name, i))
 	}
 	return keys
 }

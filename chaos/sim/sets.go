@@ -101,7 +101,7 @@ func (c *Cluster) foundSets() {
 
 // A range goes to the other Set; the next time that it is picked it goes back.
 func injectMigrate(x *nemesis) bool {
-	slice, abort := x.r.Below(4), time.Duration(0)
+	slice, abort := x.r.Below(len(x.c.slices())), time.Duration(0)
 	if x.r.Chance(0.2) {
 		abort = x.r.Between(time.Millisecond, time.Second)
 	}
@@ -121,13 +121,19 @@ func injectMigrate(x *nemesis) bool {
 	return true
 }
 
-// slices cut the keys of a run into four ranges: two of uids, two of names.
+// slices cut the keys of a run into two ranges for each space.
 func (c *Cluster) slices() []sets.Range {
 	spaces := terms.DefaultSpaces()
-	middle := terms.Position(uidOf(c.opt.UIDs / 2))
+	if c.opt.ExactKeys > 0 {
+		spaces = append(spaces, exactSpace)
+	}
 	var out []sets.Range
-	for i, mid := range []terms.Position{middle, 1 << 63} {
-		low, high := sets.Whole(spaces[i]), sets.Whole(spaces[i])
+	for _, space := range spaces {
+		mid := terms.Position(1 << 63)
+		if space.Kind == terms.KindUID {
+			mid = terms.Position(uidOf(c.opt.UIDs / 2))
+		}
+		low, high := sets.Whole(space), sets.Whole(space)
 		low.Last, high.Lo = mid-1, mid
 		out = append(out, low, high)
 	}

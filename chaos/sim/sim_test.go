@@ -25,6 +25,7 @@ var (
 	fromFlag      = flag.Uint64("from", 1, "the first seed to simulate")
 	dumpFlag      = flag.Bool("dump", false, "write the events of each scripted play to a file")
 	setsFlag      = flag.Bool("sets", false, "simulate every seed with two Sets")
+	exactFlag     = flag.Bool("exact", false, "simulate every seed with an exact space and switches")
 	failoversFlag = flag.Int64("failovers", 0, "simulate until there were so many failovers (0: 150)")
 )
 
@@ -60,6 +61,9 @@ func varied(t *testing.T, seed uint64) Options {
 	}
 	if *setsFlag && o.Sets < 2 {
 		o = o.inTwoSets()
+	}
+	if *exactFlag {
+		o = o.withExact()
 	}
 	return o
 }

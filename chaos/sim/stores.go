@@ -85,7 +85,7 @@ func (c *Cluster) tryStore(id string) error {
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
 		// Not below what a follower may be ahead of what its leader knows: one request.
-		SnapshotThreshold: 200, TrailingLogs: 150,
+		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
 		DialAdmin: func(addr string) (admin.Conn, error) { return network.AdminConn(c.net.Dial(p, addr)), nil },

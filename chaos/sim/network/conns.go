@@ -235,3 +235,7 @@ func (c SetAdminConn) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (*se
 func (c SetAdminConn) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (*seqpb.SetMoveReply, error) {
 	return unary(ctx, conn(c), "SetAbort", seqpb.SetAdmin.SetAbort, q)
 }
+
+func (c SetAdminConn) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (*seqpb.SpaceAddReply, error) {
+	return unary(ctx, conn(c), "SpaceAdd", seqpb.SetAdmin.SpaceAdd, q)
+}

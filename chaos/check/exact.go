@@ -1,0 +1,51 @@
+package check
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/chaos/history"
+)
+
+// checkExact verifies that the requests of a key in an exact space got the numbers 1..n, each
+// request once. Neither a declared gap nor a shortened window is an excuse. Numbers that no
+// request ID accounts for count as missing.
+func (c *checker) checkExact(k *keyOps) {
+	// An operator who raises the counters after a loss of data creates gaps on purpose.
+	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {
+		return
+	}
+	c.r.ExactKeys++
+	for _, g := range k.gaps {
+		c.fail(Inexact, 1, k.key, fmt.Sprintf("the ledger has the gap %d..%d", g.From, g.To))
+	}
+	answers := map[history.RequestID]int{}
+	var firsts []int
+	for _, i := range k.ops {
+		o := &c.h.Ops[i]
+		if o.Outcome != history.OK || o.Request.IsZero() {
+			continue
+		}
+		if j, ok := answers[o.Request]; !ok {
+			answers[o.Request], firsts = i, append(firsts, i)
+		} else if first := c.h.Ops[j].First; first != o.First {
+			c.fail(Inexact, 1, k.key, fmt.Sprintf("request %s was answered with %d and with %d", o.Request, first, o.First), j, i)
+		}
+	}
+	slices.SortFunc(firsts, func(a, b int) int { return cmp.Compare(c.h.Ops[a].First, c.h.Ops[b].First) })
+	last := int64(0)
+	for _, i := range firsts {
+		o := &c.h.Ops[i]
+		if o.First != last+1 {
+			c.fail(Inexact, 1, k.key, fmt.Sprintf("%d follows %d", o.First, last), i)
+		}
+		last = o.Last()
+	}
+	for _, i := range k.ops {
+		if o := &c.h.Ops[i]; o.Kind == history.Current && o.Outcome == history.OK && o.Value > last {
+			c.fail(Inexact, 1, k.key, fmt.Sprintf("read %d, but the last number that a request got is %d", o.Value, last), i)
+			return
+		}
+	}
+}

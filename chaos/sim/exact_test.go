@@ -1,0 +1,61 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// The seeds have stores on files (1), in memory (2), and in two Sets (4).
+func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
+	testenv.Slow(t)
+	for _, seed := range []uint64{1, 2, 4} {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			t.Parallel()
+			opt := varied(t, seed).withExact()
+			opt.Duration = 30 * time.Second
+			delete(opt.Faults, "old-stores") // it discards commits, so that 1..n would not be checked
+			rep := Run(t, opt)
+			judge(t, rep)
+			t.Log(summary([]Report{rep}))
+			if rep.ExactKeys != opt.ExactKeys {
+				t.Errorf("%d keys were checked for 1..n, want %d", rep.ExactKeys, opt.ExactKeys)
+			}
+		})
+	}
+}
+
+func TestSwitchesLoseNothingAndFailNoCall(t *testing.T) {
+	testenv.Slow(t)
+	several(t, Options{
+		Faults: Faults{"switch-space": 4, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
+		ExactKeys: 2, WithID: 0.5, Repeat: 0.5, IdleAfter: 200 * time.Millisecond, Duration: 15 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
+	}, 2, func(t *testing.T, rep Report) {
+		if rep.NumbersLost != 0 || rep.Faults["make-exact"] < 3 || rep.Faults["make-ordinary"] < 3 {
+			t.Errorf("%d numbers were lost in %v", rep.NumbersLost, rep.Faults)
+		}
+	})
+}
+
+// These runs have no keys outside the exact space.
+func TestEachDefenceOfExactSpacesIsNeeded(t *testing.T) {
+	only := func(faults Faults) Options {
+		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}
+	}
+	findDefects(t, []defect{
+		{
+			name: "the leader answers before the commit", want: "duplicate",
+			bugs:    Bugs{Store: state.Bugs{AckBeforeCommit: true}},
+			options: only(Faults{"isolate-leader": 1}),
+		},
+		{
+			name: "snapshots lack the request IDs", want: "differs from another",
+			bugs:    Bugs{Store: state.Bugs{SnapshotWithoutRequests: true}},
+			options: only(Faults{"wipe-store": 1, "kill-leader": 1}),
+		},
+	})
+}
