@@ -19,6 +19,8 @@ type modelKey struct {
 	high int64
 	// seeded numbers must count as unread; saved is its value in the newest backup.
 	seeded, saved int64
+	// known: the counter stands at high, because no recovery has raised it since the last allocation.
+	known bool
 }
 
 func (k *modelKey) key() client.Key { return client.In(k.space, k.name) }
@@ -30,6 +32,8 @@ type modelRequest struct {
 	result client.Result
 	// earlier are the first numbers that it got before its window was cut short.
 	earlier []int64
+	// committed: its space has been exact ever since, and no data was lost.
+	committed bool
 }
 
 func (m *model) drawKey() *modelKey { return m.keys[rapid.IntRange(0, len(m.keys)-1).Draw(m.t, "key")] }
@@ -55,8 +59,11 @@ func (m *model) allocateFrom(k *modelKey, count int64) {
 	var err error
 	q.result, err = m.sdk.AllocN(m.ctx, k.key(), count, client.WithRequestID(q.id))
 	m.must(err)
+	if q.committed = m.exact[k.space]; q.committed && k.known && q.result.First != k.high+1 {
+		m.t.Fatalf("%v is in an exact space, but issued %d after %d", k.key(), q.result.First, k.high)
+	}
 	m.issued(k, q.result.First, count)
-	m.request = q
+	m.request, k.known = q, true
 }
 
 // retry must replay the last allocation, unless the reply admits a shorter window.
@@ -67,7 +74,7 @@ func (m *model) retry() {
 	}
 	again, err := m.sdk.AllocN(m.ctx, q.key.key(), q.result.Count, client.WithRequestID(q.id))
 	m.must(err)
-	cutShort := !again.WindowSince.Before(q.sent.Truncate(time.Millisecond))
+	cutShort := !q.committed && !again.WindowSince.Before(q.sent.Truncate(time.Millisecond))
 	switch {
 	case again.Replayed && again.First == q.result.First:
 	case again.Replayed && cutShort && slices.Contains(q.earlier, again.First):
@@ -105,10 +112,46 @@ func (m *model) importFile() {
 
 func (m *model) addSpace() {
 	k := &modelKey{space: m.unique("space"), name: "7159999999999999999"}
-	m.seqctl("space add %s:%s", k.space, rapid.SampledFrom([]string{"name", "uid:18446744073709551615"}).Draw(m.t, "kind"))
+	m.exact[k.space] = rapid.Bool().Draw(m.t, "exact")
+	m.awaitOpen()
+	m.seqctl("space add %s:%s --exact=%t", k.space, rapid.SampledFrom([]string{"name", "uid:18446744073709551615"}).Draw(m.t, "kind"), m.exact[k.space])
 	m.seqctl("--space %s alloc %s", k.space, k.name)
 	k.high, m.keys = 1, append(m.keys, k)
 	m.eventually(func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
+}
+
+// switchSpace changes the kind of a space between two allocations, which must be consecutive.
+func (m *model) switchSpace() {
+	k := m.drawKey()
+	m.allocateFrom(k, 1)
+	m.awaitOpen()
+	m.exact[k.space] = !m.exact[k.space]
+	m.seqctl("space set %s --exact=%t", k.space, m.exact[k.space])
+	last := k.high
+	if m.allocateFrom(k, 1); k.high != last+1 {
+		m.t.Fatalf("%v issued %d before the switch and %d after it", k.key(), last, k.high)
+	}
+}
+
+// forgetPositions is called when a recovery may raise counters and lose request IDs.
+func (m *model) forgetPositions() {
+	for _, k := range m.keys {
+		k.known = false
+	}
+	if m.request != nil {
+		m.request.committed = false
+	}
+}
+
+func (m *model) checkSpaces() {
+	m.eventually(func() error {
+		for _, s := range m.sdk.Routes().Spaces {
+			if s.Exact != m.exact[s.Name] {
+				return fmt.Errorf("space %s has exact=%t", s.Name, s.Exact)
+			}
+		}
+		return nil
+	})
 }
 
 func (m *model) diff(key client.Key) (d client.Difference, unread int64) {

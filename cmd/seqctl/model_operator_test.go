@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -132,6 +133,7 @@ func (m *model) backup() {
 	file := m.path("backup")
 	m.seqctl("backup %s", file)
 	m.backups = []string{file + ".s1", file + ".s2"}
+	m.savedExact = maps.Clone(m.exact)
 	for _, k := range m.keys {
 		k.saved = k.seeded
 	}
@@ -166,6 +168,7 @@ func (m *model) traffic() {
 func (m *model) runRestore(flags string) {
 	margin := rapid.SampledFrom([]string{"", "", "--margin 5000000000"}).Draw(m.t, "margin")
 	m.seqctl("restore %s --yes %s %s", strings.Join(m.backups, " "), flags, margin)
+	m.forgetPositions()
 }
 
 // restore loses every node and disk.
@@ -181,7 +184,7 @@ func (m *model) restore() {
 		m.t.Fatal("reopen --age opened a cluster without data")
 	}
 	m.runRestore("")
-	m.tokens = tokens
+	m.tokens, m.exact = tokens, maps.Clone(m.savedExact)
 	m.eventually(func() error {
 		_, err := m.try("set create s2 --stores %s", m.secondStore)
 		return err
@@ -220,6 +223,7 @@ func (m *model) reopen() {
 	}))
 	m.awaitStatus(func(s *answers.Set) bool { return (s.Closed != "") == (s.Name == set) })
 	m.seqctl("reopen --age %v --yes", time.Since(taken))
+	m.forgetPositions()
 	m.awaitOpen()
 	m.replaceGenerators()
 }

@@ -54,14 +54,14 @@ func TestModel(t *testing.T) {
 		actions := map[string]func(*rapid.T){"": func(*rapid.T) { m.check() }}
 		for name, action := range map[string]func(){
 			"allocate": m.allocate, "retry": m.retry, "seed": m.seed, "import": m.importFile, "advance": m.advance,
-			"ids": m.burstIDs, "add space": m.addSpace, "user": m.addUser, "move": m.move, "drain": m.drain,
+			"ids": m.burstIDs, "add space": m.addSpace, "switch": m.switchSpace, "user": m.addUser, "move": m.move, "drain": m.drain,
 			"restart": m.restart, "backup": m.backup, "cutover": m.cutover,
 			"all lost, restore": m.restore, "restore in place": m.restoreInPlace, "reopen": m.reopen,
 		} {
 			actions[name] = func(*rapid.T) { action(); ran[name]++ }
 		}
 		// Start with some features in use, so that early disasters meet them.
-		for _, name := range []string{"seed", "add space", "move", "user", "cutover", "cutover"} {
+		for _, name := range []string{"seed", "add space", "switch", "move", "user", "cutover", "cutover"} {
 			if rapid.Bool().Draw(rt, name) && (name != "cutover" || old != nil) {
 				actions[name](rt)
 				m.check()
@@ -85,11 +85,13 @@ type model struct {
 	sdk         *client.Client
 	port, old   *redis.Client
 
-	keys       []*modelKey
-	request    *modelRequest
-	generators []modelGenerator
-	ids        map[string]bool
-	began      time.Time
+	keys []*modelKey
+	// exact has the spaces that are exact now, and savedExact those of the newest backup.
+	exact, savedExact map[string]bool
+	request           *modelRequest
+	generators        []modelGenerator
+	ids               map[string]bool
+	began             time.Time
 	// tokens are those of the users; the first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]
@@ -104,7 +106,7 @@ type model struct {
 const modelPatience = 30 * time.Second
 
 func newModel(t *rapid.T, dir string, old *redis.Client) *model {
-	m := &model{t: t, ctx: t.Context(), dir: dir, old: old, ids: map[string]bool{}, began: time.Now()}
+	m := &model{t: t, ctx: t.Context(), dir: dir, old: old, ids: map[string]bool{}, exact: map[string]bool{}, began: time.Now()}
 	m.keys = []*modelKey{{space: "uid", name: "7"}, {space: "uid", name: "3000000000"}, {space: "conv", name: "a"}, {space: "conv", name: "b"}}
 	t.Cleanup(func() {
 		m.closeGenerators(m.generators)
@@ -245,6 +247,7 @@ func (m *model) awaitOpen() answers.Status {
 
 // check runs after every step.
 func (m *model) check() {
+	m.checkSpaces()
 	m.checkKeys()
 	m.checkUnusedKey()
 	m.checkIDs(m.generators, 3)
