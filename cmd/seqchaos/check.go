@@ -122,6 +122,9 @@ func table(w io.Writer, r *check.Report) error {
 	row("duplicates (G1)", r.Duplicates)
 	row("order violations (G2)", r.OrderViolations)
 	row("undeclared gaps (G3)", r.UndeclaredGaps)
+	if r.ExactKeys > 0 {
+		row("keys checked for 1..n", r.ExactKeys)
+	}
 	row("declared gaps", fmt.Sprintf("%d, %d numbers lost", r.DeclaredGaps, r.NumbersLost))
 	row("excess losses (G4)", r.Excess)
 	row("outages (G5)", r.Outages)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,6 +31,7 @@ type runFlags struct {
 	duration, leaseTTL            time.Duration
 	stores, allocs, sets          int
 	clients, keys                 int
+	exact                         bool
 	rate                          float64
 	faults                        []string
 	limits                        map[string]string
@@ -47,6 +49,7 @@ func drive(c *cobra.Command) {
 	c.Example = `  seqchaos --duration 60s --report ./chaos-report
   seqchaos --faults kill-alloc,lose-alloc --seed 7
   seqchaos --sets 2 --allocs 2 --faults migrate,kill-alloc,kill-leader
+  seqchaos --exact --faults lose-alloc,kill-leader
   seqchaos check ./chaos-report/history.jsonl`
 	c.Args = cobra.NoArgs
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -65,6 +68,7 @@ func drive(c *cobra.Command) {
 	fs.IntVar(&f.sets, "sets", 1, "number of Sets; with more than one, the fault migrate moves half of the keys from Set to Set")
 	fs.IntVar(&f.clients, "clients", 8, "number of clients")
 	fs.IntVar(&f.keys, "keys", 200, "number of keys, half uids, half conversations")
+	fs.BoolVar(&f.exact, "exact", false, "put a third of the keys in an exact space, where they must get exactly 1..n, and switch the other spaces back and forth")
 	fs.Float64Var(&f.rate, "rate", 100, "calls per second of each client; 0 for as many as it can")
 	fs.StringSliceVar(&f.faults, "faults", []string{"kill-alloc", "lose-alloc", "pause-alloc", "kill-leader", "partition", "clock", "disk-full"}, fmt.Sprintf("faults to inject, each at least once: %v; with several Sets the default includes migrate", faults.Names()))
 	fs.StringToStringVar(&f.limits, "limit", nil, "longest time that a key may go unserved around a fault, e.g. lose-alloc=2.5s")
@@ -177,12 +181,18 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 		return nil, fmt.Errorf("the cluster did not start: %w", err)
 	}
 	defer p.Stop()
+	rec, stores := history.NewRecorder(), p.StoreAddrs()
+	if f.exact {
+		if err := addExactSpace(ctx, stores); err != nil {
+			return nil, err
+		}
+		rec.Exact(exactSpace.Name)
+	}
 	targets, closeAll, err := f.dial(ctx, p.Addrs())
 	defer closeAll()
 	if err != nil {
 		return nil, err
 	}
-	rec := history.NewRecorder()
 	lctx, stop := context.WithCancel(ctx)
 	defer stop()
 	loaded := make(chan error, 1)
@@ -192,10 +202,16 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 	}()
 	fctx, cancel := context.WithTimeout(ctx, f.duration)
 	defer cancel()
+	var switches sync.WaitGroup
+	if f.exact {
+		switches.Go(func() { switchSpaces(fctx, stores, f.seed, rec) })
+	}
 	err = faults.Run(fctx, faults.Config{Names: f.can, Seed: f.seed, Logger: log}, nodes, rec)
 	if err == nil {
 		<-fctx.Done() // also when there was no fault to inject
 	}
+	cancel()
+	switches.Wait()
 	stop()
 	if err = errors.Join(err, <-loaded); err != nil {
 		return nil, err
@@ -246,9 +262,11 @@ func (f *runFlags) dial(ctx context.Context, addrs []string) (targets []load.Tar
 // half of the keys: the lower uids, and the lower positions of conversations.
 func (f *runFlags) half() []sets.Range {
 	spaces := terms.DefaultSpaces()
-	conv := sets.Whole(spaces[1])
-	conv.Last = 1<<63 - 1
-	return []sets.Range{{Space: spaces[0].ID, Last: terms.Position(uidOf(f.keys / 2))}, conv}
+	half := []sets.Range{{Space: spaces[0].ID, Last: terms.Position(uidOf(f.keys / 2))}, {Space: spaces[1].ID, Last: 1<<63 - 1}}
+	if f.exact {
+		half = append(half, sets.Range{Space: exactSpace.ID, Last: 1<<63 - 1})
+	}
+	return half
 }
 
 func uidOf(i int) uint64 { return uint64(i) * 131 }
@@ -256,9 +274,12 @@ func uidOf(i int) uint64 { return uint64(i) * 131 }
 func (f *runFlags) keyNames() []string {
 	keys := make([]string, f.keys)
 	for i := range keys {
-		if i%2 == 0 {
+		switch {
+		case f.exact && i%3 == 0:
+			keys[i] = fmt.Sprintf("%s/sg_%d", exactSpace.Name, i)
+		case i%2 == 0:
 			keys[i] = fmt.Sprintf("uid/%d", uidOf(i))
-		} else {
+		default:
 			keys[i] = fmt.Sprintf("conv/sg_%d", i)
 		}
 	}

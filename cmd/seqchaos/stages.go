@@ -120,11 +120,15 @@ func (f *runFlags) spawn(ctx context.Context, stage, dir string, attr *syscall.S
 // exits the process. The simulator's virtual time is only available under package testing.
 func (f *runFlags) simulate() {
 	test := func(t *testing.T) {
-		rep := sim.Run(t, sim.Options{
+		o := sim.Options{
 			Seed: f.seed, Stores: f.stores, Allocs: f.allocs, WithID: 0.2, Repeat: 0.2,
 			Duration: min(max(f.duration, 30*time.Second), 10*time.Minute),
 			Faults:   sim.Faults{"clock-drift": 3, "clock-jump": 3, "partition-alloc": 2, "pause-alloc": 1, "kill-leader": 1},
-		})
+		}
+		if f.exact {
+			o.ExactKeys, o.Faults[switchFault] = 6, 2
+		}
+		rep := sim.Run(t, o)
 		injected := rep.Faults["clock-drift"] + rep.Faults["clock-jump"]
 		h := history.History{Simulation: &history.Simulation{
 			Faults: map[string]int{clockFault: injected}, Operations: rep.Operations, Violations: rep.Violations, Log: rep.Log,

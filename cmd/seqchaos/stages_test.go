@@ -44,13 +44,25 @@ func TestViolationInTheSimulatorFailsTheCheck(t *testing.T) {
 
 func TestFaultsAreInjected(t *testing.T) {
 	testenv.Long(t)
-	if err := sandbox.Probe(); err != nil {
-		t.Skip(err)
-	}
 	bin := t.TempDir()
 	if err := cluster.BuildPrograms(t.Context(), bin, "seqchaos", "storesvr", "allocsvr"); err != nil {
 		t.Fatal(err)
 	}
+	t.Run("exact", func(t *testing.T) {
+		t.Parallel()
+		dir := t.TempDir()
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults=lose-alloc", "--duration=6s", "--keys=30", "--seed=1", "--rate=20", "--report", dir)
+		cmd.Stderr = os.Stderr
+		out, err := cmd.Output()
+		var r check.Report
+		if err != nil || json.Unmarshal(out, &r) != nil || r.ExactKeys != 10 || r.Faults[switchFault] == 0 {
+			t.Errorf("%v: %s", err, out)
+		}
+		if code, out, errs := run("check", filepath.Join(dir, historyFile), "--output", "table"); code != 0 || !strings.Contains(out, "keys checked for 1..n  10") {
+			t.Errorf("the saved history: exit %d\n%s\n%s", code, out, errs)
+		}
+	})
+	noSandbox := sandbox.Probe()
 	for _, tc := range []struct {
 		fault, duration string
 		injected        bool
@@ -58,6 +70,9 @@ func TestFaultsAreInjected(t *testing.T) {
 		{"partition", "4s", true}, {"disk-full", "4s", true}, {"power-loss-leader", "4s", true}, {"clock", "1s", true}, {"drain", "1s", false},
 	} {
 		t.Run(tc.fault, func(t *testing.T) {
+			if noSandbox != nil {
+				t.Skip(noSandbox)
+			}
 			t.Parallel()
 			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, "--seed=1", "--rate=20", "--report", t.TempDir())
 			cmd.Stderr = os.Stderr

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// exactSpace is added by --exact, and is never switched.
+var exactSpace = terms.Space{ID: 3, Name: "chat", Kind: terms.KindName}
+
+const (
+	switchFault = "switch-space"
+	// switchPauseMax is the longest time between two switches.
+	switchPauseMax = 2 * time.Second
+)
+
+func addExactSpace(ctx context.Context, stores []string) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}})
+}
+
+// switchSpaces switches the default spaces back and forth until ctx is done. It runs next
+// to the faults, so that they also hit a switch in progress.
+func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *history.Recorder) {
+	rng, spaces := rand.New(rand.NewPCG(seed, 2)), terms.DefaultSpaces()
+	for notify.Pause(ctx, time.Duration(rng.Int64N(int64(switchPauseMax)))) {
+		s, start := &spaces[rng.IntN(len(spaces))], rec.Stamp()
+		s.Exact = !s.Exact
+		if putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Exact: s.Exact}, Change: true}) == nil {
+			rec.Add(history.Fault{Name: switchFault, Node: s.Name, Start: start, End: rec.Stamp(), Planned: true})
+		}
+	}
+}
+
+// putSpace asks the stores in turn until one confirms the request or ctx is done.
+func putSpace(ctx context.Context, stores []string, q *seqpb.SpaceAddRequest) error {
+	try := func(addr string) error {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		conn, err := (rpc.Dialer{}).Admin(addr)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		rep, err := conn.SpaceAdd(ctx, q)
+		if err == nil && rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
+			err = errors.New(rep.Refusal.Message)
+		}
+		return err
+	}
+	for i := 0; ; i++ {
+		err := try(stores[i%len(stores)])
+		if err == nil {
+			return nil
+		}
+		if !notify.Pause(ctx, 50*time.Millisecond) {
+			return fmt.Errorf("space %s: %w", q.Space.Name, err)
+		}
+	}
+}
