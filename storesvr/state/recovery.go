@@ -37,7 +37,7 @@ type Coverage struct {
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's ranges, and Users the version of the user list.
+	// Ranges is a checksum of the Set's ranges and the directory's switches of spaces, and Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -47,6 +47,11 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	var ranges []byte
 	for _, own := range m.Ranges {
 		ranges = fmt.Appendf(ranges, "%d:%d-%d,", own.Space, own.Lo, own.Last)
+	}
+	for _, sp := range m.Spaces() {
+		if sp.SwitchedMS != 0 && m.Directory != nil {
+			ranges = fmt.Appendf(ranges, "%d@%d,", sp.ID, sp.SwitchedMS)
+		}
 	}
 	c := Coverage{
 		MadeMS: now.UnixMilli(), BootstrapID: m.Genesis.Founding, Growth: r.Total, PeakRate: r.PeakAt(now),
@@ -73,7 +78,7 @@ func (c Coverage) Outdated(now Coverage) string {
 	case growth.Outgrown(grown, margin):
 		return fmt.Sprintf("a counter grew by up to %d, and the restore margin is %d", grown, margin)
 	case c.Ranges != now.Ranges:
-		return "a space was added or keys were moved"
+		return "a space was added or switched, or keys were moved"
 	case c.Users < now.Users:
 		return "the users or the cutover changed"
 	}
