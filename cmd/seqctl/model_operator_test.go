@@ -199,6 +199,9 @@ func (m *model) restore() {
 
 func (m *model) restoreInPlace() {
 	m.heedStatus()
+	if rapid.Bool().Draw(m.t, "switch") {
+		m.switchSpace() // the restore must not undo it
+	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
 		m.runRestore("")
 		return

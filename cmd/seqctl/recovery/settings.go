@@ -41,7 +41,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		if saved.Exact {
+		// A cluster that stays in service keeps the kinds of its own spaces, which may be newer.
+		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
 			}
@@ -49,6 +50,9 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 	}
 	return nil
 }
+
+// takesSettings reports whether the cluster replaces the one that the backup is from.
+func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
 
 // newestSpaces returns the spaces of the backup that knows the newest Set map.
 func (r *restoring) newestSpaces() []terms.Space {
@@ -75,7 +79,7 @@ func (r *restoring) settings() *state.Meta {
 // resumeCutover continues the backup's cutover in a new cluster, before any Set opens.
 func (r *restoring) resumeCutover(ctx context.Context) error {
 	c := r.settings().Users.Cutover
-	if c == nil || !r.replacement && (r.sameCluster || !r.close) {
+	if c == nil || !r.takesSettings() {
 		return nil
 	}
 	running, err := app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
