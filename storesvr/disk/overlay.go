@@ -142,7 +142,7 @@ type head struct {
 
 func headOf(index uint64, meta *state.Meta) *head {
 	requests := meta.Requests.Clone()
-	return &head{files.EncodeHead(index, meta), &requests}
+	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
 // freeze ends the active generation. One with a head goes to the flusher. o.mu is held.

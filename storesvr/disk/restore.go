@@ -126,7 +126,7 @@ func (b *builder) Head(applied uint64, meta *state.Meta) error {
 			return &files.SnapshotError{What: "it is not for this node", Err: err}
 		}
 	}
-	b.head, b.meta = files.EncodeHead(applied, meta), meta
+	b.head, b.meta = files.EncodeStoredHead(applied, meta), meta
 	return nil
 }
 

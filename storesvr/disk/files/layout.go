@@ -87,6 +87,11 @@ func EncodeHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeMeta(b, meta)
 }
 
+// EncodeStoredHead is EncodeHead for the state file.
+func EncodeStoredHead(applied uint64, meta *state.Meta) []byte {
+	return codec.EncodeStoredMeta(binary.LittleEndian.AppendUint64(nil, applied), meta)
+}
+
 func DecodeHead(v []byte) (uint64, *state.Meta, error) {
 	if len(v) < 8 {
 		return 0, nil, fmt.Errorf("meta state of %d bytes", len(v))

@@ -99,11 +99,25 @@ func EncodeMeta(dst []byte, m *state.Meta) []byte {
 	return encode(dst, reflect.ValueOf(m).Elem())
 }
 
+// EncodeStoredMeta is EncodeMeta for the state file. From state.RoundVersion on, it is in the format
+// of the cluster version even if it uses no new field, so that an older binary refuses the file at start.
+func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
+	v := reflect.ValueOf(m).Elem()
+	version := versionOf(v)
+	if m.Version >= state.RoundVersion {
+		version = max(version, byte(min(m.Version, state.MaxVersion)))
+	}
+	return putFields(append(dst, version), v, version)
+}
+
 // DecodeMeta reads what EncodeMeta wrote; its error is a *pack.Error. It
 // refuses a Meta whose parts contradict each other.
 func DecodeMeta(b []byte) (m state.Meta, err error) {
 	if err = decode("meta", b, &m); err != nil {
 		return m, err
+	}
+	if b[0] >= state.RoundVersion && b[0] > versionOf(reflect.ValueOf(m)) {
+		return DecodeMeta(EncodeMeta(nil, &m)) // from EncodeStoredMeta: unused fields stay nil, as on other replicas
 	}
 	if err := state.Check(&state.State{Meta: m}); err != nil {
 		return state.Meta{}, &pack.Error{What: "meta", Offset: len(b), Problem: err.Error()}
