@@ -144,11 +144,15 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	if leader, ok := svc.Store.(commitstream.Executor); ok {
 		s.trans.commits = s.serveCommits(leader, lim)
 	}
+	waiting := make(chan struct{})
 	k := kitex.NewServer(
 		kitex.WithListener(ln),
 		kitex.WithTransHandlerFactory(s.trans),
 		kitex.WithTransServerFactory(s.trans),
-		kitex.WithExitSignal(func() <-chan error { return s.exit }),
+		kitex.WithExitSignal(func() <-chan error {
+			close(waiting)
+			return s.exit
+		}),
 		kitex.WithExitWaitTime(time.Millisecond),
 		kitex.WithMiddleware(s.middleware(lim, o.Guard, o.Metrics)),
 		kitex.WithGRPCUnknownServiceHandler(s.unregistered(newReflection(svc), o.Guard)),
@@ -169,12 +173,15 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		runErr = k.Run()
 		close(s.ran)
 	}()
-	select {
-	case <-s.trans.booted:
-		return s, nil
-	case <-s.ran:
-		return nil, fmt.Errorf("start rpc server: %w", runErr)
+	// Kitex panics if its transport stops before Run has begun to wait for the exit signal.
+	for _, started := range []<-chan struct{}{s.trans.booted, waiting} {
+		select {
+		case <-started:
+		case <-s.ran:
+			return nil, fmt.Errorf("start rpc server: %w", runErr)
+		}
 	}
+	return s, nil
 }
 
 // register offers the services that there are.
