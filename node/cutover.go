@@ -51,6 +51,9 @@ const (
 	joinEvery = 500 * time.Millisecond
 	// startingPause is between attempts while the cutover is starting.
 	startingPause = 20 * time.Millisecond
+	// deregisterTimeout limits the attempts to deregister from Redis after a cutover.
+	deregisterTimeout = 20 * time.Second
+	deregisterRetry   = 100 * time.Millisecond
 )
 
 func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap.Logger, report func(string)) *cutover {
@@ -131,7 +134,14 @@ func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup, ended bool) {
 	if calls.Wait(); !ended {
 		return
 	}
-	if err := m.Leave(c.open, c.node); err != nil {
+	// A pooled connection may have been closed since its last use, so one failure is not final.
+	ctx, cancel := context.WithTimeout(c.open, deregisterTimeout)
+	defer cancel()
+	err := m.Leave(ctx, c.node)
+	for err != nil && notify.Pause(ctx, deregisterRetry) {
+		err = m.Leave(ctx, c.node)
+	}
+	if err != nil {
 		c.log.Info("could not deregister from Redis after the cutover ended", zap.Error(err))
 	}
 }

@@ -380,6 +380,10 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 
 	r.succeeds("here")
 	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
+	// The nodes must deregister even though their pooled connections are dead.
+	if err := old.ClientKillByFilter(t.Context(), "TYPE", "normal").Err(); err != nil {
+		t.Fatal(err)
+	}
 	r.succeeds("end")
 	r.replies(r.port, "INCR seq:a", "59")
 }
