@@ -144,7 +144,7 @@ func (l *leader) Routed(pb *seqpb.RouteTable) error {
 		return err
 	}
 	if sv := l.serving.Load(); sv != nil {
-		sv.Routed()
+		sv.RoutedWith(d.Spaces)
 	}
 	l.changed()
 	return nil

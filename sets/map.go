@@ -19,7 +19,7 @@ type Entry struct {
 // Map is one version of the assignment of ranges to Sets. It is not changed
 // once made; a change makes a Map with a higher Version.
 type Map struct {
-	// Version grows by one with each change. 0 is the empty Map of a node that knows none.
+	// Version grows with each change. 0 is the empty Map of a node that knows none.
 	Version uint64
 	// Sets are the names of all Sets, sorted; a Set may own nothing.
 	Sets []string

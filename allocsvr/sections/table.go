@@ -199,10 +199,13 @@ func (t *Table) CarriedOut() uint64 { return t.manager.carried.Load() }
 func (t *Table) Told() bool { return t.told.Load() }
 
 // Routed takes up the newest routes, and spaces that came with them.
-func (t *Table) Routed() {
-	routes := t.cfg.Routes.Load()
-	t.know(routes.Spaces)
-	t.learn(routes, false)
+func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
+
+// RoutedWith is Routed with the spaces of the leader's message, which may have none. After a
+// rollback of the stores, the route table can hold spaces and switches that the leader has lost.
+func (t *Table) RoutedWith(spaces []terms.Space) {
+	t.know(spaces)
+	t.learn(t.cfg.Routes.Load(), false)
 }
 
 // learn takes routes into the ranges. Before keys are served that were not the Set's, the

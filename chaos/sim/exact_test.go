@@ -29,6 +29,19 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 	}
 }
 
+// The rollback discards switches that nodes and clients have already seen.
+func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
+	testenv.Slow(t)
+	several(t, Options{
+		Faults:    Faults{"switch-space": 6, "old-stores": 1},
+		ExactKeys: 2, WithID: 0.5, Duration: 60 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
+	}, 2, func(t *testing.T, rep Report) {
+		if rep.Faults["old-stores"] == 0 || rep.Faults["make-exact"] == 0 {
+			t.Errorf("the run has no rollback or no switch: %v", rep.Faults)
+		}
+	})
+}
+
 func TestSwitchesLoseNothingAndFailNoCall(t *testing.T) {
 	testenv.Slow(t)
 	several(t, Options{

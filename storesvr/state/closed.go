@@ -66,6 +66,9 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	s.Meta.Raised += c.Margin
 	s.Meta.Untouched += c.Margin
 	s.Meta.RouteVersion = index
+	if s.ClusterVersion() >= RoundVersion {
+		s.SkipDirectoryVersions()
+	}
 	if keepFence {
 		s.put(fence, turn)
 	}
@@ -76,6 +79,23 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 		s.OnGrowth(terms.Key{}, uint64(c.Margin), true)
 	}
 	return OK
+}
+
+// directoryVersionsSkipped is more than the changes that a directory can have lost.
+const directoryVersionsSkipped = 1 << 20
+
+// SkipDirectoryVersions makes the directory's Set map and user list newer than any that it
+// published before it lost data. Otherwise nodes and clients would keep those, and ignore or
+// reject later changes.
+func (m *Meta) SkipDirectoryVersions() {
+	if m.Directory == nil {
+		return
+	}
+	m.Directory.Map.Version += directoryVersionsSkipped
+	m.Published = m.Directory.Published
+	if m.Users.Version > 0 {
+		m.Users.Version += directoryVersionsSkipped
+	}
 }
 
 // forgot: the sender has the answer to a batch that this state does not know. So

@@ -3,6 +3,7 @@ package state_test
 import (
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -128,4 +129,25 @@ func TestAnExactKeyEndsAtMaxSeq(t *testing.T) {
 	w.must(Op{Kind: OpAdvanceExact, To: terms.MaxSeq - 1, Issued: true})
 	w.expect(2, allocOp(1, 2), OpResult{Refusal: RefusedExhausted})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: terms.MaxSeq - 1, Bound: terms.MaxSeq})
+}
+
+func TestReopenSupersedesMapAndUsersLostInRollback(t *testing.T) {
+	withUser := func() *oneOwner {
+		w := newOneOwner(t)
+		w.apply(SetVersion{Version: RoundVersion})
+		w.apply(PutUser{User: access.User{Name: "root", Role: access.Admin}, Key: "key"})
+		return w
+	}
+	lost, stale := withUser(), withUser()
+	lost.setExact(true)
+	lost.apply(PutUser{User: access.User{Name: "ops", Role: access.Admin}})
+
+	stale.apply(Close{Reason: "rolled back"})
+	stale.apply(Reopen{Margin: 1})
+	if got, held := stale.Published.Map.Version, lost.Published.Map.Version; got <= held {
+		t.Errorf("Set map version %d does not replace version %d, which clients hold", got, held)
+	}
+	if got, held := stale.Users.Version, lost.Users.Version; got <= held {
+		t.Errorf("user list version %d does not replace version %d, which nodes hold", got, held)
+	}
 }

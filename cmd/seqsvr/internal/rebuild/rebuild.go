@@ -23,9 +23,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// versionsSkipped puts the directory's map and user list ahead of any copy that another Set holds.
-const versionsSkipped = 1 << 20
-
 // Plan describes the Set to build.
 type Plan struct {
 	// Backup is the path of a verified backup, and Meta its metadata.
@@ -102,18 +99,13 @@ func (p *Plan) advance(st *state.State) error {
 				return fmt.Errorf("apply a margin of %d: %v: %s", r.Margin, rep.Refusal, rep.Detail)
 			}
 		}
+		if st.ClusterVersion() < state.RoundVersion { // from that version on, Reopen does it
+			st.SkipDirectoryVersions()
+		}
 	}
 	st.Genesis.Founding = status.Successor(p.Supersedes, time.Now())
 	st.Stores, st.Lost = map[string]state.StoreNode{p.Self.ID: p.Self}, nil
 	clear(st.Draining)
-	if st.Directory != nil {
-		skipped := uint64(len(p.Reopens)) * versionsSkipped
-		st.Directory.Map.Version += skipped
-		st.Published = st.Directory.Published
-		if st.Users.Version > 0 {
-			st.Users.Version += skipped
-		}
-	}
 	return state.Check(&state.State{Meta: st.Meta})
 }
 
