@@ -23,6 +23,9 @@ func direct(s *State, index uint64, rep *Reply, change func(*sets.Directory) err
 		return RefusedDirectory
 	}
 	if d.Map.Version != version {
+		if s.Closed != "" && s.ClusterVersion() >= RoundVersion {
+			d.Map.Version += directoryVersionsSkipped // nodes may hold a lost map of the next version
+		}
 		s.Published = d.Published
 		s.RouteVersion = index
 	}

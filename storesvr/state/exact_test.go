@@ -144,6 +144,12 @@ func TestReopenSupersedesMapAndUsersLostInRollback(t *testing.T) {
 
 	stale.apply(Close{Reason: "rolled back"})
 	stale.apply(Reopen{Margin: 1})
+	switchedWhileClosed := withUser()
+	switchedWhileClosed.apply(Close{Reason: "rolled back"})
+	switchedWhileClosed.setExact(true)
+	if got, held := switchedWhileClosed.Published.Map.Version, lost.Published.Map.Version; got <= held {
+		t.Errorf("a closed Set published version %d, and clients hold version %d", got, held)
+	}
 	if got, held := stale.Published.Map.Version, lost.Published.Map.Version; got <= held {
 		t.Errorf("Set map version %d does not replace version %d, which clients hold", got, held)
 	}
