@@ -146,11 +146,11 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 		switch r.epoch = epoch; {
 		case fail != nil:
 			r.fail(fail)
-		case epoch != 0:
-			asked = append(asked, p)
-		default:
+		case epoch == 0:
 			p.wait = wait
 			rest = append(rest, p)
+		case !s.readIfHeld(r):
+			asked = append(asked, p)
 		}
 	}
 	away, err := readStore(ctx, reads, asked, false, read)
@@ -175,6 +175,14 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 		rest = append(rest, p)
 	}
 	return rest
+}
+
+// readIfHeld checks the arena before the stores are read. A held key could be released during
+// that read, and the stores would then have returned the floor from before the release.
+func (s *Issuer) readIfHeld(r *Read) (answered bool) {
+	defer s.cfg.Arena.Guard().Enter().Exit()
+	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())
+	return answered
 }
 
 // readStore has the keys answered by the store. away has the positions of those that it does not answer now.
