@@ -172,7 +172,8 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			a.Since = max(s.requestsSince(), uint64(t.Spaces().EverExact(a.Key).SwitchedMS))
+			// a.Since is the deduplication cache's, if that was checked after a switch.
+			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)
 		return true

@@ -25,7 +25,7 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
 	if sp := s.cfg.Table.Spaces().EverExact(a.Key); sp != nil {
-		a.Since = max(a.Since, uint64(sp.SwitchedMS))
+		a.Since = max(a.Since, sp.RequestsSinceMS())
 	}
 	switch {
 	case errors.Is(err, requestid.ErrNotReady): // the section is going

@@ -16,6 +16,15 @@ func (s *Space) Overlaps() bool {
 	return s.SwitchedMS != 0 && time.Now().UnixMilli() < s.SwitchedMS+SwitchOverlap.Milliseconds()
 }
 
+// RequestsSinceMS is the time (Unix ms) from which a switch cannot have hidden a request ID.
+// Nodes learn of a switch with a delay, so after the overlap that is the overlap's end.
+func (s *Space) RequestsSinceMS() uint64 {
+	if s.SwitchedMS == 0 || s.Overlaps() {
+		return uint64(s.SwitchedMS)
+	}
+	return uint64(s.SwitchedMS + SwitchOverlap.Milliseconds())
+}
+
 // generatedMark starts each generated request ID. These also have 0 where a UUID has its version.
 const generatedMark = 0xe5
 
