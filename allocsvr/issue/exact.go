@@ -105,7 +105,8 @@ func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
 	}
 	p.original = nil
 	sp := t.Spaces().EverExact(a.Key)
-	checkCache := !p.cacheChecked && sp.Exact && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
+	// Also if the space is ordinary as far as this node knows: it may have become exact again.
+	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
 	var fail *status.Failure
 	switch {
 	case !t.Ranges().Has(a.Key), !t.Serves(a.Key) && (p.reserved || checkCache):
