@@ -29,6 +29,18 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 	}
 }
 
+// These fault plans contain a read during the release of a key (22), a Set that learns of a
+// switch late (72), and a node that misses a second switch (236).
+func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
+	testenv.Slow(t)
+	for _, seed := range []uint64{22, 72, 236} {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			t.Parallel()
+			judge(t, Run(t, varied(t, seed).withExact()))
+		})
+	}
+}
+
 // The rollback discards switches that nodes and clients have already seen.
 func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
 	testenv.Slow(t)
