@@ -1,15 +1,15 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"reflect"
-	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/notify"
+	kitex "github.com/cloudwego/kitex/client"
+
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/stores"
@@ -33,104 +33,97 @@ const (
 // adminForwarder is an AllocSvr's services Admin and SetAdmin: it passes calls to its
 // Set's leader, and those that concern all Sets to the directory's.
 type adminForwarder struct {
-	*adminCalls
-	*setAdminCalls
+	unaryCalls
 	node    string
 	traffic *traffic.Recorder
 	leader  func() string
 	stores  []string
-	conns   *stores.Conns[*rpc.AdminConn]
+	conns   adminrpc.Forwarder
 }
 
-type (
-	adminCalls    = admin.Calls
-	setAdminCalls = setadmin.Calls
-)
-
-var (
-	_ seqpb.Admin    = (*adminForwarder)(nil)
-	_ seqpb.SetAdmin = (*adminForwarder)(nil)
-)
-
 func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs []string) *adminForwarder {
-	f := &adminForwarder{node: node, leader: leader, stores: addrs, conns: stores.New(as.Admin)}
-	f.adminCalls = admin.NewCalls(atLeader{f, func(c *rpc.AdminConn) caller { return c.Admin }})
-	f.setAdminCalls = setadmin.NewCalls(atLeader{f, func(c *rpc.AdminConn) caller { return c.SetAdmin }})
+	f := &adminForwarder{node: node, leader: leader, stores: addrs, conns: adminrpc.New(as)}
+	f.unaryCalls = unaryCallsOf(f)
 	return f
 }
 
+// unaryCalls implements every unary RPC of Admin and SetAdmin with one Call method.
+type unaryCalls struct {
+	*admin.Calls
+	*setAdminCalls
+}
+
+type setAdminCalls = setadmin.Calls
+
+func unaryCallsOf(c kitex.Client) unaryCalls {
+	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c)}
+}
+
+// args and result are the generated wrappers of a request and a reply.
+type (
+	args   interface{ GetFirstArgument() any }
+	result interface {
+		GetResult() any
+		SetSuccess(reply any)
+	}
+)
+
+var adminMethods, setAdminMethods = admin.NewServiceInfo().Methods, setadmin.NewServiceInfo().Methods
+
+// remoteCall returns an attempt that sends a unary RPC by name and stores its reply in response.
+func remoteCall(method string, request, response any) adminrpc.Attempt {
+	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		service := c.Admin
+		if setAdminMethods[method] != nil {
+			service = c.SetAdmin
+		}
+		// An attempt that was given up may still be answered, so each has a place of its own for that.
+		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
+		if err := service.Call(ctx, method, request, r); err != nil {
+			return nil, err
+		}
+		response.(result).SetSuccess(r.GetResult())
+		return r.GetResult().(adminrpc.Reply).GetRefusal(), nil
+	}
+}
+
 // ask makes a call at the leader, and waits for one while there is none.
-func (f *adminForwarder) ask(ctx context.Context, repeatable bool, call func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)) error {
+// A permanent refusal is not an error, because the caller receives it in the reply.
+func (f *adminForwarder) ask(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
 		defer cancel()
 	}
-	for {
-		addrs := f.stores
+	addrs := func() []string {
 		if l := f.leader(); l != "" {
-			addrs = append([]string{l}, addrs...)
+			return append([]string{l}, f.stores...)
 		}
-		r, err := f.conns.Call(addrs, repeatable, func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			if !repeatable {
-				return call(ctx, c)
-			}
-			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-			defer cancel()
-			return call(ctx, c)
-		})
-		if !stores.Passing(r, err, repeatable) {
-			return err
-		}
-		if err == nil {
-			err = errors.New(r.Message)
-		}
-		if !notify.Pause(ctx, adminRetry) {
-			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no store of %v took the call: %v: are a majority of them running?", f.stores, err)
-		}
+		return f.stores
 	}
+	if retry == adminrpc.Quick {
+		attempt = adminrpc.Within(statusTimeout, attempt)
+	}
+	err := f.conns.Do(ctx, addrs, retry.Safe(), adminRetry, nil, attempt)
+	if errors.As(err, new(*adminrpc.NoLeaderError)) {
+		return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no store of %v took the call: %v: are a majority of them running?", f.stores, err)
+	} else if adminrpc.RefusalOf(err) != nil {
+		return nil
+	}
+	return err
 }
-
-// atLeader makes the calls of a service that have one reply: each at the leader.
-type atLeader struct {
-	*adminForwarder
-	service func(*rpc.AdminConn) caller
-}
-
-type caller interface {
-	Call(ctx context.Context, method string, request, response any) error
-}
-
-// repeatable are the calls that do no harm when they are carried out twice.
-var repeatable = []string{"Status", "Undrain", "SetLease", "CloseSet", "SetList", "SetMoves", "UserList", "CutoverGet", "Events"}
 
 // Call is under the generated calls of both services.
-func (f atLeader) Call(ctx context.Context, method string, request, response any) error {
-	return f.ask(ctx, slices.Contains(repeatable, method), func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		// An attempt that was given up may still be answered, so each has a place of its own for that.
-		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
-		if err := f.service(c).Call(ctx, method, request, r); err != nil {
-			return nil, err
-		}
-		response.(result).SetSuccess(r.GetResult())
-		return r.GetResult().(refusable).GetRefusal(), nil
-	})
+func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
+	return f.ask(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
-
-// result is the generated place for a reply.
-type result interface {
-	GetResult() any
-	SetSuccess(reply any)
-}
-
-type refusable interface{ GetRefusal() *seqpb.Refusal }
 
 // Status answers a request for traffic itself, and forwards any other.
 func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if q.GetTraffic() {
 		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
 	}
-	return f.adminCalls.Status(ctx, q)
+	return f.unaryCalls.Status(ctx, q)
 }
 
 // Restart sends who asks a node for its own restart to the leader: the node would not be there to answer.
@@ -142,7 +135,7 @@ func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	return f.adminCalls.Restart(ctx, q)
+	return f.unaryCalls.Restart(ctx, q)
 }
 
 // Drain passes the leader's progress on. Asking again for a drain is harmless,
@@ -156,47 +149,27 @@ func (f *adminForwarder) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_Backu
 	return passOn(stream.Context(), f, (*rpc.AdminConn).Backup, q, stream.Send)
 }
 
-// message is one of a stream that may begin with a refusal.
-type message[T any] interface {
-	*T
-	refusable
-}
-
 // passOn sends what a leader's stream says. Another leader is asked as long as none has begun.
-func passOn[Q, T any, M message[T]](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(M) error) error {
-	var m *T
-	var rest *rpc.Watch[T]
-	// The stream lasts longer than the asking, so it has the caller's context.
-	err := f.ask(ctx, false, func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		w, err := open(c, ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		if m, err = w.Recv(); errors.Is(err, io.EOF) {
-			err = fmt.Errorf("the leader's stream ended without a reply")
-		}
-		if err != nil {
-			return nil, err
-		}
-		r := M(m).GetRefusal()
-		if stores.Passing(r, nil, false) {
-			return r, w.Close()
-		}
-		rest = w
-		return r, nil
-	})
-	if err != nil {
-		return err
-	}
-	defer rest.Close()
-	for {
-		if err := send(M(m)); err != nil {
-			return err
-		}
-		if m, err = rest.Recv(); errors.Is(err, io.EOF) {
+func passOn[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(*T) error) error {
+	var begun bool
+	var streamErr error
+	relay := adminrpc.Stream(open, q, func(m *T) error {
+		if !begun && stores.Passing(any(m).(adminrpc.Reply).GetRefusal(), nil, false) {
 			return nil
-		} else if err != nil {
-			return err
 		}
-	}
+		begun = true
+		return send(m)
+	})
+	// The stream lasts longer than the asking, so it has the caller's context.
+	err := f.ask(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		r, err := relay(ctx, c)
+		if begun {
+			streamErr = err
+			return nil, nil
+		} else if r == nil && err == nil {
+			err = errors.New("the leader's stream ended without a reply")
+		}
+		return r, err
+	})
+	return cmp.Or(err, streamErr)
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-func TestWhatMayBeAskedTwiceIsACallOfAdministration(t *testing.T) {
-	for _, method := range repeatable {
-		if _, ok := reflect.TypeFor[*adminForwarder]().MethodByName(method); !ok {
+func TestFollowedMethodsAreAdminRPCs(t *testing.T) {
+	for _, method := range followedMethods {
+		if _, ok := reflect.TypeFor[*storeAdmin]().MethodByName(method); !ok {
 			t.Errorf("there is no call %s", method)
 		}
 	}

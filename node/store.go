@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -94,7 +94,8 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	}
 	undo.add(s.Node.Kill)
 	identity.node.Store(s.Node)
-	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: stores.New(as.Admin)}
+	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: adminrpc.New(as)}
+	s.admin.unaryCalls = unaryCallsOf(s.admin)
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{
 		Seq: s.Leader().Routes(), Store: s.Leader().Store(), Admin: s.admin, Sets: s.Moves(), SetAdmin: s.admin,

@@ -1,14 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"io"
+	"slices"
 	"sync/atomic"
 
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -18,87 +18,45 @@ import (
 // names the leader, but clients of release 206b621 do not follow that redirect, so
 // storeAdmin follows it for the RPCs of that release.
 type storeAdmin struct {
-	*admin.Service
-	id    string
-	conns *stores.Conns[*rpc.AdminConn]
-	node  *storesvr.Node
+	unaryCalls
+	Service *admin.Service
+	id      string
+	conns   adminrpc.Forwarder
+	node    *storesvr.Node
 	// stopping is set when a graceful shutdown begins.
 	stopping atomic.Bool
 }
 
-// follow repeats a redirected call at the leader. If it returns false, nothing was
-// executed and the caller should get the original refusal.
-func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, call func(*rpc.AdminConn) (*seqpb.Refusal, error)) (bool, error) {
+// followedMethods are the unary RPCs whose redirects a store follows.
+var followedMethods = []string{"Undrain", "Rebalance", "AddStore", "RemoveStore", "SetList", "SetCreate", "SetRetire", "SetMove", "SetMoves", "SetAbort"}
+
+// follow repeats a redirected call at the leader. If the leader cannot be reached or
+// denies access, follow returns nil and the caller gets the redirect.
+func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, attempt adminrpc.Attempt) error {
 	if r.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER || r.GetLeader() == "" || !rpc.FromClient(ctx) {
-		return false, nil
+		return nil
 	}
-	_, err := s.conns.Call([]string{r.Leader}, false, call)
-	if err != nil && (stores.Passing(nil, err, false) || status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED) {
-		return false, nil
+	err := s.conns.Once(ctx, []string{r.Leader}, false, attempt)
+	if adminrpc.RefusalOf(err) != nil || adminrpc.Retryable(err, false) || status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
+		return nil
 	}
-	return true, err
+	return err
 }
 
-// localOrLeader runs a unary call on this store, and at the leader if it is redirected.
-func localOrLeader[Q any, R refusable](ctx context.Context, s *storeAdmin, q Q,
-	local func(context.Context, Q) (R, error), remote func(*rpc.AdminConn, context.Context, Q) (R, error),
-) (R, error) {
-	reply, err := local(ctx, q)
-	if err != nil {
-		return reply, err
+// Call runs a unary RPC on this store, and at the leader if it is redirected.
+func (s *storeAdmin) Call(ctx context.Context, method string, request, response any) error {
+	local := cmp.Or(adminMethods[method], setAdminMethods[method]).Handler()
+	if err := local(ctx, s.Service, request, response); err != nil || !slices.Contains(followedMethods, method) {
+		return err
 	}
-	var forwarded R
-	followed, err := s.follow(ctx, reply.GetRefusal(), func(c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
-		forwarded, err = remote(c, ctx, q)
-		return forwarded.GetRefusal(), err
-	})
-	if followed {
-		return forwarded, err
+	if q, ok := request.(args).GetFirstArgument().(*seqpb.RemoveStoreRequest); ok && q.Id == s.id {
+		return nil // A removed store may stop before it can relay the reply.
 	}
-	return reply, nil
+	return s.follow(ctx, response.(result).GetResult().(adminrpc.Reply).GetRefusal(), remoteCall(method, request, response))
 }
 
-func (s *storeAdmin) Undrain(ctx context.Context, q *seqpb.DrainRequest) (*seqpb.UndrainReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.Undrain, (*rpc.AdminConn).Undrain)
-}
-
-func (s *storeAdmin) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (*seqpb.RebalanceReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.Rebalance, (*rpc.AdminConn).Rebalance)
-}
-
-func (s *storeAdmin) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (*seqpb.StoreChangeReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.AddStore, (*rpc.AdminConn).AddStore)
-}
-
-func (s *storeAdmin) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (*seqpb.StoreChangeReply, error) {
-	if q.Id == s.id { // A removed store may stop before it can relay the reply.
-		return s.Service.RemoveStore(ctx, q)
-	}
-	return localOrLeader(ctx, s, q, s.Service.RemoveStore, (*rpc.AdminConn).RemoveStore)
-}
-
-func (s *storeAdmin) SetList(ctx context.Context, q *seqpb.SetListRequest) (*seqpb.SetListReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetList, (*rpc.AdminConn).SetList)
-}
-
-func (s *storeAdmin) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (*seqpb.SetChangeReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetCreate, (*rpc.AdminConn).SetCreate)
-}
-
-func (s *storeAdmin) SetRetire(ctx context.Context, q *seqpb.SetRetireRequest) (*seqpb.SetChangeReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetRetire, (*rpc.AdminConn).SetRetire)
-}
-
-func (s *storeAdmin) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.SetMoveReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetMove, (*rpc.AdminConn).SetMove)
-}
-
-func (s *storeAdmin) SetMoves(ctx context.Context, q *seqpb.SetMovesRequest) (*seqpb.SetMovesReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetMoves, (*rpc.AdminConn).SetMoves)
-}
-
-func (s *storeAdmin) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (*seqpb.SetMoveReply, error) {
-	return localOrLeader(ctx, s, q, s.Service.SetAbort, (*rpc.AdminConn).SetAbort)
+func (s *storeAdmin) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_BackupServer) error {
+	return s.Service.Backup(q, stream)
 }
 
 func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer) error {
@@ -106,25 +64,7 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 	if err := s.Service.Drain(q, out); err != nil {
 		return err
 	}
-	_, err := s.follow(stream.Context(), out.refused.GetRefusal(), func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		progress, err := c.Drain(stream.Context(), q)
-		if err != nil {
-			return nil, err
-		}
-		defer progress.Close()
-		for {
-			p, err := progress.Recv()
-			if errors.Is(err, io.EOF) {
-				return out.refused.GetRefusal(), nil
-			}
-			if err == nil {
-				err = out.Send(p)
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-	})
+	err := s.follow(stream.Context(), out.refused.GetRefusal(), adminrpc.Stream((*rpc.AdminConn).Drain, q, out.Send))
 	if err != nil || out.refused == nil {
 		return err
 	}

@@ -2,15 +2,16 @@ package httpapi
 
 import (
 	"context"
-	"errors"
-	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 // drainTimeout bounds how long a call follows a drain, which itself goes on.
@@ -20,61 +21,41 @@ type nodeRequest struct {
 	Node string `json:"node"`
 }
 
-// admin calls a node of the Set, this one for "", which passes it on to the Set's leader.
-func (a *API) admin(ctx context.Context, set string, call func(*rpc.AdminConn) error) error {
-	conn, err := a.cfg.Dialer.Admin(a.addrOf(ctx, set))
-	if err != nil {
-		return notAllocated(err)
+// admin calls the node that addrOf selects, which passes it on to the Set's leader.
+func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Attempt) error {
+	f := adminrpc.New(a.cfg.Dialer)
+	defer f.Close()
+	err := f.Once(ctx, []string{a.addrOf(ctx, set, q)}, adminrpc.RetryOf(q).Safe(), attempt)
+	if r := adminrpc.RefusalOf(err); r != nil || err == nil {
+		return refusal(r)
 	}
-	defer conn.Close()
-	if err := call(conn); err != nil {
-		return notAllocated(err)
-	}
-	return nil
+	return notAllocated(err)
 }
 
 // ask is admin for a call of one reply.
-func ask[Q any, R interface{ GetRefusal() *seqpb.Refusal }](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
-	err = a.admin(ctx, set, func(c *rpc.AdminConn) (err error) {
-		r, err = call(c, ctx, q)
-		return errors.Join(err, refusal(r.GetRefusal()))
-	})
+func ask[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
 	return r, err
 }
 
-// addrOf is this node, or one of the Set if this one is of another.
-func (a *API) addrOf(ctx context.Context, set string) string {
-	if set == "" {
+// addrOf returns a node of the named Set, or of the Set of the node that q drains or undrains.
+// It returns this node if it belongs to that Set, or if the routing table has no such Set.
+func (a *API) addrOf(ctx context.Context, set string, q any) string {
+	drain, _ := q.(*seqpb.DrainRequest)
+	if set == "" && drain == nil {
 		return a.cfg.Addr
 	}
 	c, err := a.cfg.Client(ctx)
 	if err != nil {
 		return a.cfg.Addr
 	}
-	s := c.Routes().Set(set)
-	if s == nil || len(s.Nodes) == 0 {
-		return a.cfg.Addr
-	}
-	for i := range s.Nodes {
-		if s.Nodes[i].Addr == a.cfg.Addr {
-			return a.cfg.Addr
+	for _, s := range c.Routes().Sets {
+		wanted := s.Name == set || drain != nil && slices.ContainsFunc(s.Nodes, func(n router.Node) bool { return n.ID == drain.Node })
+		if wanted && len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, func(n router.Node) bool { return n.Addr == a.cfg.Addr }) {
+			return s.Nodes[0].Addr
 		}
 	}
-	return s.Nodes[0].Addr
-}
-
-// setOf is the Set that a node is of; "" if it is not known, as after its end.
-func (a *API) setOf(ctx context.Context, node string) string {
-	if c, err := a.cfg.Client(ctx); err == nil {
-		for _, s := range c.Routes().Sets {
-			for i := range s.Nodes {
-				if s.Nodes[i].ID == node {
-					return s.Name
-				}
-			}
-		}
-	}
-	return ""
+	return a.cfg.Addr
 }
 
 func readNode(r *http.Request) (string, error) {
@@ -95,37 +76,22 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), drainTimeout)
 	defer cancel()
-	out := answers.Drained{Node: node}
-	err = a.admin(ctx, a.setOf(ctx, node), func(c *rpc.AdminConn) error {
-		progress, err := c.Drain(ctx, &seqpb.DrainRequest{Node: node})
-		if err != nil {
-			return err
-		}
-		defer progress.Close()
-		for {
-			p, err := progress.Recv()
-			if errors.Is(err, io.EOF) || ctx.Err() != nil {
-				return &problem{
-					Status: http.StatusGatewayTimeout, Kind: "going_on", Detail: "the drain of " + node + " has begun and continues",
-					Remedy: "ask again to follow it, or undrain the node to stop it",
-				}
-			}
-			if err != nil {
-				return err
-			}
-			if err := refusal(p.Refusal); err != nil {
-				return err
-			}
-			out.Moved, out.MS, out.Lost = p.Moved, p.Ms, p.Lost
-			if p.Done {
-				return nil
-			}
-		}
-	})
-	if err != nil {
+	q := &seqpb.DrainRequest{Node: node}
+	var last *seqpb.DrainProgress
+	err = a.admin(ctx, "", q, adminrpc.Stream((*rpc.AdminConn).Drain, q, func(p *seqpb.DrainProgress) error {
+		last = p
+		return nil
+	}))
+	if err == nil && last.GetDone() {
+		return writeJSON(w, answers.Drained{Node: node, Moved: last.Moved, MS: last.Ms, Lost: last.Lost})
+	}
+	if err != nil && ctx.Err() == nil {
 		return err
 	}
-	return writeJSON(w, out)
+	return &problem{
+		Status: http.StatusGatewayTimeout, Kind: "going_on", Detail: "the drain of " + node + " has begun and continues",
+		Remedy: "ask again to follow it, or undrain the node to stop it",
+	}
 }
 
 func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
@@ -135,7 +101,7 @@ func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	if _, err := ask(ctx, a, a.setOf(ctx, node), (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
+	if _, err := ask(ctx, a, "", (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
 		return err
 	}
 	return writeJSON(w, answers.Undrained{Node: node})

@@ -107,7 +107,7 @@ func (w *drainWatch) begin(ctx context.Context) error {
 	}
 	switch {
 	case !known:
-		return status.Invalidf("there is no allocsvr %q", w.node)
+		return status.Invalidf(status.UnknownAlloc+" %q", w.node)
 	case !others:
 		return status.Invalidf("%q is the only allocsvr that may serve: start another one, or undrain one, first", w.node)
 	case already:
@@ -167,7 +167,7 @@ func (a *allocs) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb
 		return rep, err
 	}
 	if !known {
-		return rep, status.Invalidf("there is no allocsvr %q", q.Node)
+		return rep, status.Invalidf(status.UnknownAlloc+" %q", q.Node)
 	}
 	_, err = a.leader.Decree(ctx, state.SetDraining{Node: q.Node})
 	return rep, err

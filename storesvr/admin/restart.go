@@ -47,7 +47,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 		return rep, err
 	}
 	if addr == "" || a.cfg.DialAlloc == nil {
-		return rep, status.Invalidf("there is no allocsvr %q that serves", q.Node)
+		return rep, status.Invalidf(status.UnknownAlloc+" %q that serves", q.Node)
 	}
 	c, err := a.cfg.DialAlloc(addr)
 	if err != nil {

@@ -7,9 +7,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
-	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -18,7 +17,7 @@ const AdminRetry = 200 * time.Millisecond
 
 // AdminCall says how an administrative call is made.
 type AdminCall struct {
-	// Repeatable: carrying it out twice does no harm.
+	// Repeatable: carrying it out twice does no harm. Ask derives it from the request.
 	Repeatable bool
 	// Lasts: it takes as long as it needs; only a --timeout that is given bounds it.
 	Lasts bool
@@ -40,28 +39,17 @@ type refusable interface{ GetRefusal() *seqpb.Refusal }
 
 // Ask is Admin for a call of one reply.
 func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
-	err = a.Admin(ctx, how, replyTo(&r, call, q))
+	how.Repeatable = adminrpc.RetryOf(q).Safe()
+	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
 	return r, err
 }
 
 // AskOnce asks each of addrs once, or whom it says leads, until one answers; none has longer than within.
 func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
-	conns := stores.New(a.Dialer.Admin)
-	defer conns.Close()
-	do := replyTo(&r, call, q)
-	refusal, err := conns.Call(addrs, true, func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		ctx, cancel := context.WithTimeout(ctx, within)
-		defer cancel()
-		return do(ctx, c)
-	})
-	return r, outcome(refusal, err, AdminCall{})
-}
-
-func replyTo[Q any, R refusable](r *R, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) Do {
-	return func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
-		*r, err = call(c, ctx, q)
-		return (*r).GetRefusal(), err
-	}
+	f := adminrpc.New(a.Dialer)
+	defer f.Close()
+	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), adminrpc.Within(within, adminrpc.Unary(&r, call, q)))
+	return r, Explain(err, AdminCall{})
 }
 
 // Admin makes a call at the leader, whom any of the servers knows.
@@ -81,32 +69,26 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 // At makes a call at the leader that addrs know of, and again while there is none, for the
 // time-out at most. ctx is that of the call, and parent ends with the user's patience.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
-	conns := stores.New(a.Dialer.Admin)
-	defer conns.Close()
+	f := adminrpc.New(a.Dialer)
+	defer f.Close()
 	asked := time.Now()
-	for {
-		r, err := conns.Call(addrs, how.Repeatable, func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			// What may be asked elsewhere too has only a share of the time, for a server that hangs.
-			if deadline, ok := ctx.Deadline(); ok && how.Repeatable {
-				ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/time.Duration(len(addrs)))
-				defer cancel()
-				return do(ctx, c)
-			}
-			return do(ctx, c)
-		})
-		if parent.Err() != nil {
-			return Interruption(how)
-		}
+	keepWaiting := func() bool {
 		if how.Heard != nil && how.Heard().After(asked) {
 			asked = how.Heard()
 		}
-		if !stores.Passing(r, err, how.Repeatable) || ctx.Err() != nil || time.Since(asked)+AdminRetry >= a.Timeout {
-			return outcome(r, err, how)
-		}
-		if !notify.Pause(parent, AdminRetry) {
-			return Interruption(how)
-		}
+		return time.Since(asked)+AdminRetry < a.Timeout
 	}
+	err := f.Do(ctx, func() []string { return addrs }, how.Repeatable, AdminRetry, keepWaiting, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		// What may be asked elsewhere too has only a share of the time, for a server that hangs.
+		if deadline, ok := ctx.Deadline(); ok && how.Repeatable {
+			return adminrpc.Within(time.Until(deadline)/time.Duration(len(addrs)), do)(ctx, c)
+		}
+		return do(ctx, c)
+	})
+	if parent.Err() != nil {
+		return Interruption(how)
+	}
+	return Explain(err, how)
 }
 
 // ErrBrokenOff: the stream ended before the drain did. Asking again follows it.
@@ -116,27 +98,20 @@ func Interruption(how AdminCall) error {
 	return fmt.Errorf("interrupted: %s", OrText(how.Interrupted, "it may or may not have been done: see seqctl status"))
 }
 
-// outcome is what a call's end means, and what to do; nil if it was carried out.
-func outcome(r *seqpb.Refusal, err error, how AdminCall) error {
-	if err != nil {
-		return Explain(err, how)
-	}
-	remedy := "try again"
-	switch r.GetCode() {
-	case seqpb.RefusalCode_REFUSAL_NONE:
-		return nil
-	case seqpb.RefusalCode_REFUSAL_INVALID:
-		remedy = "see " + OrText(how.See, "seqctl nodes")
-	case seqpb.RefusalCode_REFUSAL_BUSY:
-		remedy = "try again later"
-	}
-	return fmt.Errorf("refused: %s: %s", r.Message, remedy)
-}
-
 const loginRemedy = "name the file of a token with --token-file, or set " + cli.TokenVariable
 
 // Explain says what a failed call means and what to do.
 func Explain(err error, how AdminCall) error {
+	if r := adminrpc.RefusalOf(err); r != nil {
+		remedy := "try again"
+		switch r.Code {
+		case seqpb.RefusalCode_REFUSAL_INVALID:
+			remedy = "see " + OrText(how.See, "seqctl nodes")
+		case seqpb.RefusalCode_REFUSAL_BUSY:
+			remedy = "try again later"
+		}
+		return fmt.Errorf("refused: %w: %s", err, remedy)
+	}
 	var e *rpc.Error
 	if !errors.As(err, &e) {
 		return err

@@ -2,15 +2,13 @@ package operations
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -28,9 +26,9 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
   seqctl undrain a1`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
-			d := &drain{App: a, node: args[0]}
+			d := &drain{App: a, node: args[0], request: &seqpb.DrainRequest{Node: args[0]}}
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
-				Lasts: true, Repeatable: true, Heard: func() time.Time { return d.heardAt },
+				Lasts: true, Repeatable: adminrpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
 				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
 			}, d.follow)
 			if err != nil {
@@ -52,7 +50,8 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 // from where it took over.
 type drain struct {
 	*app.App
-	node string
+	node    string
+	request *seqpb.DrainRequest
 	// before is the sum of what earlier leaders reported last; last is the present one's.
 	before, last answers.Drained
 	// heardAt is when the last progress came.
@@ -63,59 +62,39 @@ func (d *drain) total() answers.Drained {
 	return answers.Drained{Node: d.node, Moved: d.before.Moved + d.last.Moved, MS: d.before.MS + d.last.MS, Lost: d.before.Lost + d.last.Lost}
 }
 
-type drainMessage struct {
-	*seqpb.DrainProgress
-	err error
-}
-
 // follow asks for the drain and reports its progress until it is done.
 func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 	d.before, d.last = d.total(), answers.Drained{}
-	w, err := conn.Drain(ctx, &seqpb.DrainRequest{Node: d.node})
-	if err != nil {
-		return nil, err
-	}
-	var receiver sync.WaitGroup
-	messages, done := make(chan drainMessage), make(chan struct{})
-	receiver.Go(func() {
-		for {
-			p, err := w.Recv()
-			select {
-			case messages <- drainMessage{p, err}:
-			case <-done:
-				return
-			}
-			if err != nil {
-				return
-			}
-		}
-	})
-	defer receiver.Wait()
-	defer close(done)
-	defer w.Close()
+	// The receiver sets refusal and err, then closes messages. The loop below reads until then.
+	var refusal *seqpb.Refusal
+	var err error
+	messages := make(chan *seqpb.DrainProgress)
+	receive := adminrpc.Stream((*rpc.AdminConn).Drain, d.request, func(m *seqpb.DrainProgress) error { messages <- m; return nil })
+	go func() {
+		defer close(messages)
+		refusal, err = receive(ctx, conn)
+	}()
 	shown, began := app.NewProgress(d.App, "drain "+d.node, "sections"), time.Now()
 	defer shown.End()
-	var remaining uint32
+	var last *seqpb.DrainProgress
 	for {
 		select {
-		case m := <-messages:
+		case m, open := <-messages:
 			switch {
-			case errors.Is(m.err, io.EOF):
+			case !open && refusal == nil && err == nil && !last.GetDone():
 				return nil, app.ErrBrokenOff
-			case m.err != nil:
-				return nil, m.err
+			case !open:
+				return refusal, err
 			case m.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE:
-				return m.Refusal, nil
+				continue
 			}
-			d.heardAt = time.Now()
+			last, d.heardAt = m, time.Now()
 			d.last = answers.Drained{Moved: m.Moved, MS: m.Ms, Lost: m.Lost}
-			if m.Done {
-				return nil, nil
+			if !m.Done {
+				shown.Draw(uint64(m.Moved), uint64(m.Moved+m.Remaining))
 			}
-			remaining = m.Remaining
-			shown.Draw(uint64(m.Moved), uint64(m.Moved+m.Remaining))
 		case <-shown.Line.C:
-			shown.Say("%d of %d sections moved after %v", d.last.Moved, d.last.Moved+remaining, time.Since(began).Round(time.Second))
+			shown.Say("%d of %d sections moved after %v", d.last.Moved, d.last.Moved+last.GetRemaining(), time.Since(began).Round(time.Second))
 		}
 	}
 }
@@ -128,11 +107,9 @@ func UndrainCommand(a *app.App) *cobra.Command {
   seqctl undrain a1 --output json`,
 		Args: app.OneNode,
 		RunE: func(c *cobra.Command, args []string) error {
-			undrain := func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-				rep, err := conn.Undrain(ctx, &seqpb.DrainRequest{Node: args[0]})
-				return rep.GetRefusal(), err
-			}
-			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: true}, undrain); err != nil {
+			q := &seqpb.DrainRequest{Node: args[0]}
+			undrain := adminrpc.Unary(new(*seqpb.UndrainReply), (*rpc.AdminConn).Undrain, q)
+			if err := atSetOf(c.Context(), a, args[0], app.AdminCall{Repeatable: adminrpc.RetryOf(q).Safe()}, undrain); err != nil {
 				return err
 			}
 			if !a.AsJSON(answers.Undrained{Node: args[0]}) {

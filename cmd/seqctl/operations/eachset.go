@@ -4,15 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // AllSets are the cluster's Sets, or the only one that is wanted. Each must have a leader,
@@ -52,13 +51,8 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 // atSetOf makes a call about an AllocSvr. If the server's Set rejects it and the node
 // belongs to another Set, the call goes to that one.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
-	rejected := false
-	err := a.Admin(parent, how, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		r, err := do(ctx, c)
-		rejected = r.GetCode() == seqpb.RefusalCode_REFUSAL_INVALID && strings.HasPrefix(r.GetMessage(), "there is no allocsvr")
-		return r, err
-	})
-	if !rejected {
+	err := a.Admin(parent, how, do)
+	if !status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {
 		return err
 	}
 	st, statusErr := askStatus(parent, a)

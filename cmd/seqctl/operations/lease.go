@@ -40,7 +40,7 @@ setting applies only when a Set is bootstrapped.`,
 				}
 				q.TtlMs = uint32(ttl.Milliseconds())
 			}
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{Repeatable: true}, (*rpc.AdminConn).SetLease, q)
+			rep, err := app.Ask(c.Context(), a, app.AdminCall{}, (*rpc.AdminConn).SetLease, q)
 			if err != nil {
 				return err
 			}

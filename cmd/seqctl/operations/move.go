@@ -96,7 +96,7 @@ func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, 
 }
 
 func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
-	rep, err := app.Ask(ctx, a, app.AdminCall{Repeatable: q.DryRun, Lasts: true, See: seeSets, Interrupted: "the move may have started: see seqctl set status"}, (*rpc.AdminConn).SetMove, q)
+	rep, err := app.Ask(ctx, a, app.AdminCall{Lasts: true, See: seeSets, Interrupted: "the move may have started: see seqctl set status"}, (*rpc.AdminConn).SetMove, q)
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ A migration to a destroyed Set stays "aborting", because the target cannot confi
 			if err := a.Confirm(c, yes, question); err != nil {
 				return err
 			}
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{Repeatable: true, See: seeSets, Interrupted: "it may or may not have been done: see seqctl set status"}, (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: lost})
+			rep, err := app.Ask(c.Context(), a, app.AdminCall{See: seeSets, Interrupted: "it may or may not have been done: see seqctl set status"}, (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: lost})
 			if err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -70,12 +71,7 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 }
 
 func removeStoreOf(ctx context.Context, a *app.App, j *answers.Status, set int, node string) error {
-	remove := func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-		defer cancel()
-		rep, err := c.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: node})
-		return rep.GetRefusal(), err
-	}
+	remove := adminrpc.Within(a.Timeout, adminrpc.Unary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
 	if len(j.Sets) == 1 { // The server forwards the call, so the stores need not be reachable from here.
 		return a.Admin(ctx, app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)
 	}

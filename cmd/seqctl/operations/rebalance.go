@@ -23,7 +23,7 @@ moves are decided; seqctl status and watch show them happen.`,
   seqctl rebalance --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{Repeatable: dryRun}, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: dryRun})
+			rep, err := app.Ask(c.Context(), a, app.AdminCall{}, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: dryRun})
 			if err != nil {
 				return err
 			}

@@ -186,7 +186,7 @@ func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.
 				state.RoundVersion, all[i].Name, all[i].ClusterVersion)
 		}
 	}
-	how := app.AdminCall{Repeatable: true, Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
+	how := app.AdminCall{Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
 	rep, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SpaceAdd, q)
 	if err != nil {
 		return terms.Space{}, err

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -111,10 +112,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 
 // reopenSet opens one Set. The leader waits for a whole lease before.
 func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
-	err = operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
-		rep, err = conn.ReopenSet(ctx, q)
-		return rep.GetRefusal(), err
-	})
+	err = operations.AtSet(ctx, a, s, adminrpc.Unary(&rep, (*rpc.AdminConn).ReopenSet, q))
 	if err != nil {
 		return nil, err
 	}

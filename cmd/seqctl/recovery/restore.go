@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -268,10 +269,8 @@ func (r *restoring) says() string {
 func (r *restoring) closeAll(ctx context.Context) error {
 	for i := range r.sets {
 		s := &r.sets[i]
-		err := operations.AtSet(ctx, r.App, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
-			rep, err := conn.CloseSet(ctx, &seqpb.CloseSetRequest{Reason: "a backup is being restored"})
-			return rep.GetRefusal(), err
-		})
+		q := &seqpb.CloseSetRequest{Reason: "a backup is being restored"}
+		err := operations.AtSet(ctx, r.App, s, adminrpc.Unary(new(*seqpb.CloseSetReply), (*rpc.AdminConn).CloseSet, q))
 		if err != nil {
 			return r.incomplete(ctx, fmt.Errorf("set %s may not have been closed: %w", s.Name, err))
 		}

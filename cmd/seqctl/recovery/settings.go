@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-var repeatable = app.AdminCall{Repeatable: true, Interrupted: "run the restore again", See: "seqctl status"}
+var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
 
 // missingSpaces lists the backups' spaces that the cluster lacks, in their original
 // order, which determines the Redis database numbers.
@@ -82,9 +82,9 @@ func (r *restoring) resumeCutover(ctx context.Context) error {
 	if c == nil || !r.takesSettings() {
 		return nil
 	}
-	running, err := app.Ask(ctx, r.App, repeatable, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
+	running, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	if err == nil && running.Cutover.GetId() != c.ID {
-		err = operations.BeginCutover(ctx, r.App, repeatable, c)
+		err = operations.BeginCutover(ctx, r.App, restoreStep, c)
 	}
 	if err != nil {
 		return fmt.Errorf("resume the cutover from %s: %w", c.Addr, err)

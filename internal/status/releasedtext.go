@@ -1,6 +1,20 @@
 package status
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Released binaries store, send or match the texts in this file, so the texts must not change.
+
+// UnknownAlloc begins the refusal of an RPC about an AllocSvr that is not in the leader's Set.
+const UnknownAlloc = "there is no allocsvr"
+
+// IsUnknownAlloc reports whether r is that refusal, which has no code of its own.
+func IsUnknownAlloc(r *seqpb.Refusal) bool {
+	return r.GetCode() == seqpb.RefusalCode_REFUSAL_INVALID && strings.HasPrefix(r.GetMessage(), UnknownAlloc)
+}
 
 // FoundClosed is the stored reason of a Set bootstrapped with found_closed.
 const FoundClosed = "it was bootstrapped with found_closed and waits for a restore"

@@ -1,0 +1,119 @@
+// Package adminrpc sends admin RPCs to the leader for seqctl, the HTTP API, AllocSvrs and
+// stores. It follows redirects, waits for elections and decides what is safe to retry.
+package adminrpc
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// RefusedError is a refusal in a server's reply.
+type RefusedError struct{ *seqpb.Refusal }
+
+func (e *RefusedError) Error() string { return e.Message }
+
+// RefusalOf returns the refusal in err, or nil if err is not a *RefusedError.
+func RefusalOf(err error) *seqpb.Refusal {
+	if e := (*RefusedError)(nil); errors.As(err, &e) {
+		return e.Refusal
+	}
+	return nil
+}
+
+// NoLeaderError reports that Do stopped waiting for a leader. It wraps the last attempt's error.
+type NoLeaderError struct{ error }
+
+func (e *NoLeaderError) Unwrap() error { return e.error }
+
+// Attempt sends an RPC to one server and returns the refusal in the reply, if any.
+type Attempt = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
+
+// Reply is a reply or a stream message of an admin RPC.
+type Reply interface{ GetRefusal() *seqpb.Refusal }
+
+// Unary returns an Attempt that sends q and stores the reply in r.
+func Unary[Q any, R Reply](r *R, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) Attempt {
+	return func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+		*r, err = call(c, ctx, q)
+		return (*r).GetRefusal(), err
+	}
+}
+
+// Stream returns an Attempt that passes each message to handle, up to and including
+// a refusal or the end of a drain.
+func Stream[Q, T any](open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, handle func(*T) error) Attempt {
+	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		w, err := open(c, ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		defer w.Close()
+		for {
+			m, err := w.Recv()
+			if errors.Is(err, io.EOF) {
+				return nil, nil
+			} else if err != nil {
+				return nil, err
+			}
+			r := any(m).(Reply).GetRefusal()
+			progress, _ := any(m).(*seqpb.DrainProgress)
+			if err := handle(m); err != nil || r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE || progress.GetDone() {
+				return r, err
+			}
+		}
+	}
+}
+
+// Within limits each run of attempt to d.
+func Within(d time.Duration, attempt Attempt) Attempt {
+	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		ctx, cancel := context.WithTimeout(ctx, d)
+		defer cancel()
+		return attempt(ctx, c)
+	}
+}
+
+// Forwarder keeps one connection per server until Close.
+type Forwarder struct{ *stores.Conns[*rpc.AdminConn] }
+
+// New returns a Forwarder that connects with d.
+func New(d rpc.Dialer) Forwarder { return Forwarder{stores.New(d.Admin)} }
+
+// Once tries each address and its redirects until a server executes the RPC or refuses it
+// permanently. After a lost reply it continues only if safe is set: see RetryOf.
+func (f Forwarder) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt) error {
+	r, err := f.Call(addrs, safe, func(c *rpc.AdminConn) (*seqpb.Refusal, error) { return attempt(ctx, c) })
+	if err == nil && r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
+		return &RefusedError{r}
+	}
+	return err
+}
+
+// Do repeats Once after each pause while no leader accepts the RPC. It returns a
+// *NoLeaderError when ctx ends or keepWaiting, which may be nil, returns false.
+func (f Forwarder) Do(ctx context.Context, addrs func() []string, safe bool, pause time.Duration, keepWaiting func() bool, attempt Attempt) error {
+	for {
+		err := f.Once(ctx, addrs(), safe, attempt)
+		if !Retryable(err, safe) {
+			return err
+		}
+		if keepWaiting != nil && !keepWaiting() || !notify.Pause(ctx, pause) {
+			return &NoLeaderError{err}
+		}
+	}
+}
+
+// Retryable reports whether an RPC that ended with err may be sent again.
+func Retryable(err error, safe bool) bool {
+	if r := RefusalOf(err); r != nil {
+		return stores.Passing(r, nil, safe)
+	}
+	return stores.Passing(nil, err, safe)
+}

@@ -1,0 +1,48 @@
+package adminrpc
+
+import "github.com/seqsvr/seqsvr/proto/gen/seqpb"
+
+// Retry says whether an RPC may be sent again after its reply was lost.
+type Retry int
+
+const (
+	unclassified Retry = iota
+	// Unsafe RPCs could take effect twice, or be refused because the first attempt succeeded.
+	Unsafe
+	// Idempotent RPCs may be retried, but an attempt can take long.
+	Idempotent
+	// Quick RPCs are idempotent and answered promptly, so a slow attempt may be abandoned.
+	Quick
+)
+
+// Safe reports whether the RPC may be retried.
+func (r Retry) Safe() bool { return r >= Idempotent }
+
+// RetryOf classifies an admin RPC by its request. It is the only table of retry safety.
+func RetryOf(request any) Retry {
+	switch q := request.(type) {
+	case *seqpb.StatusRequest, *seqpb.SetListRequest, *seqpb.SetMovesRequest, *seqpb.UserListRequest,
+		*seqpb.CutoverGetRequest, *seqpb.EventsRequest, *seqpb.SetLeaseRequest, *seqpb.CloseSetRequest:
+		return Quick
+	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest:
+		return Idempotent
+	case *seqpb.DrainRequest: // Drain and Undrain.
+		return onlyIf(!q.GetRemove(), Quick)
+	case *seqpb.RebalanceRequest:
+		return onlyIf(q.GetDryRun(), Idempotent)
+	case *seqpb.SetMoveRequest:
+		return onlyIf(q.GetDryRun(), Idempotent)
+	case *seqpb.AddStoreRequest, *seqpb.RemoveStoreRequest, *seqpb.BackupRequest, *seqpb.ReopenSetRequest,
+		*seqpb.RestartRequest, *seqpb.SetCreateRequest, *seqpb.SetRetireRequest, *seqpb.UserAddRequest,
+		*seqpb.UserRemoveRequest, *seqpb.CutoverBeginRequest, *seqpb.CutoverEndRequest:
+		return Unsafe
+	}
+	return unclassified
+}
+
+func onlyIf(condition bool, r Retry) Retry {
+	if condition {
+		return r
+	}
+	return Unsafe
+}
