@@ -130,6 +130,14 @@ const (
 // maxNMax is what a record of a request id can tell.
 const maxNMax = 1<<31 - 1
 
+// CheckMaxN returns an error unless n is a valid Config.MaxN once the default is applied.
+func CheckMaxN(n uint32) error {
+	if n < 1 || n > maxNMax {
+		return fmt.Errorf("%d is outside [1, %d]", n, maxNMax)
+	}
+	return nil
+}
+
 func (c *Config) setDefaults() error {
 	var errs []error
 	need := func(ok bool, field string) {
@@ -173,8 +181,8 @@ func (c *Config) setDefaults() error {
 	if c.ArenaHighWater > 100 {
 		errs = append(errs, fmt.Errorf("an ArenaHighWater of %d %% is above 100", c.ArenaHighWater))
 	}
-	if c.MaxN > maxNMax {
-		errs = append(errs, fmt.Errorf("a MaxN of %d is above %d", c.MaxN, maxNMax))
+	if err := CheckMaxN(c.MaxN); err != nil {
+		errs = append(errs, fmt.Errorf("field MaxN: %w", err))
 	}
 	if c.Clock == nil {
 		c.Clock = clock.Boottime()

@@ -173,17 +173,11 @@ func (c *Config) validate() error {
 			return &ConfigError{Key: r.key, Reason: fmt.Sprintf("%d bytes, at most %d are allowed", len(r.value), raftnet.TextMax)}
 		}
 	}
-	if c.Sections > state.SectionsMax {
-		return &ConfigError{Key: "sections", Reason: fmt.Sprintf("%d, at most %d are allowed", c.Sections, state.SectionsMax)}
+	if problems := c.CheckLimits(); len(problems) > 0 {
+		return problems[0]
 	}
-	if c.LeaseTTL < lease.TTLMin {
-		return &ConfigError{Key: "lease_ttl", Reason: fmt.Sprintf("%v is below the minimum of %v", c.LeaseTTL, lease.TTLMin)}
-	}
-	if err := c.validateSets(); err != nil {
-		return err
-	}
-	if most := lease.RaftTimeoutMax(c.LeaseTTL); c.RaftTimeout > most {
-		return &ConfigError{Key: "raft_timeout", Reason: fmt.Sprintf("%v is more than %v, two margins of the lease_ttl of %v: a leader that was deposed may acknowledge a heartbeat for that long", c.RaftTimeout, most, c.LeaseTTL)}
+	if len(c.Directory) > 0 && c.DialSets == nil {
+		return &ConfigError{Key: "directory", Reason: "this node cannot call other Sets"}
 	}
 	if !c.Bootstrap {
 		return nil
@@ -211,27 +205,27 @@ func (c *Config) validate() error {
 	return nil
 }
 
-func (c *Config) validateSets() error {
-	if c.FreezeTimeout < sets.FreezeTimeoutMin {
-		return &ConfigError{Key: "freeze_timeout", Reason: fmt.Sprintf("%v is below the minimum of %v", c.FreezeTimeout, sets.FreezeTimeoutMin)}
-	}
-	if c.PartKeys < sets.PartKeysMin || c.PartKeys > sets.PartKeysMax {
-		return &ConfigError{Key: "part_keys", Reason: fmt.Sprintf("%d is outside [%d, %d]", c.PartKeys, sets.PartKeysMin, sets.PartKeysMax)}
-	}
-	if len(c.Directory) > 0 && c.DialSets == nil {
-		return &ConfigError{Key: "directory", Reason: "this node cannot call other Sets"}
-	}
-	for i, a := range c.Directory {
-		switch {
-		case a == "" || len(a) > raftnet.TextMax:
-			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%q is not an address", a)}
-		case a == c.RPCAddr:
-			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%s is this node itself: leave directory empty on the Set that has the directory", a)}
-		case slices.Contains(c.Directory[:i], a):
-			return &ConfigError{Key: "directory", Reason: fmt.Sprintf("%s is listed twice", a)}
+// CheckLimits returns every problem with Sections, LeaseTTL, RaftTimeout, FreezeTimeout,
+// PartKeys and Directory. It applies no defaults, so it can check a configuration file.
+func (c *Config) CheckLimits() (problems []*ConfigError) {
+	add := func(bad bool, key, format string, a ...any) {
+		if bad {
+			problems = append(problems, &ConfigError{Key: key, Reason: fmt.Sprintf(format, a...)})
 		}
 	}
-	return nil
+	add(c.Sections < 1 || c.Sections > state.SectionsMax, "sections", "%d is outside [1, %d]", c.Sections, state.SectionsMax)
+	add(c.LeaseTTL < lease.TTLMin, "lease_ttl", "%v is below the minimum of %v", c.LeaseTTL, lease.TTLMin)
+	most := lease.RaftTimeoutMax(c.LeaseTTL)
+	add(c.LeaseTTL >= lease.TTLMin && c.RaftTimeout > most, "raft_timeout",
+		"%v is more than %v, a fifth of the lease_ttl of %v: a leader that was deposed may acknowledge a lease for that long", c.RaftTimeout, most, c.LeaseTTL)
+	add(c.FreezeTimeout < sets.FreezeTimeoutMin, "freeze_timeout", "%v is below the minimum of %v", c.FreezeTimeout, sets.FreezeTimeoutMin)
+	add(c.PartKeys < sets.PartKeysMin || c.PartKeys > sets.PartKeysMax, "part_keys", "%d is outside [%d, %d]", c.PartKeys, sets.PartKeysMin, sets.PartKeysMax)
+	for i, a := range c.Directory {
+		add(a == "" || len(a) > raftnet.TextMax, "directory", "%q is not an address", a)
+		add(a == c.RPCAddr, "directory", "%s is this node itself: leave it empty on the Set that is to have the directory", a)
+		add(slices.Contains(c.Directory[:i], a), "directory", "%s is listed twice", a)
+	}
+	return problems
 }
 
 // raftNode is what the Raft group needs of it.

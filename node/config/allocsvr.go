@@ -66,20 +66,20 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.Stores, "stores", nil, "RPC addresses of the Set's StoreSvrs")
 	fs.StringVar(&c.Arena, "arena", "", "arena file, on a memory file system (default: in /dev/shm, named after the cluster and node)")
 	fs.IntVar(&c.ArenaMaxMB, "arena-max-mb", 0, "arena limit in MB, further limited by its file system; 0 for 1024, or half of the cgroup's memory limit if that is less")
-	fs.IntVar(&c.ArenaHighWater, "arena-high-water", 90, "arena usage in percent above which the least recently used keys are evicted; 0 disables this, and a full arena refuses new keys")
+	fs.IntVar(&c.ArenaHighWater, "arena-high-water", allocsvr.DefaultArenaHighWater, "arena usage in percent above which the least recently used keys are evicted; 0 disables this, and a full arena refuses new keys")
 	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "use 2 MB huge pages for the arena: faster with millions of keys, but a call may wait while the kernel allocates one")
-	fs.DurationVar(&c.IdleAfter, "idle-after", time.Hour, "evict keys that have been idle for this long; 0 for never")
+	fs.DurationVar(&c.IdleAfter, "idle-after", allocsvr.DefaultIdleAfter, "evict keys that have been idle for this long; 0 for never")
 	fs.StringVar(&c.Data, "data", "", "directory to keep the route cache in; empty for none")
 	c.Steps.Declare(fs)
 	c.Requests.declare(fs)
 	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space overrides of step_…, request_window and request_entries_max, each NAME:KEY=VALUE[:KEY=VALUE…]")
-	fs.Uint32Var(&c.MaxN, "max-n", 1_000_000, "maximum numbers per key in one request")
-	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", 10_000, "maximum keys in one request")
-	fs.IntVar(&c.MaxInFlight, "max-in-flight", 16_384, "maximum waiting requests; a request with many keys counts as several")
+	fs.Uint32Var(&c.MaxN, "max-n", allocsvr.DefaultMaxN, "maximum numbers per key in one request")
+	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request")
+	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
 	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
-	fs.DurationVar(&c.StopLinger, "stop-linger", 200*time.Millisecond, "how long a stopping node keeps redirecting callers")
-	fs.DurationVar(&c.StopTimeout, "stop-timeout", 25*time.Second, "time limit for releasing all sections at shutdown")
-	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "maximum size of a received message")
+	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
+	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "time limit for releasing all sections at shutdown")
+	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	c.Security.declare(fs)
@@ -144,8 +144,8 @@ func (c *AllocSvr) Check(k *Keys) error {
 	if c.SpaceSettings, err = c.parseSpaceSettings(); err != nil {
 		add(k.Problem("spaces", "%v", err))
 	}
-	if c.MaxN < 1 {
-		add(k.Problem("max-n", "must be at least 1"))
+	if err := allocsvr.CheckMaxN(c.MaxN); err != nil {
+		add(k.Problem("max-n", "%v", err))
 	}
 	if c.MaxBatchKeys < 1 {
 		add(k.Problem("max-batch-keys", "must be at least 1"))
@@ -159,10 +159,8 @@ func (c *AllocSvr) Check(k *Keys) error {
 	if c.StopLinger < 0 {
 		add(k.Problem("stop-linger", "%v is negative", c.StopLinger))
 	}
-	add(atLeast(k, "stop-timeout", c.StopTimeout, 100*time.Millisecond)...)
-	if c.MaxMessageBytes < 64<<10 || c.MaxMessageBytes > 64<<20 {
-		add(k.Problem("max-message-bytes", "%d is outside [64 KB, 64 MB]", c.MaxMessageBytes))
-	}
+	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
+	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
 	add(c.Security.check(k, c.endpoints())...)
 	add(c.Log.check(k)...)
 	return errors.Join(problems...)

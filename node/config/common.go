@@ -8,7 +8,11 @@ import (
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/seqsvr/seqsvr/internal/rpc"
 )
+
+const stopTimeoutMin = 100 * time.Millisecond
 
 // Log is what a server's own log is like.
 type Log struct{ Level, Format string }
@@ -87,6 +91,17 @@ func (e endpoint) check(k *Keys) (problems []error) {
 		problems = append(problems, k.Problem(e.flag+"-advertise", "%v", err))
 	}
 	return problems
+}
+
+func declareMaxMessageBytes(fs *pflag.FlagSet, n *int) {
+	fs.IntVar(n, "max-message-bytes", rpc.DefaultMaxMessageBytes, "maximum size of a received message")
+}
+
+func checkMaxMessageBytes(k *Keys, n int) []error {
+	if n < 64<<10 || n > 64<<20 {
+		return []error{k.Problem("max-message-bytes", "%d is outside [64 KB, 64 MB]", n)}
+	}
+	return nil
 }
 
 func atLeast(k *Keys, flag string, d, least time.Duration) []error {

@@ -94,6 +94,7 @@ func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
 		"several at once": {&AllocSvr{}, "stores: [h]\nstep: 0\n", nil, []string{"--log-level=loud"},
 			[]string{"not set: node", "FILE:1: stores", "FILE:2: step: 0", "--log-level: log_level"}},
 		"unknown policy":     {&AllocSvr{}, goodAlloc + "step_policy: clever\n", nil, nil, []string{`FILE:3: step_policy: "clever": want auto, fixed or adaptive`}},
+		"max_n too large":    {&AllocSvr{}, goodAlloc + "max_n: 2147483648\n", nil, nil, []string{"FILE:3: max_n: 2147483648 is outside"}},
 		"steps crossed":      {&AllocSvr{}, goodAlloc + "step_min: 20\nstep_max: 10\n", nil, nil, []string{"FILE:3: step_min: 20 is outside [1, step_max = 10]"}},
 		"step too large":     {&AllocSvr{}, goodAlloc + "step_max: 4294967296\n", nil, nil, []string{"FILE:3: step_max: 4294967296 is outside"}},
 		"no target":          {&AllocSvr{}, goodAlloc + "step_target: 0s\n", nil, nil, []string{"FILE:3: step_target: 0s is outside"}},

@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -11,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr"
 )
 
 // StoreSvr is the configuration of a storesvr.
@@ -45,8 +45,7 @@ type StoreSvr struct {
 }
 
 const (
-	// raftTimeout is the default of raft_timeout; the least is what the least lease_ttl allows.
-	raftTimeout    = 300 * time.Millisecond
+	// raftTimeoutMin is what the minimum lease_ttl allows.
 	raftTimeoutMin = 20 * time.Millisecond
 	// trailingLogsMin is twice what a leader has under way to a follower: see storesvr.Config.
 	trailingLogsMin = 512
@@ -69,19 +68,19 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.Directory, "directory", nil, "RPC addresses of the directory Set's StoreSvrs; empty if this is the directory Set")
 	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
 	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "approximate number of keys per migration chunk")
-	fs.Uint32Var(&c.Sections, "sections", 1024, "number of sections, fixed at bootstrap")
+	fs.Uint32Var(&c.Sections, "sections", storesvr.DefaultSections, "number of sections, fixed at bootstrap")
 	fs.StringSliceVar(&c.Spaces, "spaces", spaceTexts(terms.DefaultSpaces()), "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name")
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
-	fs.DurationVar(&c.RaftTimeout, "raft-timeout", raftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
+	fs.DurationVar(&c.RaftTimeout, "raft-timeout", storesvr.DefaultRaftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time limit for a graceful shutdown")
-	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", 8192, "log entries between snapshots; at least one per 256 keys")
-	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", 8192, "log entries kept after a snapshot, for followers that lag")
+	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", storesvr.DefaultSnapshotThreshold, "log entries between snapshots; at least one per 256 keys")
+	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", storesvr.DefaultTrailingLogs, "log entries kept after a snapshot, for followers that lag")
 	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", budget.DefaultMB, "memory budget of the store in MB, without the page cache; writes slow down to stay within it")
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
-	fs.DurationVar(&c.BackupEvery, "backup-every", time.Hour, "how often a backup is made")
-	fs.IntVar(&c.BackupKeep, "backup-keep", 5, "how many of this node's backups are kept")
-	fs.IntVar(&c.MaxMessageBytes, "max-message-bytes", 4<<20, "maximum size of a received message")
+	fs.DurationVar(&c.BackupEvery, "backup-every", storesvr.DefaultBackupEvery, "how often a backup is made")
+	fs.IntVar(&c.BackupKeep, "backup-keep", storesvr.DefaultBackupKeep, "how many of this node's backups are kept")
+	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
 	fs.StringVar(&c.TestLogDelay, "test-log-delay", "", "for tests of slow disks only, never in production: each write to the Raft log takes longer by the duration in this file, e.g. 2s")
@@ -116,19 +115,9 @@ func (c *StoreSvr) Check(k *Keys) error {
 	for _, e := range c.endpoints() {
 		add(e.check(k)...)
 	}
-	add(c.checkTimes(k)...)
-	add(atLeast(k, "stop-timeout", c.StopTimeout, 100*time.Millisecond)...)
-	add(atLeast(k, "freeze-timeout", c.FreezeTimeout, sets.FreezeTimeoutMin)...)
-	if c.PartKeys < sets.PartKeysMin || c.PartKeys > sets.PartKeysMax {
-		add(k.Problem("part-keys", "%d is outside [%d, %d]", c.PartKeys, sets.PartKeysMin, sets.PartKeysMax))
-	}
-	add(c.checkDirectory(k)...)
-	if c.Sections < 1 || c.Sections > 65536 {
-		add(k.Problem("sections", "%d is outside [1, 65536]", c.Sections))
-	}
-	if c.MaxMessageBytes < 64<<10 || c.MaxMessageBytes > 64<<20 {
-		add(k.Problem("max-message-bytes", "%d is outside [64 KB, 64 MB]", c.MaxMessageBytes))
-	}
+	add(c.checkLimits(k)...)
+	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
+	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
 	add(atLeast(k, "backup-every", c.BackupEvery, backupEveryMin)...)
 	if c.BackupKeep < 1 {
 		add(k.Problem("backup-keep", "must be at least 1"))
@@ -154,33 +143,29 @@ func (c *StoreSvr) Check(k *Keys) error {
 	return errors.Join(problems...)
 }
 
-func (c *StoreSvr) checkDirectory(k *Keys) (problems []error) {
-	for i, a := range c.Directory {
-		switch err := advertised(a, true); {
-		case err != nil:
+// checkLimits applies the store's own rules. It first shortens the default of raft_timeout
+// to what lease_ttl allows.
+func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
+	if k.given("raft-timeout") {
+		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)
+	} else {
+		c.RaftTimeout = min(c.RaftTimeout, lease.RaftTimeoutMax(c.LeaseTTL))
+	}
+	limits := storesvr.Config{
+		Sections: c.Sections, LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
+		FreezeTimeout: c.FreezeTimeout, PartKeys: c.PartKeys, RPCAddr: c.RPCAdvertise,
+	}
+	for _, a := range c.Directory {
+		if err := advertised(a, true); err != nil {
 			problems = append(problems, k.Problem("directory", "%v", err))
-		case a == c.RPCAdvertise:
-			problems = append(problems, k.Problem("directory", "%s is this node itself: leave it empty on the Set that is to have the directory", a))
-		case slices.Contains(c.Directory[:i], a):
-			problems = append(problems, k.Problem("directory", "%s is listed twice", a))
+		} else {
+			limits.Directory = append(limits.Directory, a)
 		}
 	}
+	for _, p := range limits.CheckLimits() {
+		problems = append(problems, k.Problem(flagOf(p.Key), "%s", p.Reason))
+	}
 	return problems
-}
-
-// checkTimes also shortens the default of raft_timeout to what lease_ttl allows.
-func (c *StoreSvr) checkTimes(k *Keys) []error {
-	if bad := atLeast(k, "lease-ttl", c.LeaseTTL, lease.TTLMin); bad != nil {
-		return bad
-	}
-	most := lease.RaftTimeoutMax(c.LeaseTTL)
-	if !k.given("raft-timeout") {
-		c.RaftTimeout = min(c.RaftTimeout, most)
-	}
-	if c.RaftTimeout > most {
-		return []error{k.Problem("raft-timeout", "%v is more than %v, a fifth of the lease_ttl of %v: a leader that was deposed may acknowledge a lease for that long", c.RaftTimeout, most, c.LeaseTTL)}
-	}
-	return atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)
 }
 
 func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
