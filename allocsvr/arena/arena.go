@@ -15,52 +15,54 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Options of an arena.
+// Options configures an Arena.
 type Options struct {
-	// Path of the file; "" is DefaultPath.
+	// Path is the arena file. If it is empty, region.DefaultPath is used.
 	Path string
-	// Cluster and Node are names: an arena of another is not trusted.
+	// Cluster and Node name the arena's owner. An arena written under other names is rejected.
 	Cluster, Node string
-	// MaxBytes the arena may take; 0 is DefaultMaxBytes or, for a file, half of the cgroup's
-	// memory limit if that is less. The file system's free space limits it too.
+	// MaxBytes limits the arena's size. The default is DefaultMaxBytes or, for a file, half of the
+	// cgroup's memory limit if that is less. The file system's free space also limits the size.
 	MaxBytes int64
-	// HugePages has the file in huge pages, where the kernel gives them.
+	// HugePages backs the file with huge pages if the kernel provides them.
 	HugePages bool
-	// BootID identifies this run of the machine; "" asks the kernel.
+	// BootID identifies the current boot of the machine. If it is empty, Open reads it from the
+	// kernel.
 	BootID string
-	// Region is where the memory is; nil maps Path.
+	// Region provides the arena's memory. If it is nil, Open maps the file at Path.
 	Region region.Region
 	Logger *zap.Logger
 	Bugs   Bugs
 }
 
-// DefaultMaxBytes is room for some 67 million neighbouring uids.
+// DefaultMaxBytes is the default size limit, enough for about 67 million consecutive uids.
 const DefaultMaxBytes = 1 << 30
 
-// Bugs switches single protections off, to show that the simulation notices. The zero value is correct.
+// Bugs disables individual safeguards so that tests can show that the simulator detects the
+// resulting errors. The zero value keeps all safeguards.
 type Bugs struct {
-	// TrustAnyArena takes over whatever can be read at all.
+	// TrustAnyArena adopts any readable arena, even one that fails verification.
 	TrustAnyArena bool
-	// CloseWithoutBit closes a key by max = cur only, so that a late answer opens it again.
+	// CloseWithoutBit closes a key only by setting max to cur, so that a late reservation response
+	// reopens the key.
 	CloseWithoutBit bool
-	// KeepSectionOpenable opens a closed section, and its keys, at the same epoch again.
+	// KeepSectionOpenable lets a closed section and its keys reopen at the same epoch.
 	KeepSectionOpenable bool
 }
 
-// Identity says whose numbers an arena has.
+// Identity identifies the cluster and the session that an arena's counters belong to.
 type Identity struct {
 	ClusterID string
-	// Founding of the Set; empty: of a store group that knows of none.
+	// Founding is the Set's bootstrap ID. It is empty if the stores have none.
 	Founding    string
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
-	// Pass is the session's, and its secret.
+	// Pass is the secret that authenticates the session.
 	Pass string
 }
 
-// Arena is the counters of one AllocSvr. All methods may be called at any time
-// from any goroutine, but for Previous, Reset, Adopt and Close, which are their
-// owner's and come one at a time.
+// Arena holds the counters of one AllocSvr. Its methods are safe for concurrent use, except
+// Previous, Reset, Adopt and Close, which the arena's owner must call one at a time.
 type Arena struct {
 	opts   Options
 	region region.Region
@@ -71,7 +73,7 @@ type Arena struct {
 	wantedBytes int64
 
 	mem atomic.Pointer[memory]
-	// Records are kept beside the counters.
+	// Records holds the deduplication cache's pages, which share the arena with the counters.
 	Records Records
 
 	mu       sync.Mutex
@@ -79,8 +81,8 @@ type Arena struct {
 	closed   bool
 }
 
-// Open creates or maps the arena and takes its lock; *InUseError if another
-// process has it. It trusts nothing: then call Previous, and Adopt or Reset.
+// Open creates or maps the arena and locks it. It returns an *InUseError if another process holds
+// the lock. Open does not verify the content: call Previous next, and then Adopt or Reset.
 func Open(o Options) (*Arena, error) {
 	wanted := o.MaxBytes
 	if o.MaxBytes <= 0 {
@@ -116,9 +118,9 @@ func Open(o Options) (*Arena, error) {
 	return a, nil
 }
 
-// Previous says whose arena a dead process left, after verifying all of it. The
-// error is ErrNone if there is none, or an *UntrustedError that says why it cannot
-// be used. Of an arena in use it gives the present identity.
+// Previous verifies the arena that a previous process left and returns its identity. It returns
+// ErrNone if there is no such arena, and an *UntrustedError if verification fails. If the arena is
+// already in use, Previous returns the current identity.
 func (a *Arena) Previous() (Identity, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -144,10 +146,11 @@ func (m *memory) identity() Identity {
 	return Identity{ClusterID: m.header.clusterID, Founding: m.header.founding, Session: m.header.session, Incarnation: m.header.incarnation, Pass: m.header.pass}
 }
 
-// Name is that of the file, for messages.
+// Name returns the arena's file name, for use in messages.
 func (a *Arena) Name() string { return a.region.Name() }
 
-// Keys is how many there are in the arena in use, or else in the one that Previous verified.
+// Keys returns the number of keys in the active arena or, before Adopt, in the arena that Previous
+// verified.
 func (a *Arena) Keys() (n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -161,8 +164,9 @@ func (a *Arena) Keys() (n int64) {
 	return n
 }
 
-// Matches tells whether what Previous verified was made for this division and these
-// spaces, or for fewer: then it gets room for the others. Else it must be reset.
+// Matches checks that the arena that Previous verified has the given section count and a subset of
+// the given spaces, and adds the missing spaces. If Matches returns an error, the arena must be
+// reset.
 func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -182,7 +186,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		}
 		i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == sp.ID })
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
-			sp.Space = spaces[i] // known by its keys alone until now; nobody reads it yet
+			sp.Space = spaces[i] // verify found this space only through its keys; it has no readers yet
 		}
 		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
@@ -192,15 +196,15 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// Know makes room for spaces that were added to the cluster.
+// Know registers spaces that were added to the cluster.
 func (a *Arena) Know(spaces []terms.Space) {
 	if m := a.mem.Load(); m != nil {
 		m.know(spaces)
 	}
 }
 
-// Reset starts empty, as the given session. Cells found before are closed for
-// good; it waits for the guards entered before.
+// Reset empties the arena and assigns it to the given session. It permanently closes all existing
+// cells and waits for the current readers to exit the Guard.
 func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error {
 	if err := checkShape(sections, spaces); err != nil {
 		return err
@@ -219,7 +223,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	encoded := b.encode()
 	bytes := headerBytesFor(encoded)
 	front := frontBytesFor(bytes, sections)
-	// An arena that would never hold a key is refused now, not at its first call.
+	// Reject a limit too small for any key here, so that the error appears at startup.
 	if least := front + extentBytes; least > a.opts.MaxBytes {
 		return &region.FullError{Path: a.region.Name(), Need: least, Limit: a.opts.MaxBytes}
 	}
@@ -259,7 +263,7 @@ func checkShape(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// retire makes the present content unreachable and waits until nobody uses it.
+// retire closes the current content, makes it unreachable and waits for its readers to exit.
 func (a *Arena) retire() {
 	m := a.mem.Swap(nil)
 	if m == nil {
@@ -276,8 +280,9 @@ func (a *Arena) retire() {
 	_ = a.guard.Wait(context.Background())
 }
 
-// Adopt takes over what Previous verified, after StoreSvr confirmed the resumption
-// as the given incarnation. On an arena in use it only notes the incarnation.
+// Adopt activates the arena that Previous verified. Call it after StoreSvr has confirmed that the
+// session resumed with the given incarnation. If the arena is already in use, Adopt only records
+// the incarnation.
 func (a *Arena) Adopt(inc terms.Incarnation) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -301,8 +306,8 @@ func (a *Arena) Adopt(inc terms.Incarnation) error {
 	return nil
 }
 
-// SetAside keeps what is there under another name, for whoever wants to look at it, and
-// leaves nothing to resume from. One such copy is kept: the last.
+// SetAside keeps the arena under another name for later inspection, so that no process resumes from
+// it. Only the latest such copy is kept.
 func (a *Arena) SetAside() (name string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -314,8 +319,8 @@ func (a *Arena) SetAside() (name string, err error) {
 	return a.region.SetAside()
 }
 
-// Close gives the arena up; with remove, its file too, safely against another
-// process that is just opening it. It waits for the guards entered before.
+// Close waits for the current readers to exit the Guard and unlocks the arena. If remove is set,
+// Close also deletes the file, which is safe even while another process is opening it.
 func (a *Arena) Close(remove bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

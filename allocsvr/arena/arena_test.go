@@ -42,8 +42,8 @@ func TestKeysOfAllSpacesAreApart(t *testing.T) {
 	keys := []terms.Key{
 		uid(0), uid(1), uid(255), uid(256), uid(1 << 32), uid(1<<63 - 1),
 		{Space: 7, Hi: 0}, {Space: 7, Hi: 256}, n,
-		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1}, // the same position, another name
-		{Space: 9, Hi: n.Hi, Lo: n.Lo},     // the same fingerprint, another space
+		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1}, // same position as n, but a different name
+		{Space: 9, Hi: n.Hi, Lo: n.Lo},     // same fingerprint as n, but a different space
 		{Space: 2, Hi: 0, Lo: 0},
 	}
 	for i, k := range keys {
@@ -162,7 +162,7 @@ func TestEachListsOneSectionInOrder(t *testing.T) {
 
 func TestFreedMemoryIsUsedAgain(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
-	o.MaxBytes = 3 << 20 // two extents: 512 slots
+	o.MaxBytes = 3 << 20 // enough for two extents, or 512 slots
 	a := openArena(t, o)
 	for round := range uint64(10) {
 		for i := range uint64(400) {
@@ -185,7 +185,7 @@ func TestFreedMemoryIsUsedAgain(t *testing.T) {
 	if st := a.Stats(); st.Keys != 0 || st.Bytes != 0 {
 		t.Fatalf("%+v", st)
 	}
-	const names = 40000 // 313 slots
+	const names = 40000 // these names fill 313 slots
 	for i := range names {
 		ensure(t, a, name(t, fmt.Sprint(i)))
 	}
@@ -254,7 +254,7 @@ func wantFull(t *testing.T, a *Arena, limit int64) {
 		if !errors.As(err, &full) || full.Limit != limit || full.Need <= 2<<20 {
 			t.Fatalf("got %v", err)
 		}
-		// What is there goes on being served, and freeing helps.
+		// A full arena still serves its existing keys, and freeing a key lets a new one be added.
 		c := ensure(t, a, uid(0))
 		c.Extend(0, 10)
 		if _, _, r := c.Take(1); r != TakeOK {
@@ -298,7 +298,8 @@ func TestTheArenaIsNotOpenedThroughALink(t *testing.T) {
 	}
 }
 
-// Openers race with a holder that removes the file: at any time one has the arena, and it is the one at the path.
+// Goroutines race to lock the file while the lock holder removes it. At most one of them may hold
+// the lock at any time.
 func TestRemovingTheFileIsSafeAgainstOpeners(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "arena")
 	var (
@@ -389,7 +390,7 @@ func TestImpossibleShapesAreRefused(t *testing.T) {
 	if _, ok := a.Section(0); ok {
 		t.Fatal("section 0 was closed")
 	}
-	ensure(t, a, uid(1)) // a refused reset changes nothing
+	ensure(t, a, uid(1)) // a rejected Reset leaves the arena usable
 }
 
 func TestBugSwitches(t *testing.T) {

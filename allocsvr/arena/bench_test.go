@@ -47,7 +47,8 @@ func BenchmarkTakeUniform(b *testing.B) {
 	}
 }
 
-// How the cost grows with keys. The larger ones need 160 MB and 1.6 GB of /dev/shm.
+// BenchmarkTakeByKeys measures how the cost of Take grows with the number of keys. The sizes that
+// SEQ_LONG enables need 160 MB and 1.6 GB of /dev/shm.
 func BenchmarkTakeByKeys(b *testing.B) {
 	sizes := []uint64{1e4, 1e5, 1e6}
 	if os.Getenv("SEQ_LONG") != "" {
@@ -124,7 +125,7 @@ func TestSeekTakesAnyKeyAndFindsWhatFindFinds(t *testing.T) {
 			t.Errorf("%v was never added, and found", k)
 		}
 	}
-	unused, ok := a.Seek(uid(124)) // of the same page
+	unused, ok := a.Seek(uid(124)) // uid 124 is on the same page as uid 123
 	if _, _, r := unused.Take(1); ok && r != TakeClosed {
 		t.Errorf("an unused cell gave %v", r)
 	}
@@ -133,8 +134,8 @@ func TestSeekTakesAnyKeyAndFindsWhatFindFinds(t *testing.T) {
 	}
 }
 
-// What a batch found before it looks whether the section is open must yield nothing
-// of an epoch that is over.
+// A batch calls Seek before it checks that the section is open, so a cell from an earlier epoch
+// must not issue numbers.
 func TestACellSoughtBeforeItsSectionOpensAnewIsClosed(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")

@@ -11,15 +11,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// TakeResult says what came of a Take.
+// TakeResult is the outcome of Take.
 type TakeResult uint8
 
 const (
-	// TakeOK: the numbers are the caller's.
+	// TakeOK means that the numbers were issued to the caller.
 	TakeOK TakeResult = iota + 1
-	// TakeEmpty: fewer than n numbers remain under the bound; extend first.
+	// TakeEmpty means that fewer than n numbers remain below the bound, so the key needs a range
+	// reservation.
 	TakeEmpty
-	// TakeClosed: the key is being handed back, or was; it needs StoreSvr again.
+	// TakeClosed means that the key is being released or was released, and must be reserved from
+	// StoreSvr again.
 	TakeClosed
 )
 
@@ -35,32 +37,33 @@ func (r TakeResult) String() string {
 	return fmt.Sprintf("take(%d)", uint8(r))
 }
 
-// Cell is the counter of one key. It is a small value; use it under the Guard that found it.
+// Cell is the counter of one key. It is a small value that is valid only while the caller holds the
+// Guard under which it was found.
 //
 //	word 0: [closed:1][check:15][cur, low 48 bits]   0 = unused
 //	word 1: [parity:1][max:63]
 //
-// The high bits of cur follow from max, since max − cur < 2^48. Numbers are taken
-// by a compare-and-swap of word 0 alone; a closed bit set there stops every taker.
-// Word 0 is read before word 1: max only grows while the cell is open, so a taker
-// whose swap succeeds had cur ≤ max.
+// The high bits of cur are derived from max, because max − cur < 2^48. Take issues numbers with a
+// compare-and-swap of word 0 alone, so setting the closed bit stops all callers. Take reads word 0
+// before word 1. Because max only increases while the cell is open, a successful swap implies cur
+// ≤ max.
 type Cell struct {
 	w    *[2]atomic.Uint64
 	salt uint64
 	own  *cellOwner
 }
 
-// cellOwner is what all cells of an arena share.
+// cellOwner holds the state shared by all cells of an arena.
 type cellOwner struct {
-	// writers serialises all changes of a cell but Take.
+	// writers holds the striped locks that serialize all cell updates except Take.
 	writers [cellStripes]struct {
 		sync.Mutex
 		_ [56]byte
 	}
 	bugs    Bugs
-	intents atomic.Pointer[[]atomic.Uint64] // one place per stripe
-	// stored is called after each store but those of Take: tests look at what a
-	// process that dies there would leave.
+	intents atomic.Pointer[[]atomic.Uint64] // one intent record per lock stripe
+	// stored is a test hook that runs after every write outside Take, so that tests can inspect the
+	// state that a crash at that point would leave.
 	stored func()
 }
 
@@ -80,9 +83,9 @@ func (c Cell) lock() *sync.Mutex {
 	return mu
 }
 
-// Take issues n consecutive numbers first … first+n−1; left is what then remains
-// under the bound (with TakeEmpty: what remains now). The number before is first−1.
-// n = 0 is answered TakeEmpty.
+// Take issues the n consecutive numbers first … first+n−1 and returns in left how many remain
+// below the bound. left is also set with TakeEmpty. The previously issued number is first−1. If n
+// is 0, Take returns TakeEmpty.
 func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	for {
 		w := c.w[0].Load()
@@ -96,7 +99,7 @@ func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 		}
 		bound := c.w[1].Load() & maxMask
 		rest := (bound - cur) & valueMask
-		if rest > bound { // max is 0: nothing is known of the key
+		if rest > bound { // max is 0, so the key is uninitialized
 			return 0, 0, TakeEmpty
 		}
 		if n-1 >= rest {
@@ -109,7 +112,8 @@ func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	}
 }
 
-// awaitNote lets the maker of a note finish: a few stores, under no other lock.
+// awaitNote yields while another goroutine commits a Note on this cell. The commit takes only a few
+// writes and no further lock.
 func (c Cell) awaitNote(w uint64) {
 	if !isPending(w, c.salt) {
 		c.corrupt(w)
@@ -117,12 +121,12 @@ func (c Cell) awaitNote(w uint64) {
 	runtime.Gosched()
 }
 
-// corrupt stops the caller: memory that changed by itself must not yield a number.
+// corrupt panics, because a corrupt cell must never issue a number.
 func (c Cell) corrupt(w uint64) {
 	panic(&CorruptCellError{Word: w, Salt: c.salt})
 }
 
-// Load reads the cell. max 0 means that nothing is known of the key (then cur is 0 too).
+// Load reads the cell. For an uninitialized key, both cur and max are 0.
 func (c Cell) Load() (cur, max terms.Seq, closed bool) {
 	for {
 		w := c.w[0].Load()
@@ -153,22 +157,23 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 	return terms.Seq(bound - rest), terms.Seq(bound), closed
 }
 
-// Extend applies what StoreSvr answered: cur becomes at least floor, then max at
-// least bound. A closed cell stays as it is, and false is returned.
+// Extend applies a range reservation from StoreSvr: it increases cur to at least floor, and then
+// max to at least bound. If the cell is closed, Extend changes nothing and returns false.
 func (c Cell) Extend(floor, bound terms.Seq) bool {
 	defer c.lock().Unlock()
 	_, ok := c.extend(floor, bound, 0, nil)
 	return ok
 }
 
-// ExtendTake is Extend and Take in one step for a key that is not served yet: no
-// other caller gets the numbers right above floor. It returns 0 when the cell is
-// closed, or when fewer than n numbers lie under the bound (and takes nothing).
+// ExtendTake performs Extend and Take atomically for an uninitialized key, so that no other caller
+// gets the numbers directly above floor. It issues nothing and returns 0 if the cell is closed or
+// fewer than n numbers lie below the bound.
 func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
 	return c.ExtendTakeNoted(floor, bound, n, nil)
 }
 
-// extend takes n right above floor only if nobody can take at the same time; else first is 0.
+// extend applies a range reservation. It also issues the n numbers above floor if the cell was
+// uninitialized, which rules out a concurrent Take. Otherwise first is 0.
 func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)
@@ -181,14 +186,13 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		}
 		return 0, true
 	}
-	// From here StoreSvr's floor is at or above all that was issued, so cur may
-	// be forgotten for a moment: with max 0 nobody can take, and a process killed
-	// now leaves a key of which nothing is known.
+	// StoreSvr's floor covers every issued number, so cur can be discarded temporarily. While max
+	// is 0, Take issues nothing, and a crash leaves an uninitialized key.
 	if max != 0 {
 		c.setMax(maxUnknown)
 		for !c.w[0].CompareAndSwap(w, seal(uint64(floor), false, c.salt)) {
-			// A taker that had read the old max was faster. Its number is below floor
-			// or moves cur past it; floor is compared with the new cur.
+			// A concurrent Take that read the old max won the race and may have moved cur past
+			// floor, so compare floor with the new cur.
 			w = c.w[0].Load()
 			if cur, _, _ = c.decode(w, m); cur >= floor {
 				floor = cur
@@ -222,8 +226,8 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 	return first, true
 }
 
-// Close stops all takers for good and returns the exact last number issued.
-// It must come before a hand-back leaves. Repeating it is harmless.
+// Close permanently stops the cell from issuing numbers and returns the last number issued. Call it
+// before sending the key's release. Close is idempotent.
 func (c Cell) Close() (cur terms.Seq) {
 	defer c.lock().Unlock()
 	for {
@@ -252,7 +256,7 @@ func (c Cell) setMax(m uint64) {
 	c.own.note()
 }
 
-// clear makes the cell unused. Each step leaves a valid cell.
+// clear marks the cell unused. The cell is valid after each write, in case of a crash.
 func (c Cell) clear() {
 	defer c.lock().Unlock()
 	c.setMax(maxUnknown)
@@ -260,7 +264,7 @@ func (c Cell) clear() {
 	c.setMax(0)
 }
 
-// use makes an unused cell a used one of which nothing is known.
+// use marks an unused cell as used and uninitialized.
 func (c Cell) use() {
 	defer c.lock().Unlock()
 	c.setMax(maxUnknown)
@@ -276,23 +280,22 @@ func clampBound(cur, bound terms.Seq) terms.Seq {
 	return bound
 }
 
-// Guard tells when every reader that might still use a cell is gone. A reader
-// enters before it looks a cell up and exits when done with it: two atomic
-// operations on a stripe of its own. A writer that has made something unreachable
-// waits for the readers that were there before.
+// Guard tracks the readers that may still be using a cell, for epoch-based memory reclamation. A
+// reader enters before it looks up a cell and exits when it is done, which costs two atomic
+// operations on its own stripe. A writer that has made memory unreachable waits for the readers
+// that entered earlier.
 //
-// Readers count themselves in one of two phases. A phase that is not the present
-// one gets no new readers (but for some that read the phase just before it
-// turned), so it drains; then the phases turn. Whoever entered before a stamp was
-// taken at turn t has left when turn t+2 is reached: both phases were seen empty,
-// stripe by stripe, after the stamp.
+// Each reader is counted in one of two phases. The inactive phase gets no new readers, except those
+// that read the phase just before it switched, so it drains, and then the phases switch. All
+// readers that entered before a stamp taken at turn t have exited by turn t+2, because every stripe
+// of both phases was seen empty after the stamp.
 type Guard struct {
 	turn    atomic.Uint64
 	waiting atomic.Int32
 	stripes [guardStripes]guardStripe
 
-	mu     sync.Mutex    // turning and stamping
-	waiter chan struct{} // holds one token: the right to wait for notify
+	mu     sync.Mutex    // serializes phase switches and stamps
+	waiter chan struct{} // semaphore that lets one goroutine at a time wait on notify
 	notify chan struct{}
 }
 
@@ -303,23 +306,23 @@ type guardStripe struct {
 	_      [112]byte
 }
 
-// NewGuard makes a guard nobody has entered.
+// NewGuard returns a Guard with no readers.
 func NewGuard() *Guard {
 	return &Guard{waiter: make(chan struct{}, 1), notify: make(chan struct{}, 1)}
 }
 
-// Token is one entry of a Guard.
+// Token represents one reader's entry into a Guard.
 type Token struct {
 	g      *Guard
 	inside *atomic.Int64
 	stripe uint8
 }
 
-// Stripe is a number in [0, 64) that differs between most of those who are inside
-// at the same time: for counters that they do not share.
+// Stripe returns an index in [0, 64) that usually differs between concurrent readers. Callers use
+// it to shard their own counters.
 func (t Token) Stripe() int { return int(t.stripe) }
 
-// Enter begins a use of cells. Every Token must be exited, by any goroutine.
+// Enter registers a reader. The caller must call Exit on the Token, from any goroutine.
 func (g *Guard) Enter() Token {
 	stripe := region.StackHint() * mulValue >> 52 % guardStripes
 	n := &g.stripes[stripe].inside[g.turn.Load()&1]
@@ -327,18 +330,18 @@ func (g *Guard) Enter() Token {
 	return Token{g, n, uint8(stripe)}
 }
 
-// Exit ends the use of all cells found since Enter.
+// Exit unregisters the reader. Cells found since Enter must not be used afterwards.
 func (t Token) Exit() {
 	if t.inside.Add(-1) == 0 && t.g.waiting.Load() != 0 {
 		select {
 		case t.g.notify <- struct{}{}:
-		default: // a notice is already there
+		default: // a notification is already pending
 		}
 	}
 }
 
-// Wait returns when everyone who had entered when it was called has left. It must
-// not be called between Enter and Exit.
+// Wait blocks until all readers that entered before the call have exited. It must not be called
+// between Enter and Exit.
 func (g *Guard) Wait(ctx context.Context) error {
 	stamp := g.stamp()
 	select {
@@ -359,14 +362,15 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp marks this moment.
+// stamp returns the current turn, for a later call to passed.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.turn.Load()
 }
 
-// passed reports whether all readers of the stamp's moment have left, turning the phases as far as they allow.
+// passed reports whether all readers that entered before the stamp have exited. It switches the
+// phases as far as the remaining readers allow.
 func (g *Guard) passed(stamp uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -382,5 +386,5 @@ func (g *Guard) passed(stamp uint64) bool {
 	return true
 }
 
-// Guard is what readers hold around Find and the use of the Cell.
+// Guard returns the guard that readers must hold around Find and every use of the Cell.
 func (a *Arena) Guard() *Guard { return a.guard }

@@ -153,10 +153,10 @@ func TestAnImpossibleCellStopsTheCaller(t *testing.T) {
 func TestDyingBetweenTwoStoresNeverRepeatsANumber(t *testing.T) {
 	for what, tc := range map[string]struct {
 		prepare, act func(c Cell)
-		// issued is the last number the callers have got by then.
+		// issued is the last number issued before act runs.
 		issued terms.Seq
 		stores int
-		// known: only the arena knows the number, so it must be there at any time.
+		// known is set if only the arena has the counter, so every intermediate state must keep it.
 		known bool
 	}{
 		"first extend": {func(Cell) {}, func(c Cell) { c.Extend(5, 10) }, 5, 2, false},

@@ -6,15 +6,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// From open to pending the check moves by a fixed distance. No flip of a stored bit
-// may do the same: neither one of cur or the closed flag (which moves the check
-// that is expected), nor one of the check's own.
+// The checksums of an open cell and a pending cell differ by a fixed amount. No single flipped bit
+// in cur, the closed flag or the checksum itself may produce that difference.
 func TestNoSingleBitMakesACellPending(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
 	for _, pending := range []uint64{distance, -distance & ones} {
-		near := func(v uint64) bool { // folding and carrying shift by up to two
+		near := func(v uint64) bool { // carries and mapping 0 to 1 can shift the checksum by up to two
 			d := (v - pending) & ones
 			return d <= 2 || d >= ones-1
 		}
@@ -33,8 +32,8 @@ func TestNoSingleBitMakesACellPending(t *testing.T) {
 	}
 }
 
-// A flipped input bit must move the 15 kept bits by at least two, whatever else is
-// in the sum: then folding 0 into 1 hides nothing.
+// A flipped input bit must change the checksum by at least two, whatever the other inputs are, so
+// that mapping checksum 0 to 1 cannot hide the flip.
 func TestEverySingleBitMovesTheCheck(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mul        uint64

@@ -1,33 +1,28 @@
-// Package arena keeps, per key, the last number issued (cur) and the durable
-// bound (max) in shared memory, so that they survive the death of the process.
+// Package arena stores each key's last issued number (cur) and durable bound (max) in shared
+// memory, so that both survive a process crash.
 //
 // Guarantees:
 //
-//   - Take is one compare-and-swap: no lock, no allocation. A key that was closed
-//     issues nothing more, however many callers were on their way.
+//   - Take is one compare-and-swap, with no lock and no allocation. A closed key issues no more
+//     numbers, even to callers that were already in Take.
+//   - cur is stored before max. A process killed between the two writes leaves a key that needs a
+//     new range reservation, never a key that repeats a number.
+//   - A previous process's arena is used only after its identity, section table, directory and all
+//     cells are verified. A single flipped bit is either detected or lies in memory that is never
+//     read.
+//   - Memory is reserved before it is touched, so a full file system causes a *FullError, never a
+//     SIGBUS.
+//   - A section's epoch only increases, and a closed section reopens only at a higher epoch.
+//   - A Note makes issuing numbers atomic with recording the request: after a crash, either both
+//     happened or neither did.
 //
-//   - cur is stored before max, so that a process killed between two stores leaves
-//     a key that must ask StoreSvr again, never one that repeats a number.
+// A used cell satisfies cur ≤ max and max − cur < 2^48. If max is 0, the key is uninitialized
+// and has nothing to release: either the key is new, or an update was interrupted after StoreSvr
+// had already learned cur.
 //
-//   - What a dead process left is used only after all of it was verified: identity,
-//     section table, directory and every cell. Any single flipped bit is noticed,
-//     or lies where nothing is read.
+// Readers hold the Guard around Find and every use of the Cell. A freed page or name entry is
+// reused only after all readers that entered the Guard earlier have exited.
 //
-//   - Memory is reserved before it is touched: a full file system is a *FullError,
-//     never a SIGBUS.
-//
-//   - A section's epoch only grows, and a closed section opens only at a higher one.
-//
-//   - A Note ties a record of a request to the numbers it got: a process that dies
-//     leaves both or neither.
-//
-// Invariants of a used cell: cur ≤ max, max − cur < 2^48; max == 0 means that
-// nothing is known of the key (fresh, or a store was interrupted after StoreSvr
-// learned all of cur), and then there is nothing to hand back.
-//
-// Readers hold the Guard around Find and all use of the Cell. A freed page or
-// name is given to another key only when every guard entered before is left.
-//
-// It does not decide who may serve, does not talk to StoreSvr, and cannot notice
-// that a running machine was rewound to a snapshot. All unsafe code is in region.
+// The package does not decide which node may serve, does not talk to StoreSvr, and cannot detect
+// that a running machine was reverted to a snapshot. All unsafe code is in package region.
 package arena

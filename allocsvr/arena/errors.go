@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// ErrNone: there is no arena of an earlier process.
+// ErrNone means that no previous process left an arena.
 var ErrNone = errors.New("no arena of an earlier process")
 
-// ErrNotReady: the arena was neither reset nor adopted, or is closed.
+// ErrNotReady means that the arena is closed, or has been neither reset nor adopted.
 var ErrNotReady = errors.New("arena has no session yet")
 
-// Reason is why an arena is not trusted.
+// Reason is the reason why an arena failed verification.
 type Reason string
 
 const (
@@ -30,13 +30,14 @@ const (
 	ReasonIntent    Reason = "intent"
 )
 
-// UntrustedError says why what an earlier process left cannot be used. The
-// remedy is Reset and a new session; the numbers that only it knew are a hole
-// that StoreSvr declares.
+// UntrustedError reports why a previous process's arena cannot be used. The caller recovers with
+// Reset and a new session. StoreSvr then records the ranges that the old arena had reserved as
+// gaps.
 type UntrustedError struct {
 	Path   string
 	Reason Reason
-	// Off and Len are the bytes that failed; Len 0: the file as a whole.
+	// Off and Len locate the bytes that failed verification. If Len is 0, the error concerns the
+	// whole file.
 	Off, Len int64
 	Detail   string
 }
@@ -49,9 +50,9 @@ func (e *UntrustedError) Error() string {
 	return fmt.Sprintf("arena %s is not trusted: %s%s: %s", e.Path, e.Reason, at, e.Detail)
 }
 
-// CorruptCellError is the panic of a cell that changed by itself: bad memory, or a
-// cell used after its guard was left. The process should end; its successor will
-// not trust the arena.
+// CorruptCellError is the panic value for a cell that fails its checksum, because of faulty memory
+// or use after the Guard was exited. The process should exit. The next process will reject the
+// arena.
 type CorruptCellError struct{ Word, Salt uint64 }
 
 func (e *CorruptCellError) Error() string {

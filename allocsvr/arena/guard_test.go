@@ -49,7 +49,7 @@ func TestNewReadersDoNotHoldTheWaiterUp(t *testing.T) {
 		g := NewGuard()
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for i := range 8 { // at any time somebody is inside
+		for i := range 8 { // staggered so that the guard always has a reader
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * time.Millisecond)
 				for ctx.Err() == nil {
@@ -94,7 +94,8 @@ func TestWaitGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// A writer unpublishes a value and breaks it after the grace; a reader must never see it broken.
+// A writer unpublishes a value and invalidates it after Wait returns. No reader may see an
+// invalidated value.
 func TestNothingIsBrokenUnderAReader(t *testing.T) {
 	type thing struct{ broken atomic.Bool }
 	g := NewGuard()

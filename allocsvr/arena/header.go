@@ -11,11 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// FormatVersion of the file. Another version is never read: the format may change freely.
+// FormatVersion is the version of the file format. Files of other versions are never read, so the
+// format may change freely.
 const FormatVersion = 2
 
-// Heritage says where an arena is, whose, and of which format. A process goes on from
-// another one's only if both say the same.
+// Heritage describes an arena's format, owner and path. A process can resume from another process's
+// arena only if both have the same description.
 func Heritage(path, cluster, node string) string {
 	if path == "" {
 		path = region.DefaultPath(cluster, node, "arena")
@@ -25,16 +26,16 @@ func Heritage(path, cluster, node string) string {
 
 const magic uint64 = 0x314152455145_53 // "SEQERA1" in memory order
 
-// Fixed places in the header, in words. The body follows; it does not change
-// between two Resets, so its checksum never needs an update. What does change is
-// one word each, with its own check: no header is ever half written while it is valid.
+// Word offsets of the header's fixed fields. The body follows them and changes only at Reset, so
+// its checksum never needs an update. Each mutable field is a single word with its own checksum, so
+// a valid header is never half written.
 const (
 	wordMagic       = 0
 	wordVersion     = 1 // [header bytes:32][version:32]
-	wordCRC         = 2 // of the version word and everything from the body on
-	wordIncarnation = 3 // counted word
-	wordExtents     = 4 // counted word: extents in use
-	wordBatchSent   = 5 // sealed words: see Progress
+	wordCRC         = 2 // covers the version word and everything from the body on
+	wordIncarnation = 3 // encoded by sealCount
+	wordExtents     = 4 // number of extents in use, encoded by sealCount
+	wordBatchSent   = 5 // this word and the next two hold Progress, encoded by seal
 	wordBatchAcked  = 6
 	wordHeartbeat   = 7
 	wordBody        = 8
@@ -47,7 +48,7 @@ const unhashedFlag = 1 << 8
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-// body is what the header says once and for all.
+// body is the immutable part of the header.
 type body struct {
 	cluster, node, bootID string
 	clusterID, founding   string
@@ -115,18 +116,17 @@ func decodeBody(p []byte) (b body, err error) {
 			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
 		})
 	}
-	if r.Len() > 0 { // a header of a time before there were passes ends with zeros, or here
+	if r.Len() > 0 { // older headers have no pass and end here or with zeros
 		b.pass = str()
 	}
 	return b, err
 }
 
-// headerBytesFor is how much of the file the header of this body takes.
+// headerBytesFor returns the size in the file of a header with the given encoded body.
 func headerBytesFor(encoded []byte) int64 { return roundUpPage(int64(fixedBytes + len(encoded))) }
 
-// headerText is what the checksum covers: the version word and everything from the
-// body on. It is read page by page, since a bad length may cover memory that does
-// not belong together.
+// headerText returns the bytes that the checksum covers: the version word and everything from the
+// body on. It reads page by page, because a corrupt length may span memory that is not contiguous.
 func headerText(r region.Region, bytes int64) []byte {
 	text := make([]byte, 0, bytes)
 	for off := int64(0); off < bytes; off += pageBytes {
@@ -144,7 +144,8 @@ func headerText(r region.Region, bytes int64) []byte {
 
 func headerCRC(text []byte) uint64 { return crc64.Checksum(text, crcTable) }
 
-// writeHeader fills a zeroed header; the magic comes last, so an unfinished one is noticed.
+// writeHeader fills a zeroed header. It writes the magic number last, so that an incomplete header
+// is detected.
 func writeHeader(r region.Region, bytes int64, encoded []byte, inc terms.Incarnation) {
 	words := r.Words(0, bytes)
 	words[wordVersion].Store(uint64(bytes)<<32 | FormatVersion)
@@ -170,7 +171,7 @@ type header struct {
 	bytes       int64
 }
 
-// frontBytes is where the extents begin.
+// frontBytes returns the offset of the first extent.
 func (h header) frontBytes() int64 { return frontBytesFor(h.bytes, h.sections) }
 
 func frontBytesFor(header int64, sections uint32) int64 {
@@ -181,7 +182,7 @@ func tableBytesFor(sections uint32) int64 {
 	return roundUpPage(int64(sections) * sectionWords * 8)
 }
 
-// readHeader verifies all of the header but the identity.
+// readHeader reads the header and verifies everything in it except the identity.
 func readHeader(r region.Region) (h header, err error) {
 	bad := func(reason Reason, off, n int64, format string, args ...any) (header, error) {
 		return header{}, &UntrustedError{Path: r.Name(), Reason: reason, Off: off, Len: n, Detail: fmt.Sprintf(format, args...)}
@@ -236,7 +237,7 @@ func readHeader(r region.Region) (h header, err error) {
 	return h, nil
 }
 
-// checkProgress names the first word that does not match its check.
+// checkProgress returns the first progress word that fails its checksum.
 func checkProgress(words []atomic.Uint64) (word int, err error) {
 	for _, word := range progressWords {
 		if _, flag, ok := unseal(words[word].Load(), progressSalt(word)); !ok || flag {

@@ -78,7 +78,7 @@ func ensure(t testing.TB, a *Arena, k terms.Key) Cell {
 	return c
 }
 
-// reopen takes the region over as the next process would.
+// reopen verifies and adopts the arena, as a restarted process would.
 func reopen(t testing.TB, o Options) *Arena {
 	t.Helper()
 	a, err := Open(o)
@@ -123,7 +123,7 @@ func wantUntrusted(t testing.TB, err error, reason Reason) {
 
 type death struct{}
 
-// dieAt runs f until its nth store and abandons it there, as a killed process would.
+// crashAtWrite runs f and aborts it after write n, counted from 0, to simulate a crash.
 func dieAt(a *Arena, n int, f func()) (died bool) {
 	defer func() {
 		a.owner.stored = nil
@@ -143,8 +143,8 @@ func dieAt(a *Arena, n int, f func()) (died bool) {
 	return false
 }
 
-// known lists all of an arena that matters: identity, sections, intents, and the
-// keys of which something is known. It is called often, hence no fmt.
+// dumpState returns the arena's identity, sections, intents and initialized keys as text. It avoids
+// fmt because it is called very often.
 func known(a *Arena) string {
 	var s []byte
 	line := func(what string, values ...uint64) {

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Find looks a key up: no lock, no allocation. Hold the Guard.
+// Find looks up a key without locking or allocating. The caller must hold the Guard.
 func (a *Arena) Find(k terms.Key) (Cell, bool) {
 	m := a.mem.Load()
 	if m == nil {
@@ -18,10 +18,10 @@ func (a *Arena) Find(k terms.Key) (Cell, bool) {
 	return m.find(k)
 }
 
-// Seek is Find for a use that will follow soon: it does not read a uid's cell, but
-// has the processor bring it nearer, since the memory of many keys is in no cache
-// and what comes between Seek and the use costs nothing then. So the cell may turn
-// out to be unused, which Take calls closed. Hold the Guard from Seek to the use.
+// Seek is like Find, but prefetches a dense uid's cell into the CPU cache instead of reading it, so
+// that the cache miss overlaps with the caller's other work. The returned cell may therefore be
+// unused, in which case Take returns TakeClosed. The caller must hold the Guard until it has used
+// the cell.
 func (a *Arena) Seek(k terms.Key) (Cell, bool) {
 	m := a.mem.Load()
 	if m == nil {
@@ -58,7 +58,7 @@ func (m *memory) find(k terms.Key) (Cell, bool) {
 	return m.cell(nameCell(e), k), true
 }
 
-// space is nil if there is none of that id.
+// space returns the space with the given ID, or nil if there is none.
 func (m *memory) space(id terms.SpaceID) *space {
 	all := *m.spaces.Load()
 	if int(id) >= len(all) {
@@ -67,10 +67,11 @@ func (m *memory) space(id terms.SpaceID) *space {
 	return all[id]
 }
 
-// inPages tells whether the key has neighbours to share a page with. All others are kept as names are.
+// inPages reports whether k is a dense uid, which shares a page with adjacent uids. All other keys
+// are stored in the name tables.
 func (sp *space) inPages(k terms.Key) bool { return k.Lo == 0 && sp.Kind == terms.KindUID }
 
-// place is where the cell of a dense uid is, used or not; nil if its page is not there.
+// place returns the cell of a dense uid, used or not, or nil if the uid's page is not allocated.
 func (sp *space) place(k terms.Key) *[cellWords]atomic.Uint64 {
 	p := sp.pages.find(k.Hi >> terms.BlockShift)
 	if p == nil {
@@ -87,9 +88,9 @@ func uidCell(p *page, uid uint64) *[cellWords]atomic.Uint64 {
 	return (*[cellWords]atomic.Uint64)(p[uid%cellsPerPage*cellWords:])
 }
 
-// Ensure finds a key or adds it, with nothing known of it. *FullError when there
-// is no room (memory just freed counts only when its readers have left),
-// another error when its section is not open. Hold the Guard.
+// Ensure returns the cell of a key, adding an uninitialized cell if the key is absent. It fails if
+// the key's section is not open, and returns a *FullError if the arena is full. Freed memory
+// becomes available only after its readers have exited. The caller must hold the Guard.
 func (a *Arena) Ensure(k terms.Key) (Cell, error) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -109,14 +110,14 @@ func (a *Arena) Ensure(k terms.Key) (Cell, error) {
 	return m.ensure(s, sp, k)
 }
 
-// errNotOpen: no key can be added to a section that is not open.
+// errNotOpen returns the error for adding a key or a page to a section that is not open.
 func errNotOpen(s terms.Section) error { return fmt.Errorf("section %d is not open in the arena", s) }
 
 func (m *memory) sectionOf(k terms.Key) *section {
 	return m.sections[k.Section(m.header.sections)]
 }
 
-// ensure may be called only with the section locked.
+// ensure finds or adds a key. The caller must hold the section's lock.
 func (m *memory) ensure(s *section, sp *space, k terms.Key) (Cell, error) {
 	if !sp.Has(k) {
 		return Cell{}, fmt.Errorf("%w: %s is no %s of space %q", terms.ErrBadKey, k, sp.Kind, sp.Name)
@@ -146,7 +147,7 @@ func (m *memory) ensureUID(s *section, k terms.Key) (Cell, error) {
 	return c, nil
 }
 
-// addPage makes a page reachable.
+// addPage makes a page of uids visible to readers.
 func (m *memory) addPage(s *section, id pageID, slot uint32, mem *page) *pageMeta {
 	meta := &pageMeta{mem: mem, slot: slot}
 	if s.pages == nil {
@@ -189,20 +190,21 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 	return c, nil
 }
 
-// section is what Go memory knows of one section: its persisted word, and where
-// its keys are, so that closing or forgetting it looks at nothing else.
+// section is the in-process state of one section. It indexes the section's keys, so that closing or
+// freeing the section does not scan other sections.
 type section struct {
 	no   terms.Section
-	word *atomic.Uint64 // sealed word: closed flag, epoch; 0: never opened
-	// since is a sealed word: from when on its records are complete, in Unix ms; 0: not said.
+	word *atomic.Uint64 // sealed word with the closed flag and the epoch; 0 if never opened
+	// since is a sealed word with the time, in Unix ms, from which the section's records are
+	// complete. It is 0 if unset.
 	since *atomic.Uint64
 	keys  atomic.Int64
-	// life is unique to what the section holds now: it changes when all is forgotten.
+	// generation is a unique number that changes whenever the section's content is discarded.
 	life atomic.Uint64
 
 	mu    sync.Mutex
 	pages map[pageID]*pageMeta
-	// unsettled: names were freed that may have readers still.
+	// unsettled is set while freed name entries of this section may still have readers.
 	unsettled bool
 
 	records []*Page
@@ -217,7 +219,8 @@ type pageMeta struct {
 	mem  *page
 	slot uint32
 	used int // cells in use
-	// marks of the last look; see Shelf. nil before the first.
+	// marks holds each cell's idle state from the last scan, or nil before the first scan. See
+	// Shelf.
 	marks *[cellsPerPage / 2]uint8
 }
 
@@ -236,19 +239,19 @@ func (s *section) set(epoch terms.Epoch, closed bool) {
 	s.word.Store(seal(uint64(epoch), closed, sectionSalt(s.no)))
 }
 
-// pageIndex finds the page of a block of uids. It is an open-addressed table, so
-// that uids may be anywhere below 2^64 and memory follows the blocks touched.
-// Readers take no lock: within one table a place is given to one block for ever
-// (its page may come and go); growing and cleaning make a new table.
+// pageIndex maps a block of uids to its page. It is an open-addressing hash table, so that uids may
+// lie anywhere below 2^64 and memory use depends only on the blocks in use. Readers take no lock: a
+// bucket stays assigned to its block for the table's lifetime, even if the page is freed, and
+// growth or compaction builds a new table.
 type pageIndex struct {
 	table atomic.Pointer[[]pagePlace]
-	// Under the arena's index lock:
-	places int // taken, also by blocks without a page now
+	// The counts below are guarded by memory.indexMu.
+	places int // occupied buckets, including those whose page was freed
 	live   int
 }
 
 type pagePlace struct {
-	block atomic.Uint64 // block number + 1; 0: not taken
+	block atomic.Uint64 // block number + 1, or 0 if the bucket is empty
 	page  atomic.Pointer[page]
 }
 
@@ -274,7 +277,7 @@ func (x *pageIndex) find(block uint64) *page {
 	}
 }
 
-// put may be called only under the index lock.
+// put maps a block to its page. The caller must hold memory.indexMu.
 func (x *pageIndex) put(block uint64, p *page) {
 	t := x.table.Load()
 	if t == nil || (x.places+1)*2 > len(*t) {
@@ -298,7 +301,7 @@ func (x *pageIndex) put(block uint64, p *page) {
 	}
 }
 
-// drop may be called only under the index lock.
+// drop removes a block's page. The caller must hold memory.indexMu.
 func (x *pageIndex) drop(block uint64) {
 	places := *x.table.Load()
 	for i := hashBlock(block, len(places)); places[i].block.Load() != 0; i = (i + 1) & (len(places) - 1) {

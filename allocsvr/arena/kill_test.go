@@ -38,9 +38,9 @@ func killKey(i int) terms.Key {
 	return uid(uint64(i) << 7)
 }
 
-// takeUntilKilled is the child: it resumes, and takes numbers as fast as it can,
-// writing each down after it took it. The arena is extended in small steps, closed,
-// reopened and filled with other keys, so that death finds every kind of store.
+// takeUntilKilled runs in the child process. It resumes the arena, takes numbers as fast as it can
+// and writes each to stdout. It also extends, closes, reopens, adds and frees keys, so that the
+// kill can interrupt every kind of write.
 func takeUntilKilled(path string) {
 	die := func(err error) {
 		_, _ = os.Stderr.WriteString(err.Error() + "\n")
@@ -106,9 +106,9 @@ func takeUntilKilled(path string) {
 	}
 }
 
-// The process is killed in mid-flight, again and again. The next one continues
-// right above what the last took: nothing twice, nothing left out but the one
-// number per key that was taken and could not be written down any more.
+// The child process is killed repeatedly under load. Each new process must continue at the next
+// number, with no duplicates. At most one number per key may be missing, if the child took it but
+// was killed before reporting it.
 func TestKilledProcessesLoseNoNumber(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
@@ -147,10 +147,10 @@ func TestKilledProcessesLoseNoNumber(t *testing.T) {
 			}
 			var rec [9]byte
 			if _, err := io.ReadFull(in, rec[:]); err != nil {
-				break // all that was written before the end has been read
+				break // the child's output has been read completely
 			}
 			i, first := rec[0], terms.Seq(binary.LittleEndian.Uint64(rec[1:]))
-			// A number per key may have been lost on its way at the last death.
+			// The previous child may have been killed before it reported one number per key.
 			if first != last[i]+1 && (got[i] != 0 || first != last[i]+2) {
 				t.Fatalf("round %d: key %d: %d after %d", round, i, first, last[i])
 			}

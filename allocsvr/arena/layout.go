@@ -9,22 +9,22 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The file:
+// The arena file has this layout:
 //
-//	header          whole pages: identity, spaces (header.go); the session's Progress
-//	section table   whole pages: two sealed words a section: closed flag and epoch;
-//	                since when its records are complete (keys.go)
+//	header          whole pages: identity and spaces (header.go), and the session's Progress
+//	section table   whole pages: two sealed words per section, for the closed flag and
+//	                epoch, and for the time from which its records are complete (keys.go)
 //	intents         one page (records.go)
-//	extents         each one directory page and 256 slots of 4096 bytes
+//	extents         each has one directory page and 256 slots of 4096 bytes
 //
-// A slot is a page of 256 neighbouring uids, 16 bytes each; 128 names, or sparse uids, of one
-// section, 32 bytes each (fingerprint, then cell); or a page of a section's records,
-// whose content is its user's affair. The directory entry of a slot says which:
+// A slot holds 256 consecutive uids of 16 bytes each, or 128 names or sparse uids of one section of
+// 32 bytes each (fingerprint, then cell), or a page of a section's records, which the arena does
+// not interpret. The slot's directory entry gives its kind:
 //
 //	word 0: page number (uids), or section (names, records)
-//	word 1: [check:32][space:16][kind:8][0:8]     0 = free
+//	word 1: [check:32][space:16][kind:8][0:8]   0 = free
 //
-// Word 1 is stored last when a slot is taken and first when it is freed.
+// Word 1 is written last when a slot is allocated, and first when it is freed.
 const (
 	pageBytes      = 4096
 	pageWords      = pageBytes / 8
@@ -42,7 +42,7 @@ type page = [pageWords]atomic.Uint64
 
 func roundUpPage(n int64) int64 { return (n + pageBytes - 1) / pageBytes * pageBytes }
 
-// extent is one growth step of the file.
+// extent is the unit by which the file grows.
 type extent struct {
 	dir   []atomic.Uint64
 	slots []atomic.Uint64
@@ -58,13 +58,13 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 	return (*[dirEntryWords]atomic.Uint64)(e.dir[i*dirEntryWords:])
 }
 
-// Kinds of slots beside those of spaces.
+// Slot kinds in addition to terms.KindUID and terms.KindName.
 const (
-	kindRecords    terms.Kind = 3 // belongs to no space
-	kindSparseUIDs terms.Kind = 4 // uids that are kept as names are
+	kindRecords    terms.Kind = 3 // record pages, which belong to no space
+	kindSparseUIDs terms.Kind = 4 // uids that are stored in the name tables
 )
 
-// nameSlotKind is the kind of a slot with keys of a space that have no neighbours.
+// nameSlotKind returns the slot kind for the name-table entries of a space of the given kind.
 func nameSlotKind(space terms.Kind) terms.Kind {
 	if space == terms.KindUID {
 		return kindSparseUIDs
@@ -72,14 +72,14 @@ func nameSlotKind(space terms.Kind) terms.Kind {
 	return space
 }
 
-// dirEntry is what a slot holds.
+// dirEntry is a decoded directory entry, which describes a slot's content.
 type dirEntry struct {
-	kind  terms.Kind // 0: free
+	kind  terms.Kind // 0 if the slot is free
 	space terms.SpaceID
 	no    uint64
 }
 
-// ofSpace is the kind of the space whose keys the slot has.
+// ofSpace returns the kind of the space that the slot's keys belong to.
 func (d dirEntry) ofSpace() terms.Kind {
 	if d.kind == kindSparseUIDs {
 		return terms.KindUID
@@ -109,25 +109,24 @@ func nameCell(e *[nameEntryWords]atomic.Uint64) *[cellWords]atomic.Uint64 {
 	return (*[cellWords]atomic.Uint64)(e[2:])
 }
 
-// slotPool gives out slots and takes them back. A slot that was given back is
-// free in the directory at once, but given out again only after the guard's grace,
-// since a reader may still hold a cell in it.
+// slotPool allocates and frees slots. A freed slot is marked free in the directory immediately, but
+// is reused only after the Guard's grace period, because a reader may still hold a cell in it.
 type slotPool struct {
 	region   region.Region
 	guard    *Guard
 	bytesMax int64
-	dir      string // of the file
+	dir      string // directory that contains the arena file
 	front    int64  // bytes before the first extent
 	counter  *atomic.Uint64
 
 	mu      sync.Mutex
 	limit   int64 // bytesMax, or less if the file system is short of space
 	extents []extent
-	fresh   uint32 // slots from here on were never used and are zero
+	fresh   uint32 // index of the first slot that was never used; later slots are zeroed
 	free    []uint32
-	limbo   []limboSlot // oldest first
+	limbo   []limboSlot // freed slots in their grace period, oldest first
 	used    int
-	records int // of used: pages of records
+	records int // number of used slots that hold records
 }
 
 type limboSlot struct {
@@ -143,7 +142,7 @@ func (p *slotPool) entry(slot uint32) *[dirEntryWords]atomic.Uint64 {
 	return p.extents[slot/extentSlots].entry(int(slot % extentSlots))
 }
 
-// take gives out a zeroed slot that the directory says holds d.
+// take allocates a zeroed slot and sets its directory entry to d.
 func (p *slotPool) take(d dirEntry) (slot uint32, mem *page, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -177,14 +176,14 @@ func (p *slotPool) count(d dirEntry, n int) {
 	}
 }
 
-// write notes in the directory what a zeroed slot holds.
+// write sets the directory entry of a zeroed slot.
 func (p *slotPool) write(slot uint32, d dirEntry) {
 	e := p.entry(slot)
 	e[0].Store(d.no)
 	e[1].Store(d.word(slot))
 }
 
-// renew empties a slot in use that nobody is reading, and gives it to another holder.
+// renew zeroes an allocated slot and reassigns it to d. The slot must have no readers.
 func (p *slotPool) renew(slot uint32, d dirEntry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -202,7 +201,7 @@ func (p *slotPool) settle() {
 	p.settleLocked()
 }
 
-// settleLocked frees the slots whose grace has passed.
+// settleLocked moves the slots whose grace period has ended to the free list.
 func (p *slotPool) settleLocked() {
 	for len(p.limbo) > 0 && p.guard.passed(p.limbo[0].stamp) {
 		p.free = append(p.free, p.limbo[0].slot)
@@ -226,7 +225,7 @@ func (p *slotPool) grow() error {
 	return nil
 }
 
-// give takes a slot back. It must be unreachable for new readers.
+// give frees a slot. The slot must already be unreachable for new readers.
 func (p *slotPool) give(slot uint32) {
 	stamp := p.guard.stamp()
 	p.mu.Lock()
@@ -239,23 +238,25 @@ func (p *slotPool) give(slot uint32) {
 	p.limbo = append(p.limbo, limboSlot{slot, stamp})
 }
 
-// Progress is how far the session has come with its store group. It tells an old
-// copy: of two that remember it, the arena and the store group, one that is put back
-// as it was some time ago knows less than the other has been told.
+// Progress records the batches and heartbeats that the session has exchanged with the stores. Both
+// the arena and the stores keep these counters, so comparing them detects when either side was
+// reverted to an older state.
 type Progress struct {
-	// BatchSent is the last batch that may have left, BatchAcked the last one that was answered.
+	// BatchSent is the last batch that may have been sent, and BatchAcked the last one
+	// acknowledged.
 	BatchSent, BatchAcked terms.BatchSeq
-	// Heartbeat is the last one that may have left.
+	// Heartbeat is the last heartbeat that may have been sent.
 	Heartbeat uint64
 }
 
-// The three words are sealed words, each tied to its place.
+// progressWords lists the header words that hold Progress. Each is sealed with its offset as the
+// salt.
 var progressWords = [...]int{wordBatchSent, wordBatchAcked, wordHeartbeat}
 
 func progressSalt(word int) uint64 { return uint64(word) * mulHi }
 
-// Note raises what is noted to what p has; 0 changes nothing. Note what is sent before
-// it leaves. A word on another session than the present one is too late, and changes nothing.
+// Note increases each stored progress counter to its value in p, and ignores lower values. Call it
+// before sending the batch or heartbeat. A call for any session but the current one is ignored.
 func (a *Arena) Note(session terms.SessionID, p Progress) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -269,14 +270,15 @@ func (a *Arena) Note(session terms.SessionID, p Progress) {
 	}
 }
 
-// Progress is what is noted in the arena in use, or else in the one that Previous verified.
+// Progress returns the progress stored in the active arena or, before Adopt, in the arena that
+// Previous verified.
 func (a *Arena) Progress() Progress {
 	in := a.guard.Enter()
 	if m := a.mem.Load(); m != nil {
 		defer in.Exit()
 		return m.progressNow()
 	}
-	in.Exit() // not held over the lock
+	in.Exit() // Reset and Close wait for the Guard while they hold a.mu
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.verified == nil {
@@ -291,11 +293,11 @@ func (m *memory) progressNow() Progress {
 
 func (m *memory) noted(i int) uint64 { return m.progress[i].Load() & valueMask }
 
-// The checks are multiply-shift hashes: sum the inputs, each times its odd
-// constant, and keep the top bits. Flipping input bit i adds ±2^i·constant to the
-// sum; the constants are such that this moves the kept bits by at least two, for
-// every i (TestEverySingleBitMovesTheCheck). So a single flipped bit is always
-// noticed, and the value 0 can be given away (folded into 1) to mean "unused".
+// The checksums are multiply-shift hashes: each input is multiplied by its odd constant, and the
+// top bits of the sum are kept. Flipping input bit i adds ±2^i·constant to the sum. The constants
+// are chosen so that this changes the kept bits by at least two for every i (see
+// TestChecksumDetectsEverySingleBitFlip). A single flipped bit is therefore always detected, even
+// though checksum 0 is mapped to 1 so that a zero word can mean "unused".
 const (
 	mulValue uint64 = 0x9E3779B97F4A7C15
 	mulHi    uint64 = 0xC2B2AE3D27D4EB4F
@@ -303,12 +305,12 @@ const (
 	mulSpace uint64 = 0xD6E8FEB86659FD93
 )
 
-// saltOf ties a cell's check to the key, so that a cell found under a wrong key is noticed.
+// saltOf returns the checksum salt of a key, which detects a cell that is read under the wrong key.
 func saltOf(k terms.Key) uint64 {
 	return k.Hi*mulHi + k.Lo*mulLo + uint64(k.Space)*mulSpace
 }
 
-// check15 is never 0.
+// check15 returns a nonzero 15-bit checksum.
 func check15(value49, salt uint64) uint64 {
 	c := (value49*mulValue + salt) >> 49
 	if c == 0 {
@@ -317,7 +319,7 @@ func check15(value49, salt uint64) uint64 {
 	return c
 }
 
-// check32 is never 0.
+// check32 returns a nonzero 32-bit checksum.
 func check32(a, b, salt uint64) uint64 {
 	c := (a*mulHi + b*mulLo + salt*mulSpace) >> 32
 	if c == 0 {
@@ -347,10 +349,10 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// A pending cell has a note in the making (records.go). It is sealed as if one more
-// bit were set that is not stored: takers, who compare with the open check, find it
-// out at no cost. Its check differs from the open one by a value that no single
-// flipped bit of the word can make up (same test).
+// pendingBit marks a cell whose Note is being committed (see records.go). The bit is included in
+// the checksum but not stored, so Take detects a pending cell through its normal checksum test at
+// no extra cost. No single flipped bit can turn an open cell into a pending one (see
+// TestChecksumDetectsEverySingleBitFlip).
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {
@@ -360,10 +362,11 @@ func sealPending(value, salt uint64) uint64 {
 
 func isPending(w, salt uint64) bool { return w == sealPending(w, salt) }
 
-// The cells' second word is [parity:1][max:63] with an odd number of ones, so that 0 is not valid.
+// maxMask selects max from a cell's second word, [parity:1][max:63]. The parity is odd, so 0 is not
+// a valid word.
 const maxMask = 1<<63 - 1
 
-// maxUnknown is the word of max 0.
+// maxUnknown is the encoding of max 0, which marks an uninitialized key.
 const maxUnknown uint64 = flagBit
 
 func sealMax(m uint64) uint64 {
@@ -373,7 +376,7 @@ func sealMax(m uint64) uint64 {
 
 func maxOK(w uint64) bool { return bits.OnesCount64(w)&1 == 1 }
 
-// A counted word holds a 32-bit number: [check:32][number:32].
+// sealCount encodes a 32-bit number with its checksum: [check:32][number:32].
 func sealCount(n uint32, salt uint64) uint64 { return check32(uint64(n), 0, salt)<<32 | uint64(n) }
 
 func unsealCount(w, salt uint64) (n uint32, ok bool) {

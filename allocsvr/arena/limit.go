@@ -20,7 +20,7 @@ func defaultLimit(cgroup memlimit.Provider) int64 {
 	return int64(min(DefaultMaxBytes, limit/2))
 }
 
-// directoryOf is empty for a region that is not a file.
+// directoryOf returns the directory of the region's file, or "" if the region is not a file.
 func directoryOf(r region.Region) string {
 	if _, ok := r.(*region.File); !ok {
 		return ""
@@ -28,7 +28,7 @@ func directoryOf(r region.Region) string {
 	return filepath.Dir(r.Name())
 }
 
-// freeBytes is unlimited where the file system reports no size.
+// freeBytes returns the free space in dir, or math.MaxInt64 if the file system reports no size.
 func freeBytes(dir string) int64 {
 	var fs unix.Statfs_t
 	if dir == "" || unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
@@ -41,8 +41,9 @@ func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*ext
 
 func (p *slotPool) limitPages() int64 { return (p.limit - p.front) / extentBytes * extentSlots }
 
-// checkRecordShare keeps a quarter of an arena for keys if it is smaller than wanted.
-// The deduplication cache was not sized for that, and eviction cannot free its pages.
+// checkRecordShare reserves a quarter of the arena for keys when the arena is smaller than
+// configured. The deduplication cache is sized for the configured limit, and eviction cannot free
+// its pages.
 func (p *slotPool) checkRecordShare(wantedBytes int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,31 +9,31 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// memory is everything found of an arena's content; a Reset or Adopt installs it whole.
+// memory is the in-process index of an arena's content. Reset and Adopt replace it atomically.
 type memory struct {
 	header   header
-	spaces   atomic.Pointer[[]*space] // by their ids; nil: unknown
+	spaces   atomic.Pointer[[]*space] // indexed by space ID; nil for unknown IDs
 	sections []*section
 	pool     *slotPool
 	owner    *cellOwner
 	guard    *Guard
 	intents  []atomic.Uint64
-	progress []atomic.Uint64 // see Progress
+	progress []atomic.Uint64 // the header words that hold Progress
 
-	indexMu sync.Mutex // guards changes of spaces, and of their pages
+	indexMu sync.Mutex // guards changes to spaces and to their page indexes
 
 	unsettledMu sync.Mutex
-	unsettled   []*section // those whose unsettled is set, each once
+	unsettled   []*section // sections whose unsettled flag is set, without duplicates
 }
 
-// space is what Go memory knows of one space.
+// space is the in-process index of one space's keys.
 type space struct {
 	terms.Space
 	pages pageIndex
-	names []nameSet // by section
+	names []nameSet // indexed by section
 }
 
-// lives counts the lives of all sections of all arenas of this process.
+// generationCounter issues the values of section.generation for all arenas of this process.
 var lives atomic.Uint64
 
 func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *memory {
@@ -61,7 +61,7 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 	return m
 }
 
-// know makes room for the spaces that are new. Those who read meanwhile see all before or after.
+// addSpaces registers the spaces that are new. Concurrent readers see either all of them or none.
 func (m *memory) know(spaces []terms.Space) {
 	m.indexMu.Lock()
 	defer m.indexMu.Unlock()
@@ -77,16 +77,17 @@ func (m *memory) know(spaces []terms.Space) {
 	m.spaces.Store(&next)
 }
 
-// Stats of an arena.
+// Stats reports an arena's key count and memory use.
 type Stats struct {
 	Keys int64
-	// Bytes that hold keys, Reserved of the file, Limit of it.
+	// Bytes is the size of the slots in use, Reserved the size of the file, and Limit its maximum
+	// size.
 	Bytes, Reserved, Limit int64
-	// IndexBytes is about what finding the keys takes in ordinary memory.
+	// IndexBytes is the approximate size of the key indexes on the Go heap.
 	IndexBytes int64
 }
 
-// Stats sums over the sections; it takes each one's lock for a moment.
+// Stats returns the totals over all sections. It briefly locks each section.
 func (a *Arena) Stats() Stats {
 	m := a.mem.Load()
 	if m == nil {
@@ -123,5 +124,5 @@ func (m *memory) stats() Stats {
 	return st
 }
 
-// pageMetaBytes is about what a pageMeta and its place in the map take.
+// pageMetaBytes is the approximate size of a pageMeta and its map entry.
 const pageMetaBytes = 88

@@ -7,30 +7,29 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// nameSet finds the names of one section and space. Entries (32 bytes: fingerprint
-// and cell) lie in slots and never move, since a reader may be using one. What
-// grows and is rebuilt is only the index in front of them.
+// nameSet indexes the names of one section and space. Entries (32 bytes: fingerprint and cell) are
+// stored in slots and never move, because a reader may be using them. Only the index is resized and
+// rebuilt.
 //
-// A table has up to nameTableMax names, so that an index place fits 16 bits:
-// [tag:4][local entry + 1:12]. Four places are read as one word. The tag spares 15
-// of 16 looks at a wrong entry. At 9/10 load the index costs about 2.5 bytes a name.
-// When a section has more names, tables come in levels: one, four, sixteen …; a name
-// belongs to one table of each level, by bits of its fingerprint, and is in the first
-// that had room. So a search looks at log₄ of the number of tables.
+// A table holds up to nameTableMax names, so that an index lane fits in 16 bits: [tag:4][local
+// entry + 1:12]. Four lanes are read as one word. The tag avoids 15 of 16 reads of a non-matching
+// entry. At 90% load the index costs about 2.5 bytes per name. Larger sections use levels of 1, 4,
+// 16, … tables. A name's fingerprint selects one table per level, and the name is stored in the
+// first of these that had a free entry. A lookup therefore checks log₄ of the number of tables.
 //
-// Readers take no lock; all changes are made under the section's lock.
+// Readers take no lock. Writers hold the section's lock.
 type nameSet struct {
 	tables atomic.Pointer[[]*nameTable]
 }
 
 const (
 	nameTableSlots = 32
-	nameTableMax   = nameTableSlots*namesPerSlot - 1 // 12 bits, 0 is not an entry
+	nameTableMax   = nameTableSlots*namesPerSlot - 1 // entry numbers have 12 bits, and 0 means no entry
 
 	lanes     = 4
 	laneBits  = 16
 	laneEmpty = 0
-	// laneDropped has no entry, but the search goes on behind it.
+	// laneDropped is a tombstone: the lane has no entry, but probing continues past it.
 	laneDropped = 0xF000
 )
 
@@ -38,12 +37,13 @@ type nameTable struct {
 	slots [nameTableSlots]atomic.Pointer[page]
 	index atomic.Pointer[[]atomic.Uint64]
 
-	meta    []nameSlotMeta // as many as slots were ever used
-	taken   int            // entries in use or in limbo
+	meta    []nameSlotMeta // one element for each slot that was ever used
+	taken   int            // entries that are in use or in their grace period
 	live    int            // entries in the index
-	dropped int            // dropped lanes in the index
-	limbo   []limboName    // oldest first
-	// marks of the slots' last look; see Shelf. nil before the first.
+	dropped int            // tombstones in the index
+	limbo   []limboName    // freed entries in their grace period, oldest first
+	// marks holds each cell's idle state from the last scan, or nil before the first scan. See
+	// Shelf.
 	marks *[nameTableSlots]*[namesPerSlot / 2]uint8
 }
 
@@ -51,7 +51,7 @@ type nameSlotMeta struct {
 	bits  [namesPerSlot / 64]uint64
 	slot  uint32
 	taken uint8
-	// leaving: no name is added while other slots have room, so that it comes free.
+	// leaving is set while the slot is being emptied. New names go to other slots if possible.
 	leaving bool
 }
 
@@ -76,7 +76,7 @@ func (s *nameSet) find(k terms.Key) *[nameEntryWords]atomic.Uint64 {
 	return nil
 }
 
-// all lists the tables, level after level; those never needed are nil.
+// all returns the tables in level order. Tables that were never needed are nil.
 func (s *nameSet) all() []*nameTable {
 	if p := s.tables.Load(); p != nil {
 		return *p
@@ -84,18 +84,17 @@ func (s *nameSet) all() []*nameTable {
 	return nil
 }
 
-// level is where the tables of one level are in the list.
+// level is the index range of one level's tables in nameSet.tables.
 type level struct{ base, size int }
 
 func firstTable() level { return level{0, 1} }
 
 func (l level) next() level { return level{l.base + l.size, l.size * 4} }
 
-// index is the place of a name's table in the list.
+// index returns the position in nameSet.tables of this level's table for a fingerprint.
 func (l level) index(lo uint64) int { return l.base + int(lo>>32)&(l.size-1) }
 
-// at returns the table at a place in the list, making it if need be. It may be
-// called only with the section locked.
+// at returns table i, creating it if necessary. The caller must hold the section's lock.
 func (s *nameSet) at(i int) *nameTable {
 	tables := s.all()
 	if i < len(tables) && tables[i] != nil {
@@ -112,8 +111,8 @@ func (s *nameSet) at(i int) *nameTable {
 	return next[i]
 }
 
-// roomy returns the first table of a name's that has a free entry, and its place.
-// It may be called only with the section locked.
+// tableForInsert returns the first of a fingerprint's candidate tables that has a free entry, and
+// the table's index. The caller must hold the section's lock.
 func (s *nameSet) roomy(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
 		i = l.index(lo)
@@ -125,7 +124,7 @@ func (s *nameSet) roomy(lo uint64, guard *Guard, give func(uint32)) (t *nameTabl
 	}
 }
 
-// holds reports whether a name may be in the table at place i of the list.
+// isCandidateTable reports whether table i may hold a name with the given fingerprint.
 func holds(i int, lo uint64) bool {
 	l := firstTable()
 	for i >= l.base+l.size {
@@ -134,8 +133,8 @@ func holds(i int, lo uint64) bool {
 	return l.index(lo) == i
 }
 
-// A name slot's directory number: [slot of the table:8][table:24][section:32], so
-// that the next process finds every name where it was.
+// nameSlotNumber encodes a name slot's location for its directory entry, so that the next process
+// can rebuild the same tables: [slot in the table:8][table:24][section:32].
 func nameSlotNumber(s terms.Section, table, slot int) uint64 {
 	return uint64(slot)<<56 | uint64(table)<<32 | uint64(s)
 }
@@ -188,7 +187,7 @@ func newNameTable() *nameTable {
 	return t
 }
 
-// indexPut adds an entry whose fingerprint is already in its place.
+// indexPut adds an entry to the index. The entry's fingerprint must already be stored.
 func (t *nameTable) indexPut(lo uint64, local int) {
 	words := *t.index.Load()
 	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 {
@@ -219,7 +218,7 @@ func indexPlace(words []atomic.Uint64, lo uint64, local int, dropped *int) {
 	}
 }
 
-// indexDrop takes an entry out; it must be there.
+// indexDrop removes an entry from the index, and panics if it is absent.
 func (t *nameTable) indexDrop(lo uint64, local int) {
 	words := *t.index.Load()
 	lane := laneTag(lo) | uint64(local+1)
@@ -237,7 +236,7 @@ func (t *nameTable) indexDrop(lo uint64, local int) {
 		}
 		if at >= 0 {
 			next := w &^ (0xFFFF << at)
-			if !end { // searches pass through this word and must go on doing so
+			if !end { // leave a tombstone, because probes continue past a full word
 				next |= laneDropped << at
 				t.dropped++
 			}
@@ -252,7 +251,7 @@ func (t *nameTable) indexDrop(lo uint64, local int) {
 	panic("arena: a name is missing from its index")
 }
 
-// reindex makes room for more, and forgets dropped lanes.
+// reindex rebuilds the index with spare capacity and without tombstones.
 func (t *nameTable) reindex() []atomic.Uint64 {
 	old := *t.index.Load()
 	n := max(4, ((t.live+1)*5/4+lanes-1)/lanes)
@@ -270,11 +269,11 @@ func (t *nameTable) reindex() []atomic.Uint64 {
 	return words
 }
 
-// full reports whether the table has no entry to give.
+// full reports whether the table has no free entry.
 func (t *nameTable) full() bool { return t.taken >= nameTableMax }
 
-// takeEntry finds a free entry, in a new slot if need be. The table must not be full.
-// Slots that are to come free are used only where the table can have no other.
+// takeEntry allocates a free entry, adding a slot if necessary. The table must not be full. A slot
+// that is being emptied is used only if the table cannot have another slot.
 func (t *nameTable) takeEntry(newSlot func(i int) (uint32, *page, error)) (local int, err error) {
 	empty := len(t.meta)
 	for i := range t.meta {
@@ -335,7 +334,7 @@ func (t *nameTable) mark(local int) {
 	t.taken++
 }
 
-// settle gives entries and slots back whose grace has passed.
+// settle reclaims the entries and slots whose grace period has ended.
 func (t *nameTable) settle(guard *Guard, give func(slot uint32)) {
 	for len(t.limbo) > 0 && guard.passed(t.limbo[0].stamp) {
 		local := int(t.limbo[0].local)

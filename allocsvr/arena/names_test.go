@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The arena against a map, over all that changes which keys there are, with the
-// process dying in between.
+// The arena is compared with a map while keys are added and freed, sections are reopened and the
+// process restarts.
 func TestTheArenaHasTheKeysOfAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := region.NewHeap("heap", 0)
@@ -36,7 +36,7 @@ func TestTheArenaHasTheKeysOfAMap(t *testing.T) {
 		for s := range terms.Section(testSections) {
 			_ = a.OpenSection(s, epoch)
 		}
-		// Few places, so that names share words, tags and tables.
+		// Draw from a small key set, so that names collide in index words, tags and tables.
 		key := rapid.Custom(func(t *rapid.T) terms.Key {
 			hi := rapid.Uint64Range(0, 3).Draw(t, "block")<<8 | rapid.Uint64Range(0, 5).Draw(t, "low")
 			if rapid.Bool().Draw(t, "uid") {
@@ -153,7 +153,6 @@ func TestNamesAreFoundWhileOthersComeAndGo(t *testing.T) {
 	wg.Wait()
 }
 
-// 32 bytes a name, and little more to find it.
 func TestNamesTakeLittleMoreThanThirtyTwoBytes(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled {
@@ -162,7 +161,7 @@ func TestNamesTakeLittleMoreThanThirtyTwoBytes(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	o.MaxBytes = 1 << 30
 	a := openArena(t, o)
-	const n = 200_000 // 12 500 a section, as 12.8 million names have in 1024 sections
+	const n = 200_000 // 12,500 per section, as with 12.8 million names in 1,024 sections
 	rng := rand.NewChaCha8([32]byte{1})
 	var b [16]byte
 	for range n {
@@ -172,7 +171,7 @@ func TestNamesTakeLittleMoreThanThirtyTwoBytes(t *testing.T) {
 	st := a.Stats()
 	perName := float64(st.Bytes+st.IndexBytes) / n
 	t.Logf("%.2f bytes a name: %.2f in slots, %.2f to find it", perName, float64(st.Bytes)/n, float64(st.IndexBytes)/n)
-	// A tenth, and a little for the last slot of each table, which is half empty.
+	// Allow 10% overhead, plus a little for each table's partly empty last slot.
 	if perName > 32*1.11 {
 		t.Errorf("%.2f bytes a name", perName)
 	}

@@ -7,12 +7,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// PrefetchMax is the most keys that one call of Prefetch takes.
+// PrefetchMax is the maximum number of keys for one call of Prefetch.
 const PrefetchMax = 16
 
-// Prefetch loads the entries of names into the CPU cache. Finding a name is a chain of cache
-// misses; taking each step for all keys before the next lets their misses overlap. It covers
-// the first table of each section and ignores dense uids, which Seek prefetches. Hold the Guard.
+// Prefetch loads the entries of names into the CPU cache. A name lookup is a chain of cache misses,
+// so Prefetch performs each step for all keys before the next step, which lets the misses overlap.
+// It covers the first table of each section and ignores dense uids, which Seek prefetches. The
+// caller must hold the Guard.
 func (a *Arena) Prefetch(keys []terms.Key) {
 	m := a.mem.Load()
 	if m == nil {

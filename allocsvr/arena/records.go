@@ -9,30 +9,29 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Note ties a record kept elsewhere in the arena (a request id and the numbers it
-// got) to the taking of the numbers, so that a process that dies in between leaves
-// both or neither:
+// Note makes issuing numbers atomic with storing a record (a request ID and its numbers) elsewhere
+// in the arena, so that after a crash either both happened or neither did. The steps are:
 //
-//  1. the intent is stored: key, numbers, and what the record needs;
-//  2. the cell becomes pending: from here the numbers are nobody else's;
-//  3. Commit stores the record;
-//  4. cur moves past the numbers, and the cell is no longer pending;
-//  5. the intent is dropped.
+//  1. The intent is stored: the key, the numbers and the record's data.
+//  2. The cell becomes pending, which reserves the numbers for this request.
+//  3. Commit stores the record.
+//  4. cur moves past the numbers, and the cell is no longer pending.
+//  5. The intent is cleared.
 //
-// A pending cell found by the next process is carried through from step 3; an
-// intent without one is void, or done. Steps 1 to 5 run under the lock that all
-// other changes of the cell take, so a cell has one intent at most, and an intent
-// has a fixed place per lock. Takers without a note that meet a pending cell yield
-// until it is done.
+// If the next process finds a pending cell, it resumes at step 3. An intent without a pending cell
+// is either void or complete. All steps run under the cell's stripe lock, so a cell has at most one
+// intent, and each stripe has one fixed intent record. A Take without a Note yields while the cell
+// is pending.
 type Note struct {
 	Key terms.Key
-	// Data is what Commit needs if the next process has to call it.
+	// Data is stored in the intent, so that the next process can write the record after a crash.
 	Data [3]uint64
-	// Commit stores the record. It must not fail: reserve its place before.
+	// Commit stores the record. It must not fail, so the caller allocates the record's memory
+	// beforehand.
 	Commit func(first terms.Seq)
 }
 
-// Intent is a Note whose process died before its end, with the numbers that are its own.
+// Intent is a Note that a crash interrupted, together with the numbers reserved for it.
 type Intent struct {
 	Key   terms.Key
 	First terms.Seq
@@ -40,10 +39,10 @@ type Intent struct {
 	Data  [3]uint64
 }
 
-// An intent in memory:
+// An intent has this layout in the arena:
 //
 //	word 0: [check:32][space:16][1:16]   0 = none
-//	word 1, 2: the key    word 3: n    word 4: first    word 5–7: data
+//	word 1, 2: the key   word 3: n   word 4: first   word 5–7: data
 const (
 	intentWords = 8
 	intentBytes = cellStripes * intentWords * 8
@@ -71,7 +70,8 @@ func (n *Note) done(c Cell) {
 	c.own.note()
 }
 
-// intent is the place of a stripe. The arena cannot be reset meanwhile: the caller holds the guard.
+// intent returns a stripe's intent record. The caller holds the Guard, which blocks a concurrent
+// Reset.
 func (o *cellOwner) intent(stripe int) *intent {
 	return (*intent)((*o.intents.Load())[stripe*intentWords:])
 }
@@ -86,7 +86,8 @@ func checkIntent(w *intent, low uint64) uint64 {
 
 const intentSalt = 0x1e7e
 
-// readIntent reports ok false for what no process can have left, and a zero N for none.
+// readIntent decodes an intent. ok is false if the intent is corrupt, and N is 0 if there is no
+// intent.
 func readIntent(w *intent) (in Intent, ok bool) {
 	head := w[0].Load()
 	if head == 0 {
@@ -102,7 +103,7 @@ func readIntent(w *intent) (in Intent, ok bool) {
 	return in, low&0xFFFF == 1 && in.N != 0 && checkIntent(w, low)<<32|low == head
 }
 
-// TakeNoted is Take with a note. Hold the Guard over this call.
+// TakeNoted is like Take, but also commits note atomically. The caller must hold the Guard.
 func (c Cell) TakeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResult) {
 	defer c.lock().Unlock()
 	return c.takeNoted(n, note)
@@ -121,7 +122,7 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 		first = cur + 1
 		note.intend(c, first, n)
 		if !c.w[0].CompareAndSwap(w, sealPending(uint64(cur), c.salt)) {
-			continue // a taker without a note was faster
+			continue // a concurrent Take won the race
 		}
 		c.own.note()
 		note.Commit(first)
@@ -131,11 +132,11 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 	}
 }
 
-// ExtendTakeNoted is ExtendTake with a note (nil: without).
+// ExtendTakeNoted is like ExtendTake, but also commits note atomically. note may be nil.
 func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq) {
 	defer c.lock().Unlock()
 	first, ok := c.extend(floor, bound, n, note)
-	switch { // a key that was served already: as anyone takes
+	switch { // if the key was already initialized, issue the numbers in the normal way
 	case !ok || first != 0:
 	case note == nil:
 		first, _, _ = c.Take(n)
@@ -145,8 +146,8 @@ func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (fir
 	return first
 }
 
-// settle carries a dead process's intent through, if its cell is pending and commit
-// (nil: nobody keeps records) succeeds; else the numbers were never anyone's.
+// settle completes a crashed process's intent if the cell is pending and commit succeeds. If commit
+// fails or is nil, the numbers remain unissued.
 func (c Cell) settle(in Intent, commit func(Intent) error) error {
 	defer c.lock().Unlock()
 	w := c.w[0].Load()
@@ -165,17 +166,17 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 	return err
 }
 
-// Records are pages beside the counters for what is kept of single takings (the request-id
-// window). Those of a section live and die with its keys. What is in a page, and how a torn
-// record is told, is its user's affair. Hold the Guard over all calls but OnAdopt.
+// Records manages the arena pages that hold the deduplication cache. A section's pages are freed
+// together with its keys. The caller defines the page content and detects torn records. The caller
+// must hold the Guard for all methods except OnAdopt.
 type Records struct {
 	arena *Arena
-	// See OnAdopt. The arena's lock guards them.
+	// resumed and commit are the callbacks set by OnAdopt. Arena.mu guards them.
 	resumed func(sections uint32)
 	commit  func(Intent) error
 }
 
-// Page is 4096 bytes for records of one section.
+// Page holds 4096 bytes of one section's records.
 type Page struct {
 	Words   *[PageWords]atomic.Uint64
 	section terms.Section
@@ -183,18 +184,18 @@ type Page struct {
 	life    uint64
 }
 
-// PageWords is how many words a Page has.
+// PageWords is the number of words in a Page.
 const PageWords = pageWords
 
-// OnAdopt has resumed called by Adopt, before it returns, and then commit for each
-// Note of the dead process that was on its way; see Note. Call it before Adopt.
+// OnAdopt registers callbacks and must be called before Adopt. Adopt calls resumed, and then commit
+// for each Note that the previous process left incomplete.
 func (r *Records) OnAdopt(resumed func(sections uint32), commit func(Intent) error) {
 	r.arena.mu.Lock()
 	defer r.arena.mu.Unlock()
 	r.resumed, r.commit = resumed, commit
 }
 
-// settle finishes or voids what the dead process was noting.
+// settle completes or discards the intents that the previous process left.
 func (r *Records) settle(m *memory) {
 	defer m.guard.Enter().Exit()
 	if r.resumed != nil {
@@ -215,9 +216,9 @@ func (r *Records) settle(m *memory) {
 	}
 }
 
-// Life identifies what the section holds now: it changes with OpenSection,
-// FreeSection, Reset and Adopt. Pages of an earlier life may be used only under a
-// Guard entered while it lasted. 0: the arena is not ready.
+// Life returns the section's generation number, which changes with OpenSection, FreeSection, Reset
+// and Adopt. Pages of an earlier generation may be used only under a Guard that was entered during
+// that generation. Life returns 0 if the arena is not ready.
 func (r *Records) Life(s terms.Section) uint64 {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {
@@ -226,7 +227,7 @@ func (r *Records) Life(s terms.Section) uint64 {
 	return sec.life.Load()
 }
 
-// Take gives the section a zeroed page; *FullError if there is none.
+// Take allocates a zeroed page for the section. It returns a *FullError if no page is available.
 func (r *Records) Take(s terms.Section) (*Page, error) {
 	m := r.arena.mem.Load()
 	sec, err := m.section(s)
@@ -250,7 +251,7 @@ func (r *Records) Take(s terms.Section) (*Page, error) {
 	return p, nil
 }
 
-// Give takes a page back; one of an earlier life is gone already.
+// Give frees a page. It ignores a page of an earlier generation, which was already freed.
 func (r *Records) Give(p *Page) {
 	m := r.arena.mem.Load()
 	if sec, err := m.section(p.section); err == nil && sec.dropRecords(p) {
@@ -258,9 +259,9 @@ func (r *Records) Give(p *Page) {
 	}
 }
 
-// Move empties a page and gives it to another section (or the same one anew),
-// for users who are short of pages. The old *Page must not be used any more, and
-// nobody may be using its memory. nil: it was gone already.
+// Move zeroes a page and reassigns it to a section, possibly the same one, so that a caller can
+// recycle pages when the arena is full. The page must have no readers, and p must not be used
+// afterwards. Move returns nil if the page was already freed.
 func (r *Records) Move(p *Page, to terms.Section) *Page {
 	m := r.arena.mem.Load()
 	from, err := m.section(p.section)
@@ -283,7 +284,7 @@ func (r *Records) Move(p *Page, to terms.Section) *Page {
 	return q
 }
 
-// Pages lists the section's pages and tells the life they are of.
+// Pages returns the section's pages and their generation number (see Life).
 func (r *Records) Pages(s terms.Section) (pages []*Page, life uint64) {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {
@@ -296,8 +297,8 @@ func (r *Records) Pages(s terms.Section) (pages []*Page, life uint64) {
 
 func sinceSalt(s terms.Section) uint64 { return uint64(s)*mulLo + mulSpace }
 
-// Since is from when on the section's records are complete, in Unix ms, as last noted in
-// this life; 0: not said.
+// Since returns the time, in Unix ms, from which the section's records are complete, as set by
+// NoteSince. It returns 0 if no time was set in the current generation.
 func (r *Records) Since(s terms.Section) uint64 {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {
@@ -311,14 +312,14 @@ func (r *Records) Since(s terms.Section) uint64 {
 	return ms
 }
 
-// NoteSince persists it.
+// NoteSince stores the time, in Unix ms, from which the section's records are complete.
 func (r *Records) NoteSince(s terms.Section, ms uint64) {
 	if sec, err := r.arena.mem.Load().section(s); err == nil {
 		sec.since.Store(seal(ms, false, sinceSalt(s)))
 	}
 }
 
-// dropRecords takes a page out of the section's list, if it is still there.
+// dropRecords removes a page from the section's list and reports whether the page was in it.
 func (s *section) dropRecords(p *Page) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,9 +2,9 @@ package arena
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// Reopen serves a closed key again, as if it had been handed back, forgotten and acquired
-// anew; but a process may be killed at any time in it and the arena still knows the number,
-// so that tests without a store can go on from there.
+// Reopen makes a closed key serve again, as if it had been released and reserved anew. The arena
+// keeps the counter even if the process is killed during Reopen, so that tests without a store can
+// continue.
 func (c Cell) Reopen(floor, bound terms.Seq) {
 	defer c.lock().Unlock()
 	w := c.w[0].Load()
@@ -21,7 +21,7 @@ func (c Cell) Reopen(floor, bound terms.Seq) {
 		c.extend(floor, bound, 0, nil)
 		return
 	}
-	// While the cell is closed max can go first, and cur is never unknown.
+	// The cell is closed, so max can be written first and the counter is never lost.
 	c.setMax(sealMax(uint64(max(clampBound(cur, bound), cur))))
 	c.setCur(seal(uint64(cur), false, c.salt))
 }

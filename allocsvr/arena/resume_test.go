@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// fill makes keys in all states.
+// fill adds open, closed and uninitialized keys, and closes one section.
 func fill(t testing.TB, a *Arena) {
 	t.Helper()
 	for i, k := range []terms.Key{
@@ -31,7 +31,7 @@ func fill(t testing.TB, a *Arena) {
 			c.Close()
 		case 2:
 			c.Extend(0, 1)
-		case 3: // its answer is still on the way
+		case 3: // left uninitialized, as if its reservation were in flight
 		}
 	}
 	a.CloseSection(3)
@@ -72,7 +72,7 @@ func TestTheNextProcessContinuesExactly(t *testing.T) {
 func TestAResumedArenaGoesOnGrowingAndFreeing(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
-	const n = 12000 // names enough for several tables in a section
+	const n = 12000 // enough names to fill several slots in each section
 	model := map[terms.Key]terms.Seq{}
 	for i := range n {
 		k := name(t, fmt.Sprint(i))
@@ -127,7 +127,7 @@ func TestADeathWhileGrowingIsHarmless(t *testing.T) {
 	a := openArena(t, testOptions(h))
 	fill(t, a)
 	want := known(a)
-	if err := h.Grow(h.Size() + extentBytes); err != nil { // and the count was not stored yet
+	if err := h.Grow(h.Size() + extentBytes); err != nil { // simulates a crash before the extent count is updated
 		t.Fatal(err)
 	}
 	_ = a.Close(false)
@@ -140,11 +140,10 @@ func TestADeathWhileGrowingIsHarmless(t *testing.T) {
 	}
 }
 
-// Each bad arena has a name, and must be refused for the right reason.
 func TestBadArenasAreNotTrusted(t *testing.T) {
 	word := func(h *region.Heap, off int64) interface{ Store(uint64) } { return &h.Words(off, 8)[0] }
 	load := func(h *region.Heap, off int64) uint64 { return h.Words(off, 8)[0].Load() }
-	front := int64(3 * pageBytes) // header, table and intents of the test's shape
+	front := int64(3 * pageBytes) // size of the test arena's header, section table and intents
 	for what, tc := range map[string]struct {
 		reason Reason
 		spoil  func(h *region.Heap, o *Options)
@@ -210,7 +209,7 @@ func TestBadArenasAreNotTrusted(t *testing.T) {
 			word(h, front+16*200+8).Store(d.word(200))
 		}},
 		"a page moved": {ReasonCell, func(h *region.Heap, _ *Options) {
-			// The directory is sound, but the cells are of other uids.
+			// The directory entry is valid, but the cells belong to other uids.
 			d := dirEntry{kind: terms.KindUID, space: 1, no: 64}
 			word(h, front).Store(d.no)
 			word(h, front+8).Store(d.word(0))
@@ -288,8 +287,8 @@ func TestABadFileIsNotTrusted(t *testing.T) {
 	}
 }
 
-// Every single flipped bit of every byte in use is noticed, or changes nothing of
-// what is known. Exhaustive over a small arena.
+// The test flips every bit of a small arena in turn. Each flip must either fail verification or
+// leave the arena's state unchanged.
 func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
 	testenv.Slow(t)
 	h := region.NewHeap("heap", 0)
@@ -309,7 +308,7 @@ func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
 	}
 	a.CloseSection(3)
 	a.Records.NoteSince(5, 1234567890123)
-	interrupted := ensure(t, a, uid(100)) // a note on its way, and one that is void
+	interrupted := ensure(t, a, uid(100)) // will have a pending intent; uid 3 gets a void one
 	interrupted.Extend(0, 10)
 	dieAt(a, 4, func() {
 		interrupted.TakeNoted(2, &Note{Key: uid(100), Data: [3]uint64{1, 2, 3}, Commit: func(terms.Seq) {}})
@@ -328,7 +327,7 @@ func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
 		{"section table", pageBytes, pageBytes},
 		{"intents", 2 * pageBytes, pageBytes},
 		{"directory", 3 * pageBytes, pageBytes},
-		{"slots", 4 * pageBytes, int64(used+1) * pageBytes}, // and one that is free
+		{"slots", 4 * pageBytes, int64(used+1) * pageBytes}, // includes one free slot
 	}
 	step := 1
 	if testing.Short() || raceEnabled {

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// namesOf makes n names of one section.
+// namesOf returns n names that belong to section s.
 func namesOf(t *testing.T, s terms.Section, prefix string, n int) (ks []terms.Key) {
 	t.Helper()
 	for i := 0; len(ks) < n; i++ {
@@ -18,7 +18,7 @@ func namesOf(t *testing.T, s terms.Section, prefix string, n int) (ks []terms.Ke
 	return ks
 }
 
-// room settles, and is how many pages more could hold keys now.
+// availablePages reclaims freed memory and returns the number of pages available for new keys.
 func room(a *Arena) int64 {
 	a.Settle()
 	p := a.mem.Load().pool
@@ -27,8 +27,7 @@ func room(a *Arena) int64 {
 	return int64(len(p.free)) + (p.bytesMax-p.front)/extentBytes*extentSlots - int64(p.fresh)
 }
 
-// A page of names serves others once its last name was freed, without anybody
-// coming to its section for it.
+// Settle reclaims a page once all of its names are freed, even if its section is not used again.
 func TestAPageWithoutNamesIsRoom(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", namesPerSlot)
@@ -47,7 +46,7 @@ func TestAPageWithoutNamesIsRoom(t *testing.T) {
 		t.Fatalf("room for %d pages while a reader may be in one of them, want %d", got, before-1)
 	}
 	inside.Exit()
-	a.Settle() // the entries have passed their grace; the page's begins
+	a.Settle() // reclaims the name entries, which starts the page's grace period
 	if got := room(a); got != before {
 		t.Fatalf("room for %d pages, want %d", got, before)
 	}
@@ -56,7 +55,7 @@ func TestAPageWithoutNamesIsRoom(t *testing.T) {
 	}
 }
 
-// shelfOf is the shelf that a key is on.
+// shelfOf returns the page that holds k.
 func shelfOf(t *testing.T, a *Arena, k terms.Key) (found Shelf) {
 	t.Helper()
 	defer a.Guard().Enter().Exit()
@@ -70,7 +69,7 @@ func shelfOf(t *testing.T, a *Arena, k terms.Key) (found Shelf) {
 	return found
 }
 
-// Names that come meanwhile do not keep a page from coming free.
+// Names that are added during an eviction must not keep the evicted page allocated.
 func TestAShelfThatLeavesTakesNoName(t *testing.T) {
 	a := heapArena(t)
 	before := room(a)
@@ -90,7 +89,6 @@ func TestAShelfThatLeavesTakesNoName(t *testing.T) {
 	}
 }
 
-// A shelf that was to leave and did not, since a key of it stays open, takes names again.
 func TestAShelfWithAnOpenKeyStays(t *testing.T) {
 	a := heapArena(t)
 	before := room(a)
@@ -101,7 +99,7 @@ func TestAShelfWithAnOpenKeyStays(t *testing.T) {
 	if got := room(a); got != before-2 {
 		t.Fatalf("room for %d pages, want %d", got, before-2)
 	}
-	shelfOf(t, a, ks[0]) // looks
+	shelfOf(t, a, ks[0]) // this scan finds an open key and cancels Leave
 	a.Free(ks[1])
 	a.Settle()
 	ensure(t, a, ks[2])
@@ -110,7 +108,7 @@ func TestAShelfWithAnOpenKeyStays(t *testing.T) {
 	}
 }
 
-// A table that can have no other slot uses those that were to leave.
+// A table that has all of its slots stores new names in pages that are being emptied.
 func TestATableOfLeavingShelvesIsUsed(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Section is the persisted state of a section; epoch 0: never opened.
+// Section returns a section's stored state. The epoch is 0 if the section was never opened.
 func (a *Arena) Section(s terms.Section) (epoch terms.Epoch, closed bool) {
 	defer a.guard.Enter().Exit()
 	sec, err := a.mem.Load().section(s)
@@ -19,8 +19,8 @@ func (a *Arena) Section(s terms.Section) (epoch terms.Epoch, closed bool) {
 	return sec.state()
 }
 
-// OpenSection makes a section's keys servable under an epoch higher than all
-// before; else it is refused. Keys of an earlier epoch are forgotten.
+// OpenSection opens a section for serving and discards its keys from earlier epochs. It fails
+// unless epoch is higher than all of the section's earlier epochs.
 func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -46,7 +46,7 @@ func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	return nil
 }
 
-// unclose exists for Bugs.KeepSectionOpenable only.
+// unclose reopens a closed cell. Only Bugs.KeepSectionOpenable uses it.
 func (c Cell) unclose() {
 	defer c.lock().Unlock()
 	if w := c.w[0].Load(); w&flagBit != 0 {
@@ -54,7 +54,7 @@ func (c Cell) unclose() {
 	}
 }
 
-// section finds one by its number; m is nil while the arena has no content.
+// section returns section s. It accepts a nil m, which means that the arena is not ready.
 func (m *memory) section(s terms.Section) (*section, error) {
 	if m == nil {
 		return nil, ErrNotReady
@@ -65,8 +65,8 @@ func (m *memory) section(s terms.Section) (*section, error) {
 	return m.sections[s], nil
 }
 
-// CloseSection is one-way within an epoch: after it returned no key can be added.
-// The keys are closed one by one: Each and Cell.Close.
+// CloseSection prevents keys from being added to the section for the rest of its epoch. The caller
+// closes the existing keys with Each and Cell.Close.
 func (a *Arena) CloseSection(s terms.Section) {
 	defer a.guard.Enter().Exit()
 	sec, err := a.mem.Load().section(s)
@@ -80,10 +80,10 @@ func (a *Arena) CloseSection(s terms.Section) {
 	}
 }
 
-// Each calls f with the keys of a section until it returns false, also with keys
-// of which nothing is known (Load gives max 0), in the same order in every run. f
-// runs under the guard and without a lock: it may call any method, but not wait for
-// the guard. It may miss keys added, and see keys freed, since Each began.
+// Each calls f for each key of a section, in a deterministic order, until f returns false.
+// Uninitialized keys are included. f runs under the Guard with no lock held, so it may call any
+// method that does not wait for the Guard. Each may miss keys that are added, and visit keys that
+// are freed, during the iteration.
 func (a *Arena) Each(s terms.Section, f func(k terms.Key, c Cell) bool) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -91,15 +91,15 @@ func (a *Arena) Each(s terms.Section, f func(k terms.Key, c Cell) bool) {
 	if err != nil {
 		return
 	}
-	// Pages are listed under the lock and read without it: the guard keeps a page
-	// that is freed meanwhile from being used for anything else.
+	// Pages are listed under the lock and read without it. The Guard prevents the reuse of a page
+	// that is freed in the meantime.
 	sec.mu.Lock()
 	l := m.list(sec)
 	sec.mu.Unlock()
 	l.each(m, f)
 }
 
-// SectionKeys is how many keys a section has.
+// SectionKeys returns the number of keys in a section.
 func (a *Arena) SectionKeys(s terms.Section) int64 {
 	sec, err := a.mem.Load().section(s)
 	if err != nil {
@@ -108,7 +108,7 @@ func (a *Arena) SectionKeys(s terms.Section) int64 {
 	return sec.keys.Load()
 }
 
-// slotList is where a section's keys are, in an order that does not change from run to run.
+// slotList lists the slots that hold a section's keys, in a deterministic order.
 type slotList struct {
 	uids  []listedPage
 	names []listedNames
@@ -119,14 +119,14 @@ type listedPage struct {
 	mem *page
 }
 
-// listedNames are some of a table's; table and slot are their place.
+// listedNames is one slot of a name table.
 type listedNames struct {
 	space       terms.SpaceID
 	table, slot int
 	mem         *page
 }
 
-// list may be called only with the section locked.
+// list returns the slots that hold the section's keys. The caller must hold the section's lock.
 func (m *memory) list(s *section) slotList {
 	var l slotList
 	for id, meta := range s.pages {
@@ -145,13 +145,13 @@ func (m *memory) list(s *section) slotList {
 	return l
 }
 
-// tableAt is where a table of names is.
+// tableAt identifies a name table within a section.
 type tableAt struct {
 	space terms.SpaceID
 	table int
 }
 
-// tables are those of a section's names, space after space.
+// tables iterates over a section's name tables, ordered by space.
 func (m *memory) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 	return func(yield func(tableAt, *nameTable) bool) {
 		for _, sp := range *m.spaces.Load() {
@@ -211,8 +211,8 @@ func eachName(m *memory, space terms.SpaceID, p *page, f func(terms.Key, Cell) b
 	return true
 }
 
-// FreeSection forgets all keys of a section, after its release was acknowledged or
-// its epoch is over. The epoch stays noted.
+// FreeSection discards all keys of a section but keeps its epoch. Call it after the section's
+// release was acknowledged or its epoch has ended.
 func (a *Arena) FreeSection(s terms.Section) {
 	defer a.settlePages()
 	defer a.guard.Enter().Exit()
@@ -226,8 +226,8 @@ func (a *Arena) FreeSection(s terms.Section) {
 	m.forget(sec)
 }
 
-// forget drops all keys of the section at once. Readers that still hold a cell
-// find it closed. It may be called only with the section locked.
+// forget discards all keys and records of the section. Readers that still hold a cell find it
+// closed. The caller must hold the section's lock.
 func (m *memory) forget(s *section) {
 	m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
 	for id, meta := range s.pages {
@@ -255,9 +255,9 @@ func (m *memory) forget(s *section) {
 	s.life.Store(lives.Add(1))
 }
 
-// Free forgets one key, after it was closed, every guard entered before that was
-// left, and its hand-back was acknowledged. Cells of it found since are closed.
-// Its memory serves other keys once the readers that are inside now have left.
+// Free discards one key. Before calling Free, the caller must close the key, wait for the Guard,
+// and have the key's release acknowledged. Cells of the key that were found in the meantime behave
+// as closed. The memory is reused after the current readers have exited.
 func (a *Arena) Free(k terms.Key) {
 	defer a.settlePages()
 	defer a.guard.Enter().Exit()
@@ -275,7 +275,7 @@ func (a *Arena) Free(k terms.Key) {
 	m.free(s, sp, k)
 }
 
-// free may be called only with the section locked.
+// free discards one key. The caller must hold the section's lock.
 func (m *memory) free(s *section, sp *space, k terms.Key) {
 	if sp.inPages(k) {
 		id := pageID{k.Space, k.Hi >> terms.BlockShift}
@@ -321,16 +321,16 @@ func (m *memory) free(s *section, sp *space, k terms.Key) {
 	}
 }
 
-// settlePages lets freed memory be used again as far as the readers allow. The rest
-// follows when memory is next freed or needed.
+// settlePages reclaims the freed pages that have no readers left. The others are reclaimed when
+// memory is next freed or allocated.
 func (a *Arena) settlePages() {
 	if m := a.mem.Load(); m != nil {
 		m.pool.settle()
 	}
 }
 
-// Settle lets what was freed serve other keys, as far as its readers have left. It
-// must be called from time to time: nobody else sees to pages that names have left.
+// Settle reclaims freed memory that has no readers left. The owner must call it periodically,
+// because nothing else reliably reclaims pages whose names were all freed.
 func (a *Arena) Settle() {
 	if m := a.mem.Load(); m != nil {
 		m.settleNames()
@@ -338,9 +338,9 @@ func (a *Arena) Settle() {
 	}
 }
 
-// settleNames gives the names' entries back whose grace has passed, and with the
-// last entry of a page the page. Without it a page would wait until a name next to
-// its last ones is freed or wanted.
+// settleNames reclaims the name entries whose grace period has ended, and frees each page that
+// becomes empty. Otherwise such a page would stay allocated until another name in its table is
+// added or freed.
 func (m *memory) settleNames() {
 	m.unsettledMu.Lock()
 	todo := m.unsettled
@@ -355,7 +355,8 @@ func (m *memory) settleNames() {
 	}
 }
 
-// settleNamesOf reports whether some of the section's names have readers still.
+// settleNamesOf reclaims a section's freed name entries and reports whether some may still have
+// readers.
 func (m *memory) settleNamesOf(s *section) (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

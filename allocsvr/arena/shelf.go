@@ -6,36 +6,35 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Shelf is the keys that share a page: what a sweep looks at, and what comes free
-// together. It may be kept for as long as one likes: a page that has gone since is
-// an empty shelf.
+// Shelf is a handle to one page of keys, the unit that eviction scans and frees. The handle may be
+// kept indefinitely: once its page is freed, it has no keys.
 //
-// For each cell half a byte of ordinary memory keeps what the last look saw:
-// [looks at which the number stood still:2][the number's low 2 bits:2]. So issuing
-// numbers costs nothing. A key that moved by a multiple of 4 is taken for one that
-// stood still: to hand it back is then unneeded, not wrong, and costs it a raise.
+// Idle detection costs nothing on the allocation path. Each scan stores a 4-bit mark per cell on
+// the Go heap: [consecutive scans without change:2][low bits of the number:2]. A key that advanced
+// by a multiple of 4 therefore looks idle. Evicting such a key is safe, and costs only an extra
+// range reservation.
 type Shelf struct {
 	m   *memory
 	sec *section
 	mem *page
-	// Of uids:
+	// uids and id are set for a page of uids.
 	uids *pageMeta
 	id   pageID
-	// Of names: the table's and the slot's place.
+	// space, table and slot locate a page of names.
 	space       terms.SpaceID
 	table, slot int
 }
 
-// AgeMax is the most looks that an age counts.
+// AgeMax is the maximum value of Held.Age.
 const AgeMax = 1<<(laneMark-markBits) - 1
 
 const (
-	laneMark   = 4 // bits of a mark
-	markBits   = 2 // of those, the number's
+	laneMark   = 4 // bits in a cell's idle mark
+	markBits   = 2 // bits of an idle mark that hold the number's low bits
 	markNumber = 1<<markBits - 1
 )
 
-// marks of a page's cells, two in a byte.
+// marks holds the idle marks of a page's cells, two per byte.
 type marks []uint8
 
 func (m marks) get(i int) uint8 { return m[i/2] >> (i % 2 * laneMark) & (1<<laneMark - 1) }
@@ -45,17 +44,18 @@ func (m marks) set(i int, v uint8) {
 	m[i/2] = m[i/2]&^((1<<laneMark-1)<<shift) | v<<shift
 }
 
-// Held is one key of a shelf as a look found it. The Cell may be used under the
-// guard of the look only.
+// Held is one key found by Shelf.Look. Its Cell is valid only while the caller of Look holds the
+// Guard.
 type Held struct {
 	Key    terms.Key
 	Cell   Cell
 	Closed bool
-	// Age is at how many aging looks in a row the number has stood still, up to AgeMax.
+	// Age is the number of consecutive aging scans in which the key's number did not change, up to
+	// AgeMax.
 	Age int
 }
 
-// Shelves lists a section's pages of keys, in an order that does not change from run to run.
+// Shelves returns a section's pages of keys, in a deterministic order.
 func (a *Arena) Shelves(s terms.Section) []Shelf {
 	m := a.mem.Load()
 	sec, err := m.section(s)
@@ -75,12 +75,12 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 	return out
 }
 
-// Section whose keys they are.
+// Section returns the section that the page belongs to.
 func (sh Shelf) Section() terms.Section { return sh.sec.no }
 
-// Look calls f with each key of the shelf that has one, also of keys of which
-// nothing is known; with age, it ages them too. Only one goroutine may look, and it must hold the
-// Guard: until it lets go, the page is the shelf's.
+// Look scans the page and calls f for each key, including uninitialized keys. If age is set, Look
+// also updates each key's Age. Only one goroutine may call Look at a time. It must hold the Guard,
+// which prevents the page from being reused.
 func (sh Shelf) Look(age bool, f func(h Held)) {
 	marks := sh.marks()
 	if marks == nil {
@@ -104,12 +104,12 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		f(Held{Key: k, Cell: c, Closed: closed, Age: int(m >> markBits)})
 	}
 	if sh.each(see); open && sh.uids == nil {
-		sh.leave(false) // not all of it went, or it did not come free
+		sh.leave(false) // the page was not fully evicted, so let it accept names again
 	}
 }
 
-// Counters calls f with each open key of the shelf that has numbers, its place on the shelf and
-// its last number. Unlike Look it changes nothing. Hold the Guard.
+// Counters calls f with the index in the page, the key and the last issued number of each open,
+// initialized key. Unlike Look, it changes nothing. The caller must hold the Guard.
 func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 	if !sh.present() {
 		return
@@ -121,7 +121,7 @@ func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 	})
 }
 
-// each calls f with the shelf's used cells.
+// each calls f for each used cell of the page.
 func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	if sh.uids != nil {
 		k := terms.Key{Space: sh.id.space}
@@ -143,7 +143,7 @@ func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	}
 }
 
-// present reports whether the page is still the shelf's.
+// present reports whether the page that sh refers to is still allocated to the same keys.
 func (sh Shelf) present() bool {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
@@ -154,9 +154,9 @@ func (sh Shelf) present() bool {
 	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
-// Leave has no name added to the shelf, if the names there can go elsewhere, until
-// it has come free or a look finds a key that is open. All of its keys are about to
-// be closed: their places are worth more together, as a page for keys of any kind.
+// Leave directs new names to other pages, if possible, until this page is freed or Look finds an
+// open key in it. Call it before evicting all of the page's keys, so that the whole page becomes
+// free for keys of any kind.
 func (sh Shelf) Leave() {
 	if sh.uids == nil {
 		sh.leave(true)
@@ -173,8 +173,8 @@ func (sh Shelf) leave(leaving bool) {
 	}
 }
 
-// marks are those of the shelf's page; nil if it has gone. The first look makes
-// them, such that nothing in it seems to have stood still.
+// marks returns the page's idle marks, or nil if the page was freed. The first call initializes the
+// marks so that no key appears idle.
 func (sh Shelf) marks() marks {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
@@ -212,7 +212,8 @@ func newMarks(n int, cell func(int) *[cellWords]atomic.Uint64) marks {
 	return m
 }
 
-// Usage is how many pages hold keys, how many hold anything, and how many there can be.
+// Usage returns the number of pages that hold keys, the number of pages in use, and the maximum
+// number of pages.
 func (a *Arena) Usage() (keys, used, limit int64) {
 	m := a.mem.Load()
 	if m == nil {

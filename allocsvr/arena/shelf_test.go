@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// ages looks at all shelves once.
+// ages scans every page once and returns each key's age.
 func ages(a *Arena, age bool) map[terms.Key]int {
 	defer a.Guard().Enter().Exit()
 	got := map[terms.Key]int{}
@@ -40,7 +40,7 @@ func TestAKeyAgesWhileItsNumberStandsStill(t *testing.T) {
 	}
 }
 
-// A shelf that was listed before its page went to other keys shows none.
+// A Shelf that was listed before its page was freed and reused must report no keys.
 func TestAShelfOfAPageThatHasGoneIsEmpty(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{uid(1), name(t, "room")} {

@@ -61,7 +61,7 @@ func TestKeysOfAnAddedSpaceOutliveTheProcess(t *testing.T) {
 	}
 }
 
-// Each snowflake would take a page of 4096 bytes among the dense ones.
+// Stored like dense uids, each Snowflake ID would occupy a whole 4096-byte page.
 func TestSparseUIDsTakeNoMoreThanNamesAndOutliveTheProcess(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// store is StoreSvr in a few lines, for one key: the oracle of what may be issued.
+// store is a minimal model of StoreSvr for one key. It decides which numbers may be issued.
 type store struct {
 	mu           sync.Mutex
 	floor, bound terms.Seq
@@ -37,15 +37,15 @@ func (s *store) giveBack(t *testing.T, cur terms.Seq) {
 	s.floor, s.bound, s.held = cur, cur, false
 }
 
-// Takers run against extensions, evictions with reopening or freeing, and whole
-// sections closed, freed and opened anew. No number is issued twice, and since
-// every hand-back is exact, none is left out.
+// Goroutines take numbers while keys are extended, evicted and reopened, and whole sections are
+// closed and reopened. No number may be issued twice. Every release is exact, so no number may be
+// skipped either.
 func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
 	const keys, takers, perTaker = 12, 4, 4000
 	a := heapArena(t)
 	g := a.Guard()
 	stores := make([]store, keys)
-	slow := make([]sync.Mutex, keys) // one slow path per key at a time
+	slow := make([]sync.Mutex, keys) // serializes each key's slow path
 	key := func(i int) terms.Key {
 		if i%3 == 0 {
 			return terms.Key{Space: 2, Hi: uint64(i%2) << 8, Lo: uint64(i) << 32}
@@ -53,7 +53,7 @@ func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
 		return uid(uint64(i%2)<<8 + uint64(i))
 	}
 
-	// section(s) changes hold the lock for writing; slow paths hold it for reading.
+	// Section changes hold the write lock, and slow paths hold the read lock.
 	var epochs [testSections]struct {
 		sync.RWMutex
 		epoch terms.Epoch
@@ -192,7 +192,7 @@ func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
 			}
 		}
 	})
-	othersWG.Go(func() { // prefetch
+	othersWG.Go(func() { // prefetches ranges for random keys
 		for !stopped.Load() {
 			i := rand.IntN(keys)
 			e := &epochs[key(i).Section(testSections)]

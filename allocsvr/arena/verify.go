@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// verify reads all of what a dead process left and returns it ready for use, or
-// an *UntrustedError for the first thing that is not as it must be. It changes nothing.
+// verify checks the whole arena that a previous process left and returns its index, or an
+// *UntrustedError for the first inconsistency. It does not modify the arena.
 func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory, error) {
 	h, err := readHeader(r)
 	if err != nil {
@@ -40,7 +40,7 @@ type verifier struct {
 	region  region.Region
 	m       *memory
 	pending map[terms.Key]bool // keys with an intent
-	lenient bool               // Bugs.TrustAnyArena
+	lenient bool               // set by Bugs.TrustAnyArena
 }
 
 func (v *verifier) bad(reason Reason, off, n int64, format string, args ...any) error {
@@ -134,7 +134,7 @@ func (v *verifier) slots() error {
 		}
 		sp := v.m.space(d.space)
 		if sp == nil {
-			// It was added after the header was written. What it is called the leader will say.
+			// The space was created after the header was written. Matches fills in its name later.
 			v.m.know([]terms.Space{{ID: d.space, Kind: d.ofSpace(), MaxUID: math.MaxUint64}})
 			sp = v.m.space(d.space)
 		}
@@ -151,7 +151,7 @@ func (v *verifier) slots() error {
 			return err
 		}
 	}
-	// Low slots first, so that a resumed arena fills as a new one does.
+	// Allocate low slots first, so that a resumed arena fills in the same order as a new one.
 	for i, j := 0, len(p.free)-1; i < j; i, j = i+1, j-1 {
 		p.free[i], p.free[j] = p.free[j], p.free[i]
 	}
@@ -170,7 +170,7 @@ func (v *verifier) dirBase(slot uint32) int64 {
 	return v.m.pool.front + int64(slot/extentSlots)*extentBytes
 }
 
-// opened returns the section, which must have been opened once if it has keys.
+// opened returns the section that a slot belongs to. It fails if the section was never opened.
 func (v *verifier) opened(no terms.Section, slot uint32) (*section, error) {
 	s := v.m.sections[no]
 	if epoch, _ := s.state(); epoch == 0 {
@@ -203,13 +203,13 @@ func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error 
 			meta.used++
 		}
 	}
-	// A page without a key (its first was never finished, or its last just freed)
-	// stays with its section.
+	// A crash while adding a page's first key or freeing its last key leaves an empty page, which
+	// stays allocated to its section.
 	s.keys.Add(int64(meta.used))
 	return nil
 }
 
-// records takes a page over; its user verifies what is in it.
+// records adds a record page to its section. The deduplication cache verifies the page's content.
 func (v *verifier) records(slot uint32, d dirEntry) error {
 	if d.no >= uint64(len(v.m.sections)) || d.space != 0 {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has records of section %d of %d", slot, d.no, len(v.m.sections))
@@ -269,7 +269,8 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (used bool, err error) {
 	value, bound := w[0].Load(), w[1].Load()
 	if value == 0 {
-		// Adding or freeing a key leaves one of these; anything else was a key.
+		// A crash while adding or freeing a key leaves a bound of 0 or maxUnknown. Any other bound
+		// means that a used cell was corrupted.
 		if bound != 0 && bound != maxUnknown && !v.lenient {
 			return false, v.bad(ReasonCell, off, 16, "an unused cell of key %s has a bound", k)
 		}

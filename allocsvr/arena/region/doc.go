@@ -1,6 +1,6 @@
-// Package region is the memory of an arena, which outlives the process: a file in shared
-// memory, locked by whoever uses it, or a piece of the heap for simulations.
+// Package region provides an arena's memory, which outlives the process. The memory is either a
+// locked file in shared memory or, for simulations, a part of the Go heap.
 //
-// Memory never moves, and exists before it is touched: a full file system is an error
-// (*FullError), not a fault.
+// Memory never moves, and is reserved before it is touched, so a full file system causes a
+// *FullError instead of a SIGBUS.
 package region

@@ -2,8 +2,8 @@ package region
 
 import "sync/atomic"
 
-// FetchLine starts to bring the cache line of p. It reads nothing, so p may be
-// memory that is given away or unmapped this moment.
+// FetchLine prefetches the cache line that contains p. It does not dereference p, so the memory may
+// be freed or unmapped concurrently.
 //
 //go:noescape
 func FetchLine(p *atomic.Uint64)

@@ -12,27 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File is a Region in a file, mapped shared: in /dev/shm it is the machine's
-// memory and goes with it. The file is as long as what is reserved of it, and the
-// mapping as long as it may ever become, so memory never moves.
+// File is a Region backed by a shared file mapping. In /dev/shm, the content survives process
+// restarts but not reboots. The file grows as memory is reserved, but the mapping has its maximum
+// length from the start, so memory never moves.
 type File struct {
-	// HugePages: see Options. Set it before Lock.
+	// HugePages backs the file with huge pages if the kernel provides them. Set it before Lock.
 	HugePages bool
 
-	path string
-	max  int64
-	f    *os.File
-	mem  []byte
-	size int64
-	// unmap gives mem back.
+	path  string
+	max   int64
+	f     *os.File
+	mem   []byte
+	size  int64
 	unmap func() error
-	// hugeEnd: whatever begins below was made huge, or could not be; hugeErr is what
-	// the last one came to.
+	// hugeEnd is the offset up to which huge pages were requested, and hugeErr is the result of the
+	// last request.
 	hugeEnd int64
 	hugeErr error
 }
 
-// DefaultPath is where a node keeps its shared memory unless told otherwise.
+// DefaultPath returns the default path of a node's shared-memory file.
 func DefaultPath(cluster, node, kind string) string {
 	clean := func(s string) string {
 		return strings.Map(func(r rune) rune {
@@ -45,7 +44,7 @@ func DefaultPath(cluster, node, kind string) string {
 	return filepath.Join(memoryDir, "seqsvr-"+clean(cluster)+"-"+clean(node)+"."+clean(kind))
 }
 
-// NewFile names a file that will never be longer than bytesMax; it is opened by Lock.
+// NewFile returns a File that can grow to bytesMax. Lock opens it.
 func NewFile(path string, bytesMax int64) *File { return &File{path: path, max: bytesMax} }
 
 // Name implements Region.
@@ -72,13 +71,13 @@ func (r *File) Lock() error {
 		return errors.Join(fmt.Errorf("arena %s: cannot map %d bytes: %w", r.path, length, err), f.Close())
 	}
 	r.f, r.mem, r.unmap, r.size = f, mem, unmap, st.Size()
-	// What a process before this one left is as that one made it.
+	// Huge pages are requested only for new memory, not for the part that a previous process left.
 	r.hugeEnd = (r.size + hugePageBytes - 1) / hugePageBytes * hugePageBytes
 	return nil
 }
 
-// lockFile opens path and takes its lock. A holder may remove the file while it
-// has the lock, so a lock counts only if the path still leads to the locked file.
+// lockFile opens and locks path. The previous lock holder may have removed the file, so lockFile
+// retries unless path still refers to the file that it locked.
 func lockFile(path string) (*os.File, error) {
 	for range 100 {
 		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
@@ -112,7 +111,7 @@ func lockFile(path string) (*os.File, error) {
 	return nil, fmt.Errorf("arena %s is repeatedly removed by another process", path)
 }
 
-// Deleted reports whether the path no longer leads to the locked file.
+// Deleted reports whether the locked file was deleted or replaced.
 func (r *File) Deleted() bool {
 	there, err := os.Lstat(r.path)
 	if err != nil {
@@ -131,7 +130,7 @@ func (r *File) Grow(size int64) error {
 		return &FullError{Path: r.path, Need: size, Limit: int64(len(r.mem))}
 	}
 	if err := reserve(r.f, r.size, size-r.size); err != nil {
-		// Some file systems keep a part of what they could not give whole.
+		// Some file systems keep a partial allocation after a failure.
 		terr := r.f.Truncate(r.size)
 		return &FullError{Path: r.path, Need: size, Err: errors.Join(err, terr)}
 	}
@@ -159,11 +158,10 @@ func (r *File) Clear() error {
 	return nil
 }
 
-// AsideSuffix is of the name under which a file is set aside.
+// AsideSuffix is the suffix that SetAside appends to the file name.
 const AsideSuffix = ".old"
 
-// SetAside implements Region. The lock of the new file is taken before that of the
-// old one goes, so the path is never free for another process.
+// SetAside implements Region. It locks the new file before it unlocks the renamed one.
 func (r *File) SetAside() (string, error) {
 	aside := r.path + AsideSuffix
 	if err := os.Rename(r.path, aside); err != nil {
@@ -179,8 +177,8 @@ func (r *File) SetAside() (string, error) {
 	return aside, err
 }
 
-// Close implements Region. The file is removed while the lock is still held, so
-// that whoever opened it before finds out (see lockFile).
+// Close implements Region. It removes the file before unlocking it, so that a process that has
+// already opened the file detects the removal (see lockFile).
 func (r *File) Close(remove bool) error {
 	if r.f == nil {
 		return nil

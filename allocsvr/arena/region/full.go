@@ -2,18 +2,18 @@ package region
 
 import "fmt"
 
-// InUseError: another process holds the arena.
+// InUseError reports that another process holds the arena's lock.
 type InUseError struct{ Path string }
 
 func (e *InUseError) Error() string {
 	return fmt.Sprintf("arena %s is in use by another process: stop that process, or give this node an arena path of its own", e.Path)
 }
 
-// FullError: no memory could be reserved for another key.
+// FullError reports that the arena cannot reserve more memory.
 type FullError struct {
 	Path string
-	// Need is how many bytes the file would have had, Limit how many it may have
-	// (0: the file system refused).
+	// Need is the requested size in bytes, and Limit is the maximum size. Limit is 0 if the file
+	// system rejected the request.
 	Need, Limit int64
 	Err         error
 }

@@ -1,15 +1,14 @@
 package region
 
-// hugePageBytes is the huge page of amd64, and of arm64 with pages of 4 KiB.
-// Elsewhere there is none of this size, and the kernel says so.
+// hugePageBytes is the huge page size on amd64, and on arm64 with 4 KiB pages. On other platforms
+// the kernel rejects the request.
 const hugePageBytes = 2 << 20
 
-// huge makes huge pages of the memory that the file has just grown into: the
-// search for an address takes longer than the access to it where millions of keys
-// have pages of 4 KiB. Nothing is in that memory yet, so nobody waits for it. A huge
-// page holds up to 2 MB that the file does not have yet; it will be found there when
-// the file grows. No huge page (an older kernel, a file on a disk, memory in
-// pieces) is slower and nothing else: what was reserved stays.
+// collapseHugePages converts the file's newly added memory to huge pages. With millions of keys in
+// 4 KiB pages, address translation would cost more than the memory access. The new memory is still
+// unused, so the conversion blocks no caller. A huge page may extend up to 2 MB past the end of the
+// file, and later growth uses that memory. A failure (an older kernel, a file on disk, fragmented
+// memory) only costs speed, and the memory stays reserved.
 func (r *File) huge() {
 	for r.size > r.hugeEnd && r.hugeEnd+hugePageBytes <= int64(len(r.mem)) {
 		r.hugeErr = makeHuge(r.mem[r.hugeEnd : r.hugeEnd+hugePageBytes])

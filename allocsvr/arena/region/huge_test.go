@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The steps in which an arena grows.
+// These sizes match the steps in which an arena grows.
 const (
 	pageBytes   = 4096
 	extentBytes = 257 * pageBytes
 )
 
-// growInSteps has the file grow as an arena does, and writes each new word.
+// growInSteps grows the file as an arena does, and writes each new word.
 func growInSteps(t *testing.T, r *File, steps int) {
 	t.Helper()
 	for i := range steps {
@@ -55,7 +55,7 @@ func checkWords(t *testing.T, r *File) {
 	}
 }
 
-// hugeMapped is how much of the file this process has mapped in huge pages.
+// hugeMapped returns how many kB of the file this process has mapped in huge pages.
 func hugeMapped(t *testing.T, path string) (kb int64) {
 	t.Helper()
 	maps, err := os.ReadFile("/proc/self/smaps")
@@ -84,7 +84,7 @@ func TestSharedMemoryIsInHugePagesFromItsFirstUse(t *testing.T) {
 		t.Skip("no shared memory:", err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	r := NewFile(filepath.Join(dir, "a"), 9<<20) // the last MB cannot be huge
+	r := NewFile(filepath.Join(dir, "a"), 9<<20) // the last MB is too small for a huge page
 	r.HugePages = true
 	if err := r.Lock(); err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestSharedMemoryIsInHugePagesFromItsFirstUse(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// The next process finds what there was, and the pages still huge.
+	// After a restart, the content is intact and still in huge pages.
 	r = NewFile(r.Name(), 9<<20)
 	r.HugePages = true
 	if err := r.Lock(); err != nil {

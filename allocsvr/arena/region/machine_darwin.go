@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryDir is on disk: macOS has no file system in memory. A file there outlives
-// the machine's restart, but the boot id in it does not match any more.
+// memoryDir is on disk, because macOS has no tmpfs. An arena there survives a reboot, but is then
+// rejected because its boot ID differs.
 var memoryDir = os.TempDir()
 
 func BootID() (string, error) { return unix.Sysctl("kern.bootsessionuuid") }

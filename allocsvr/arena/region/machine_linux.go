@@ -10,16 +10,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryDir is a file system in the machine's memory.
+// memoryDir is the tmpfs directory for shared-memory files.
 const memoryDir = "/dev/shm"
 
-// BootID is another one after each start of the machine.
+// BootID returns an identifier that changes with every reboot.
 func BootID() (string, error) {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(id)), err
 }
 
-// reserve makes [off, off+n) exist, backed by real memory or disk, before it is touched.
+// reserve allocates memory or disk blocks for the bytes [off, off+n), so that touching them cannot
+// fault.
 func reserve(f *os.File, off, n int64) error {
 	for {
 		err := unix.Fallocate(int(f.Fd()), 0, off, n)
@@ -33,8 +34,8 @@ func reserve(f *os.File, off, n int64) error {
 	}
 }
 
-// mapFile maps the first n bytes of a file, shared, from an address at which its
-// huge pages can be mapped as such. unmap undoes it.
+// mapFile creates a shared mapping of the first n bytes of a file, at an address that is aligned
+// for huge pages.
 func mapFile(fd int, n int64) (mem []byte, unmap func() error, err error) {
 	whole := uintptr(n) + hugePageBytes
 	room, err := unix.MmapPtr(-1, 0, nil, whole, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
@@ -52,5 +53,5 @@ func mapFile(fd int, n int64) (mem []byte, unmap func() error, err error) {
 	return unsafe.Slice((*byte)(at), n), unmap, nil
 }
 
-// makeHuge has the kernel put one huge page in place of what there is of mem.
+// makeHuge requests that the kernel collapse mem into one huge page.
 func makeHuge(mem []byte) error { return unix.Madvise(mem, unix.MADV_COLLAPSE) }

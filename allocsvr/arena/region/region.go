@@ -6,37 +6,39 @@ import (
 	"sync/atomic"
 )
 
-// Region is memory that outlives a process. A File is shared memory; a Heap is
-// for simulations, where "processes" die inside one real process.
+// Region is memory that outlives a process. File implements it with shared memory. Heap implements
+// it for simulations, which run many simulated processes in one real process.
 //
-// Of two users of the same memory at most one holds the lock. In a File the
-// operating system drops it when the process dies. A simulation must do what the
-// system does: first see to it that nothing of the killed process runs any more
-// (its goroutines have ended, nobody holds one of its cells), then Close(false),
-// and only then let the next process Lock.
+// At most one user holds a Region's lock. The operating system unlocks a File when its process
+// dies. A simulation must do the same in this order: wait until the killed process's goroutines
+// have ended and none of its cells is in use, call Close(false), and then let the next process call
+// Lock.
 type Region interface {
-	// Name is for messages.
+	// Name identifies the region in messages.
 	Name() string
-	// Lock claims the memory; *InUseError if another has it. Nothing else may be called before it succeeded.
+	// Lock takes the exclusive lock, or returns an *InUseError. It must succeed before any other
+	// method is called.
 	Lock() error
-	// Size is how many bytes exist. They may be touched.
+	// Size returns the number of bytes that are reserved and safe to access.
 	Size() int64
-	// Grow makes the bytes below size exist, new ones zero; *FullError if they
-	// cannot be reserved, and then nothing changed.
+	// Grow extends the region to size bytes and zeroes the new bytes. If they cannot be reserved,
+	// it changes nothing and returns a *FullError.
 	Grow(size int64) error
-	// Words is the memory at [off, off+n), multiples of 8 that exist, and that came into being by one Grow.
+	// Words returns the memory at [off, off+n). Both values must be multiples of 8, and a single
+	// call of Grow must have added the whole range.
 	Words(off, n int64) []atomic.Uint64
-	// Clear drops everything: size 0. Nobody may be using Words from before.
+	// Clear truncates the region to size 0. Slices that Words returned earlier must not be in use.
 	Clear() error
-	// SetAside is Clear, but keeps the content under the name that it answers, in place of
-	// what was set aside before. An empty name: it could keep nothing.
+	// SetAside is like Clear, but keeps the content under the returned name, replacing any earlier
+	// copy. The name is empty if the implementation keeps no copy.
 	SetAside() (name string, err error)
-	// Close gives the lock up; with remove, the memory too, unseen by the next to lock.
+	// Close unlocks the region. If remove is set, it first deletes the content, so that the next
+	// user finds an empty region.
 	Close(remove bool) error
 }
 
-// Heap is a Region in ordinary memory. The value is the machine's memory: keep it
-// across the simulated deaths of processes, and drop it for a simulated machine loss.
+// Heap is a Region on the Go heap. It represents a simulated machine's memory: keep the Heap across
+// process crashes, and discard it to simulate a machine loss.
 type Heap struct {
 	name   string
 	mu     sync.Mutex
@@ -51,7 +53,7 @@ type heapChunk struct {
 	words []atomic.Uint64
 }
 
-// NewHeap makes an empty region that refuses to grow past limit bytes (0: no limit).
+// NewHeap returns an empty region that can grow to limit bytes, or without limit if limit is 0.
 func NewHeap(name string, limit int64) *Heap { return &Heap{name: name, limit: limit} }
 
 // Name implements Region.
@@ -110,7 +112,7 @@ func (h *Heap) Clear() error {
 	return nil
 }
 
-// SetAside implements Region; it keeps nothing.
+// SetAside implements Region. It clears the memory and keeps no copy.
 func (h *Heap) SetAside() (string, error) { return "", h.Clear() }
 
 // Close implements Region.
@@ -124,7 +126,7 @@ func (h *Heap) Close(remove bool) error {
 	return nil
 }
 
-// Clone copies the memory, as a machine's snapshot would: for tests.
+// Clone copies the memory, so that tests can simulate a machine snapshot.
 func (h *Heap) Clone() *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -139,7 +141,7 @@ func (h *Heap) Clone() *Heap {
 	return c
 }
 
-// Cut leaves only the first bytes, as of a file that was cut short: for tests.
+// Cut sets the region's size, so that tests can simulate a truncated file.
 func (h *Heap) Cut(size int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

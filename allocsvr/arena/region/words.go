@@ -17,8 +17,8 @@ func wordsOf(b []byte) []atomic.Uint64 {
 	return unsafe.Slice((*atomic.Uint64)(p), len(b)/8)
 }
 
-// StackHint differs between goroutines that run at the same time, since their
-// stacks do; it needs no random number and no runtime internals.
+// StackHint returns an address on the caller's stack. It is a cheap value that differs between
+// concurrent goroutines and needs no random numbers or runtime internals.
 func StackHint() uint64 {
 	var here byte
 	return uint64(uintptr(unsafe.Pointer(&here)))

@@ -2,7 +2,7 @@ package region
 
 import "os"
 
-// writeZeros reserves by writing, where the file system knows no other way.
+// writeZeros reserves space by writing zeros, for file systems without fallocate.
 func writeZeros(f *os.File, off, n int64) error {
 	zeros := make([]byte, min(n, 1<<16))
 	for n > 0 {
