@@ -14,25 +14,27 @@ import (
 
 // Local is the AllocSvr of this process.
 type Local interface {
-	// AllocReady and CurrentReady answer what can be answered without a wait.
+	// AllocReady and CurrentReady serve the requests that can complete without blocking.
 	AllocReady(asks []allocsvr.Ask) (waiting int)
 	AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration)
 	CurrentReady(reads []allocsvr.Read) (waiting int)
 	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
 }
 
-// Forward reaches the owner of any key, wherever it is. It alone is asked for keys that come
-// from another Redis server (access.Cutover), and finds out where they count.
+// Forward sends requests to the owner of any key. It also receives all requests for keys that are
+// in a cutover from another Redis server (access.Cutover), and determines which server currently
+// holds each counter.
 type Forward interface {
-	// Alloc answers the last of N consecutive numbers of each key, those of one
-	// key in the order of the calls.
+	// Alloc allocates N consecutive numbers for each call and sets Value to the last one. Calls on
+	// the same key run in order.
 	Alloc(ctx context.Context, calls []Call)
 	Current(ctx context.Context, calls []Call)
-	// Advance raises counters, durably. It never lowers one.
+	// Advance durably increases counters. It never decreases one.
 	Advance(ctx context.Context, to []Advance)
 }
 
-// Call is one key of a forwarded command: Space, Key and N ask, Value and Err answer.
+// Call is one key of a forwarded command. The caller sets Space, Key and N, and Forward sets Value
+// and Err.
 type Call struct {
 	Space, Key string
 	N          uint32
@@ -40,19 +42,21 @@ type Call struct {
 	Err        error
 }
 
-// Advance asks for a counter to be raised to To, which is above 0. With IfNone that is
-// done only if the counter has no number yet, which is decided together with the raise.
+// Advance requests that a counter be increased to To, which must be positive. With IfNone, only a
+// counter that has no value yet is advanced, and the check is atomic with the update.
 type Advance struct {
 	Space, Key string
 	To         int64
 	IfNone     bool
-	// Value is the counter afterwards; not Raised: as it was already.
+	// Value is the counter's value after the request, and Raised reports whether the request
+	// increased it.
 	Value  int64
 	Raised bool
 	Err    error
 }
 
-// pipelineOf serves Config.Local and Config.Forward, which enforce their own limits.
+// pipelineOf builds a pipeline from Config.Local and Config.Forward, which enforce their own
+// limits.
 func pipelineOf(cfg *Config) *dispatch.Pipeline {
 	return dispatch.New(dispatch.Config{
 		Local: localAdapter{local: cfg.Local}, Cutover: forwardAdapter{forward: cfg.Forward}, Guard: cfg.Guard,
@@ -91,10 +95,11 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 	return nil
 }
 
-// Advance leaves every item to Forward.
+// Advance leaves all items pending, so that the pipeline sends them to Forward.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
-// runPending passes the pending items to each if the request can wait, and to ready if not.
+// runPending runs the request's pending items, with the blocking function each if the request may
+// wait, and with the non-blocking function ready otherwise.
 func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
 	convert func(*dispatch.Item) T, result func(*T) allocsvr.Read,
 ) {
@@ -148,7 +153,8 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
-// Advance reads first: Forward does not report the previous value, and cannot seed with 0.
+// Advance reads the counters before advancing them, because Forward does not report the previous
+// value and cannot seed a counter with 0.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
 	forwardCalls(ctx, a.forward.Current, items)
 	for _, it := range items {

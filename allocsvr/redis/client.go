@@ -9,48 +9,49 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
-// client is a peer as its commands see it, whichever front it came through. It is
-// used by one goroutine at a time.
+// client is the per-connection state that command handlers use, whether an event loop or a stream
+// serves the connection. Only one goroutine uses it at a time.
 type client struct {
 	s *Server
 	// id is unique among the clients of this server.
 	id int64
-	// guest is its connection among all of the port.
+	// guest is this connection's entry in the port's connection limiter.
 	guest *crowd.Guest
-	// authed: it need not give the password.
+	// authed is set if the client has authenticated or the server has no password.
 	authed bool
-	// who has logged in; what they may do can change at any time.
+	// who is the client's login. Its permissions can change at any time.
 	who    *access.Login
-	resp   int // 2 or 3
+	resp   int // RESP protocol version, 2 or 3
 	space  int // the database number
 	db     rediskey.Database
 	name   string
 	tx     transaction
 	parser parser
-	t      *turn // while commands are carried out
-	held   int   // what hold has counted
+	t      *turn // set while commands are running
+	held   int   // bytes that chargeBuffers has added to Server.bufferedBytes
 
 	subscriptions []subscription
 }
 
-// letIn tells whether it may do anything that needs a login.
+// authorized reports whether the client is authenticated and has at least read permission.
 func (c *client) letIn() bool { return c.authed && c.who.May(readRule) == nil }
 
 var readRule = access.RuleOf(access.Redis, "GET")
 
 const (
-	// strangerArgs is how many arguments a command may have that comes in parts from a client
-	// who has not logged in, as redis-server has it.
+	// unauthenticatedArgsMax limits the argument count of an incomplete command from an
+	// unauthenticated client. Redis has the same limit.
 	strangerArgs = 10
-	// heldMax bounds what all clients together make the server keep from one turn to the next:
-	// parts of commands, transactions, and replies that nobody takes.
+	// bufferedBytesMax limits the total memory that all clients hold in partial commands,
+	// transactions and unread replies.
 	heldMax = 32 << 20
-	// heldSmall is not worth counting.
+	// A client's buffers do not count toward bufferedBytesMax unless they exceed bufferedBytesFree.
 	heldSmall = 8 << 10
 )
 
-// hold counts what the client makes the server keep, with so many bytes of buffers. It is false
-// when there is no room for that.
+// chargeBuffers counts the given connection buffer size, plus the client's parser and transaction
+// memory, toward bufferedBytesMax. It returns false if the client's usage grew and the total
+// exceeds that limit.
 func (c *client) hold(buffers int) bool {
 	n := buffers + cap(c.parser.spans)*spanBytes + cap(c.tx.text)
 	if n <= heldSmall {
@@ -61,7 +62,7 @@ func (c *client) hold(buffers int) bool {
 	return more == 0 || c.s.held.Add(int64(more)) <= heldMax || more < 0
 }
 
-// release lets go of all that is kept, for when it was sent its last reply.
+// release frees the client's parser and transaction memory after its last reply was sent.
 func (c *client) release() {
 	c.parser, c.tx = parser{}, transaction{}
 	c.s.held.Add(-int64(c.held))
@@ -70,30 +71,31 @@ func (c *client) release() {
 
 var errNoRoom = protocolErrorf("client buffers are full of partial commands or unread replies: try again")
 
-// verdict is what became of a command.
+// commandStatus tells the connection's handler what to do after a command.
 type verdict uint8
 
 const (
-	// done: and the next one may follow.
+	// done means that the next command may run.
 	done verdict = iota
-	// waiting: its replies come when what turn.waits says is over.
+	// waiting means that the caller must run workspace.waits, which writes the pending replies.
 	waiting
-	// redo: what was before it has to wait; it is to be carried out after that.
+	// redo means that earlier commands must wait first, and that this command must be retried after
+	// them.
 	redo
-	// quit: the connection ends when its replies are sent.
+	// quit means that the connection closes after its replies are sent.
 	quit
-	// full: there are so many replies that they are to be sent first.
+	// full means that the buffered replies must be sent before more commands run.
 	full
-	// executing: the commands of the transaction come next.
+	// executing means that the transaction's queued commands run next.
 	executing
 )
 
-// unsentMax is how many bytes of replies are gathered before they are sent. One
-// command's may come on top.
+// unsentMax is the number of reply bytes that are buffered before they are sent. The last command's
+// reply may exceed it.
 const unsentMax = 64 << 10
 
-// carryOut carries out the commands of in, of which it used as many bytes. With
-// done, the rest is a part of a command.
+// process runs the commands in the input and returns the number of bytes consumed. If the status is
+// done, any remaining bytes are an incomplete command.
 func (c *client) carryOut(in []byte) (used int, v verdict) {
 	defer func() {
 		if v != waiting {
@@ -125,7 +127,7 @@ func (c *client) commands(in []byte) (used int, v verdict) {
 		}
 		switch {
 		case err != nil && !c.settle():
-			return used, waiting // it comes again
+			return used, waiting // the bad command is parsed again after the wait
 		case err != nil:
 			var pe *protocolError
 			if errors.As(err, &pe) {
@@ -173,23 +175,23 @@ func (c *client) settled() verdict {
 	return done
 }
 
-// transaction is what a connection has said since MULTI. Its commands are kept as
-// they came, and EXEC carries them out as if they came now.
+// transaction holds the commands that a connection has sent since MULTI, as raw bytes. EXEC runs
+// them as if they had just arrived.
 //
-// Whatever was refused since MULTI, or by WATCH before it, spoils it: then EXEC
-// carries out nothing. A client that sends MULTI … EXEC in one go sees the refusal too late.
+// A rejected command after MULTI, or a WATCH before it, aborts the transaction, so that EXEC runs
+// nothing. This protects a client that pipelines MULTI … EXEC and so sees the error too late.
 type transaction struct {
 	open, spoiled, runs bool
 
 	commands int
 	text     []byte
-	at       int // how much of text is carried out
+	at       int // number of bytes of text that have been executed
 }
 
-// transactionMax bounds the text of a transaction, as maxCommand does that of a command.
+// transactionMax limits the size of a transaction's queued commands in bytes.
 const transactionMax = maxCommand
 
-// queue takes in a command that came after MULTI; raw is all of it.
+// queue handles a command that arrives after MULTI. raw is the command's wire encoding.
 func (c *client) queue(args [][]byte, raw []byte) verdict {
 	tx := &c.tx
 	cmd, reason := c.find(args)
@@ -234,7 +236,8 @@ func discard(c *client, _ [][]byte) {
 	c.t.w.simple("OK")
 }
 
-// execute begins to carry out a transaction; carryOut goes on with it.
+// execute handles EXEC. It writes the reply header, and client.process then runs the queued
+// commands.
 func execute(c *client, _ [][]byte) verdict {
 	switch tx := &c.tx; {
 	case !tx.open:
@@ -250,7 +253,7 @@ func execute(c *client, _ [][]byte) verdict {
 	return done
 }
 
-// watch is refused, and with it the transaction that relies on it.
+// watch rejects WATCH and aborts the next transaction, which would depend on it.
 func watch(c *client, _ [][]byte) {
 	if c.tx.open {
 		c.t.w.error("ERR WATCH inside MULTI is not allowed")

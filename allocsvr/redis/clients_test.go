@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Clients as back ends have them, in their default settings. What they send on
-// connecting, and how they read the replies, is their own affair.
+// The test runs real Python, Go and Node.js client libraries with their default settings, which
+// covers their connection setup and reply parsing.
 func TestRealClientsWork(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {

@@ -11,41 +11,44 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// command is one that clients may send; docs/reference/redis.md has them all.
+// command describes one Redis command. docs/reference/redis.md lists them all.
 type command struct {
 	run func(c *client, args [][]byte) verdict
-	// least and most arguments after the name; most < 0: any number.
+	// minArgs and maxArgs bound the number of arguments after the name. A negative maxArgs means no
+	// limit.
 	least, most int
 	kind        kind
-	// rule says who may have it carried out; of the table in package access.
+	// rule is the command's authorization rule from package access.
 	rule access.Rule
-	// op is the pipeline operation that it counts as; nil for none.
+	// op is the pipeline operation under which the command is counted, or nil.
 	op *dispatch.Operation
-	// refused says why the command is never carried out.
+	// refused, if set, is the reason why the command is always rejected.
 	refused string
-	// refuses, if set, says why it is not carried out with these arguments.
+	// refuses, if set, returns the reason for rejecting the given arguments, or "" to accept them.
 	refuses func(args [][]byte) string
 }
 
 type kind uint16
 
 const (
-	// open: it needs no password.
+	// allowedBeforeAuth marks a command that needs no password.
 	open kind = 1 << iota
-	// batched: it runs together with its neighbours, and then
-	// all their replies are written (turn.go).
+	// batched marks a command that runs in one batch with adjacent commands of the same operation
+	// (see client.batch).
 	batched
-	// alone: it is refused in a transaction. Its reply would be large, or change the replies after it.
+	// notInTransaction marks a command that is rejected in a transaction, because its reply is
+	// large or it changes later replies.
 	alone
-	// atOnce: it is not queued in a transaction.
+	// notQueued marks a command that runs immediately even inside a transaction.
 	atOnce
-	// writes, reads: it changes numbers, or tells them.
+	// writes and reads mark commands that modify or read counters.
 	writes
 	reads
-	// keyed: its first argument is a key. keys: all of them are.
+	// keyed marks a command whose first argument is a key, and keys a command whose arguments are
+	// all keys.
 	keyed
 	keys
-	// paired: it ends with any number of keys or fields, each with a value.
+	// paired marks a command that ends with any number of key-value or field-value pairs.
 	paired
 )
 
@@ -130,7 +133,8 @@ func init() {
 		"INFO":    {run: now(info), most: -1, kind: alone},
 		"ROLE":    {run: now(role), kind: alone},
 		"QUIT":    {run: goodbye, most: -1, kind: open | atOnce},
-		// What a web page can be made to send to this port begins so. It is told nothing.
+		// A web page can make a browser send an HTTP request to this port. These words identify
+		// such a request, and close the connection without a reply.
 		"POST":  {run: hangUp, most: -1, kind: open | atOnce},
 		"HOST:": {run: hangUp, most: -1, kind: open | atOnce},
 
@@ -157,7 +161,7 @@ func init() {
 	}
 }
 
-// now is a command that never waits.
+// nonBlocking adapts a handler that always completes without waiting.
 func now(run func(c *client, args [][]byte)) func(*client, [][]byte) verdict {
 	return func(c *client, args [][]byte) verdict {
 		run(c, args)
@@ -165,7 +169,7 @@ func now(run func(c *client, args [][]byte)) func(*client, [][]byte) verdict {
 	}
 }
 
-// find is the command that args are, or the reason why it cannot be carried out.
+// find returns the command that args name, or the error reply if the command cannot run.
 func (c *client) find(args [][]byte) (cmd *command, reason string) {
 	var upper [16]byte
 	name := args[0]
@@ -206,7 +210,7 @@ const (
 	noPerm = "NOPERM "
 )
 
-// denied is why the client may not have a command carried out; "" if it may.
+// denied returns the error reply if the client does not satisfy rule r, and "" if it does.
 func (c *client) denied(r access.Rule) string {
 	err := c.who.May(r)
 	if err == nil {
@@ -218,7 +222,7 @@ func (c *client) denied(r access.Rule) string {
 	return noPerm + err.Error()
 }
 
-// do carries a command out, or as much as can be done now.
+// do validates and runs one command without blocking.
 func (c *client) do(args [][]byte) verdict {
 	notReady := c.s.cfg.Guard.Ready()
 	cmd, reason := c.find(args)
@@ -234,7 +238,7 @@ func (c *client) do(args [][]byte) verdict {
 	return cmd.run(c, args[1:])
 }
 
-// refuse answers a command that may have allocations before it.
+// refuse writes an error reply, after the replies of any batched commands that precede it.
 func (c *client) refuse(reason string) verdict {
 	if !c.settle() {
 		return redo
@@ -248,7 +252,7 @@ func (c *client) refuse(reason string) verdict {
 	return done
 }
 
-// printable keeps a client's bytes from breaking a reply or a terminal.
+// printable truncates and escapes client input, so that it cannot corrupt a reply or a terminal.
 func printable(b []byte) string {
 	if len(b) > 64 {
 		b = b[:64]

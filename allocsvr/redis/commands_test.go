@@ -160,7 +160,7 @@ func TestPipelinesAreAnsweredInOrder(t *testing.T) {
 	})
 }
 
-// All kinds of commands in one packet: each reply belongs to its command.
+// Commands of all kinds arrive in one packet, and each reply must match its command.
 func TestAMixedPipelineIsAnsweredInOrder(t *testing.T) {
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)

@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// read is a command whose arguments are keys to be read. One of them that cannot be
-// read counts for all: a reply cannot hold both.
+// read returns the handler of a command that reads all of its keys. If any key cannot be read, the
+// whole command fails, because a reply cannot mix values and errors.
 func read(answer func(*client, []dispatch.Item)) handler {
 	finish := func(c *client) {
 		r := c.t.req
@@ -51,7 +51,7 @@ func answerValues(c *client, reads []dispatch.Item) {
 	}
 }
 
-// answerCount counts a key as often as it is asked for, as Redis does.
+// answerCount counts a repeated key once per occurrence, as Redis does.
 func answerCount(c *client, reads []dispatch.Item) {
 	c.t.w.int(count(reads, (*dispatch.Item).Exists))
 }
@@ -65,7 +65,7 @@ func count(items []dispatch.Item, is func(*dispatch.Item) bool) (n int64) {
 	return n
 }
 
-// digits is the counter as the string that Redis would hold.
+// digits returns the counter as the decimal string that Redis would store.
 func digits(it *dispatch.Item) string {
 	if !it.Exists() {
 		return ""
@@ -77,7 +77,7 @@ func answerLength(c *client, reads []dispatch.Item) { c.t.w.int(int64(len(digits
 
 func get(c *client, in scope, a [][]byte) verdict { return c.batch(dispatch.Current, in, a[0], 0) }
 
-// getExpiring is GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
+// getExpiring handles GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
 func getExpiring(c *client, a [][]byte) verdict {
 	if len(a) == 3 || len(a) == 2 && !strings.EqualFold(string(a[1]), "PERSIST") {
 		if refusal := checkExpiry(a[1:]); refusal != "" {
@@ -95,7 +95,7 @@ func answerType(c *client, reads []dispatch.Item) {
 	c.t.w.simple("string")
 }
 
-// answerTTL: −1 is for ever, −2 for a key that does not exist.
+// answerTTL replies −1 (no expiry) for an existing key, and −2 for a missing key.
 func answerTTL(c *client, reads []dispatch.Item) {
 	if !reads[0].Exists() {
 		c.t.w.int(-2)
@@ -104,10 +104,10 @@ func answerTTL(c *client, reads []dispatch.Item) {
 	c.t.w.int(-1)
 }
 
-// expire answers that no time was set.
+// expire replies 0, which means that no expiry was set, because counters never expire.
 func expire(c *client, _ [][]byte) { c.t.w.int(0) }
 
-// value writes a counter as GET does: a string, or null where there is none yet.
+// value writes a counter as GET does: as a string, or as null if the counter does not exist.
 func (c *client) value(v terms.Seq, exists bool) {
 	if !exists {
 		c.null()
@@ -129,8 +129,8 @@ func (c *client) null() {
 	c.t.w.null()
 }
 
-// fail writes an error. TRYAGAIN is what Redis clients repeat by themselves,
-// so it stands only for what allocated nothing.
+// fail writes an error reply. Redis clients retry TRYAGAIN automatically, so fail uses that prefix
+// only for errors that allocated nothing.
 func (c *client) fail(err error) {
 	prefix := "ERR "
 	if dispatch.Retryable(err) {

@@ -2,7 +2,8 @@ package redis
 
 import "time"
 
-// patience is how long the peer of a connection may keep it waiting.
+// timeout returns how long the loop waits for a peer to finish a command, read its replies or
+// close.
 func (l *loop) patience(c *conn) time.Duration {
 	if l.stopped && c.left {
 		return min(l.s.cfg.linger, l.s.cfg.MaxWait)
@@ -10,7 +11,7 @@ func (l *loop) patience(c *conn) time.Duration {
 	return l.s.cfg.MaxWait
 }
 
-// hurry gives a peer that keeps the connection waiting until its time is over.
+// startDeadline starts the connection's timeout unless it is already running.
 func (l *loop) hurry(c *conn) {
 	if !c.by.IsZero() {
 		return
@@ -26,7 +27,7 @@ func (l *loop) hurry(c *conn) {
 	}
 }
 
-// inTime: the peer did what it was to do.
+// clearDeadline cancels the connection's timeout.
 func (l *loop) inTime(c *conn) {
 	if !c.by.IsZero() {
 		c.by = time.Time{}
@@ -39,7 +40,7 @@ func (l *loop) ring() {
 	l.post(nil)
 }
 
-// expire ends the connections whose peers were too slow.
+// expire closes the connections whose deadline has passed.
 func (l *loop) expire() {
 	now, first, pause := time.Now(), time.Time{}, l.s.cfg.MaxWait
 	for c := range l.late {
@@ -51,7 +52,7 @@ func (l *loop) expire() {
 		}
 	}
 	if len(l.late) > 0 {
-		// Not for each of them by itself, if there are many.
+		// Wait at least an eighth of the timeout, so that many deadlines are handled in one pass.
 		l.clock.Reset(max(first.Sub(now), pause/8))
 	}
 }

@@ -1,38 +1,38 @@
-// Package redis lets clients of Redis use an AllocSvr: INCR and INCRBY
-// allocate, GET and MGET read. docs/reference/redis.md has all commands, and how they differ
-// from those of Redis; a new one belongs there, in the table of commands.go, and in
-// that of package access, which says who may use it.
+// Package redis serves the Redis protocol on an AllocSvr: INCR and INCRBY allocate, and GET and
+// MGET read. docs/reference/redis.md lists all commands and their differences from Redis. A new
+// command needs an entry on that page, in the table in commands.go, and in the authorization table
+// of package access.
 //
-// INCRBY key n allocates n consecutive numbers and answers the last of them, as
-// Redis would; the caller's are the n up to it. Database 0 takes uids and names
-// (keys.go). Commands only decode and encode: package dispatch admits, runs and forwards them.
+// INCRBY key n allocates n consecutive numbers and, like Redis, returns the last one. Database 0
+// accepts both uids and names (keys.go). Command handlers only decode and encode. Package dispatch
+// admits, runs and forwards the requests.
 //
-// The commands know a client, not its connection. Two fronts serve clients:
+// Handlers work on a client and are independent of its connection, which is served in one of two
+// ways:
 //
-// A few loops, each a goroutine with an epoll of its own, serve all sockets
-// (loop_linux.go). A loop reads once from a connection that has something, carries out
-// what came, and writes the replies once. What can be answered without a wait never
-// leaves it, and allocates nothing. If a command has to wait, for the durable tier
-// or for another node, the connection leaves its loop until a goroutine has waited
-// (turn.go); what came behind is carried out after that.
+//   - A few event loops, each a goroutine with its own epoll instance, serve all plain sockets
+//     (loop_linux.go). A loop reads once from a ready connection, runs the commands, and writes the
+//     replies once. A command that does not block runs on the loop and allocates no memory. If a
+//     command must wait for the stores or another node, a separate goroutine waits for it, and the
+//     loop then resumes with the connection's later commands.
+//   - Other connections, such as TLS connections and all connections on systems without epoll, have
+//     one goroutine each (stream.go).
 //
-// Other connections, as under TLS, and all where there is no epoll, have a goroutine
-// each (stream.go).
+// Allocations that arrive together on a connection run as one batch, so that keys that need the
+// stores wait together, and keys of other nodes are forwarded in one call.
 //
-// Allocations that arrive together on a connection are made in one go, so that
-// keys that need the durable tier wait for it together, and those of other nodes
-// are one call.
+// Guarantees:
 //
-// Guarantees: no command makes a connection hold more than its limits (parser.go),
-// whatever a peer sends, nor more unread replies than unsentMax and one more; from
-// such a peer nothing is read. A transaction counts as one command. A connection that
-// ends for what its peer sent, also for a command beyond the limits, has told it why:
-// what is left of the command is read and thrown away, up to a bound (loop.leave).
-// Commands of a connection are answered in order, and those on one key are carried out
-// in order. No loop ever waits but for all of its connections. Stop answers what is under way.
+//   - Whatever a peer sends, its connection buffers no more input than the limits in parser.go
+//     allow, and no more than unsentMax bytes of replies plus those of one command. A transaction
+//     counts as one command. The server stops reading from a peer that does not read its replies.
+//   - Before the server closes a connection for invalid or oversized input, it sends the reason,
+//     and reads and discards a bounded amount of remaining input (loop.closeGracefully).
+//   - A connection's commands are answered in order, and its commands on one key run in order.
+//   - An event loop blocks only in epoll_wait.
+//   - Stop answers the commands that are in flight.
+//   - A transaction runs nothing if any of its commands was rejected (client.go).
 //
-// A transaction whose commands were not all accepted does nothing (client.go).
-//
-// It has no request ids and no way to declare a hole: a client that repeats an
-// INCR after a lost connection may leave one. Use the gRPC service for both.
+// The protocol has no request IDs and cannot report gaps, so a client that retries an INCR after a
+// lost connection may skip a number. The gRPC service supports both.
 package redis

@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
-// What clients say on connecting, before they come to counters.
+// This file has the commands that clients send while they set up a connection.
 
 func ping(c *client, a [][]byte) {
 	if len(c.subscriptions) > 0 && c.resp == 2 {
@@ -47,7 +47,7 @@ func selectSpace(c *client, a [][]byte) {
 // acknowledge answers READONLY and READWRITE: every node serves both reads and writes.
 func acknowledge(c *client, _ [][]byte) { c.t.w.simple("OK") }
 
-// databases is one more than the highest database number.
+// databases returns the number of databases, which is the highest database number plus one.
 func (s *Server) databases() int {
 	count := len(s.cfg.Spaces())
 	for n := range s.cfg.Databases {
@@ -58,7 +58,7 @@ func (s *Server) databases() int {
 
 func auth(c *client, a [][]byte) {
 	if !c.s.takesLogins() {
-		if len(a) == 2 && string(a[0]) == defaultUser { // as in Redis, it then has any password
+		if len(a) == 2 && string(a[0]) == defaultUser { // like Redis, accept any password for the default user
 			c.t.w.simple("OK")
 			return
 		}
@@ -77,8 +77,9 @@ func (s *Server) takesLogins() bool { return s.cfg.Password != "" || s.cfg.Guard
 // defaultUser is the name that clients send when they were given only a password.
 const defaultUser = "default"
 
-// login takes [password] or [user password]. The password is a user's token or, for the default
-// user, also the node's own password, which logs nobody in.
+// login authenticates with the arguments [password] or [user password]. The password is a user's
+// token. The default user may also give the node's password, which authenticates the connection
+// without identifying a user.
 func (c *client) login(a [][]byte) bool {
 	user, password := defaultUser, a[len(a)-1]
 	if len(a) == 2 {
@@ -95,7 +96,7 @@ func (c *client) login(a [][]byte) bool {
 	return true
 }
 
-// hello negotiates: HELLO [2|3 [AUTH user password] [SETNAME name]].
+// hello handles HELLO [2|3 [AUTH user password] [SETNAME name]].
 func hello(c *client, a [][]byte) {
 	version, name := c.resp, c.name
 	if len(a) > 0 {
@@ -144,10 +145,11 @@ func hello(c *client, a [][]byte) {
 	c.t.w.array(0)
 }
 
-// redisVersion is the one that clients may take this server for: by it they choose what they send.
+// redisVersion is the Redis version that the server reports. Clients use it to choose their
+// commands.
 const redisVersion = "7.0.0"
 
-// pairs begins a map of n pairs; in the older protocol that is an array of twice as many.
+// pairs writes the header of a map with n entries. In RESP2, a map is an array of 2n elements.
 func (c *client) pairs(n int) {
 	if c.resp == 3 {
 		c.t.w.raw("%" + strconv.Itoa(n) + "\r\n")
@@ -178,9 +180,9 @@ func aboutClient(c *client, a [][]byte) {
 	}
 }
 
-// tracking: clients that would keep what they read are refused, as nobody tells them
-// when it changes. Some switch tracking on in any case, with OPTIN, and would announce
-// by CLIENT CACHING what they are going to keep: that is refused then.
+// tracking handles CLIENT TRACKING. It rejects client-side caching, because the server sends no
+// invalidations. It accepts OPTIN, which some clients always enable, because such a client caches
+// nothing until it sends CLIENT CACHING, which is rejected.
 func (c *client) tracking(a [][]byte) {
 	optIn := false
 	for _, option := range a[min(1, len(a)):] {
@@ -222,8 +224,8 @@ func aboutCommands(c *client, a [][]byte) {
 	}
 }
 
-// describe says of a command how many arguments it has and which are keys: clients
-// of a cluster choose the node by that.
+// describe writes a command's COMMAND INFO entry, with its arity and key positions. Cluster clients
+// use the positions to choose a node.
 func (c *client) describe(name string, cmd *command) {
 	arity := int64(cmd.least + 1)
 	if cmd.most != cmd.least {
@@ -258,7 +260,7 @@ func (c *client) describe(name string, cmd *command) {
 	c.t.w.int(step)
 }
 
-// configGet answers what programs ask for before they trust a server.
+// configGet handles CONFIG GET for the settings that clients and tools check at startup.
 func configGet(c *client, a [][]byte) {
 	if !strings.EqualFold(string(a[0]), "GET") || len(a) == 1 {
 		c.t.w.error("ERR only CONFIG GET is served: change settings in the node's configuration file")
@@ -294,8 +296,8 @@ func role(c *client, _ [][]byte) {
 	c.t.w.array(0)
 }
 
-// info says of itself that it is of a cluster, or some clients of clusters would not
-// use it, and in its mode that it is none, or others would not select a database.
+// info handles INFO. It reports cluster_enabled:1, which some cluster clients require, and also
+// redis_mode:standalone, without which other clients do not select a database.
 func info(c *client, _ [][]byte) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nseqsvr_version:%s\r\n", redisVersion, c.s.cfg.Version)
@@ -314,16 +316,16 @@ func info(c *client, _ [][]byte) {
 	c.t.w.text(b.String())
 }
 
-// slots is how many parts the keys of a Redis cluster have.
+// slots is the number of hash slots in a Redis cluster.
 const slots = 16384
 
-// member is a node as clients of a Redis cluster see it. Any node serves any key;
-// each is given a share of the slots, so that clients use all of them, and find
-// the others when theirs is gone.
+// member is a node as Redis cluster clients see it. Every node serves every key. Each is still
+// assigned a share of the hash slots, so that clients spread their load and can fail over to
+// another node.
 type member struct {
 	id, host   string
 	port       int64
-	from, last int64 // its slots
+	from, last int64 // first and last hash slot, inclusive
 	myself     bool
 }
 
@@ -336,13 +338,13 @@ func (s *Server) members() []member {
 		nodes = []Node{{ID: s.cfg.Node, Addr: s.Addr().String()}}
 	}
 	slices.SortFunc(nodes, func(a, b Node) int { return strings.Compare(a.ID, b.ID) })
-	// A node that has just come again may be there twice.
+	// A node that has just restarted may be listed twice.
 	nodes = slices.CompactFunc(nodes, func(a, b Node) bool { return a.ID == b.ID })
 	members := make([]member, len(nodes))
 	for i, n := range nodes {
 		host, port, _ := net.SplitHostPort(n.Addr)
 		number, _ := strconv.ParseInt(port, 10, 32)
-		sum := sha1.Sum([]byte(n.ID)) // ids of Redis nodes are 40 hexadecimal digits
+		sum := sha1.Sum([]byte(n.ID)) // Redis node IDs are 40 hexadecimal digits
 		members[i] = member{
 			id: hex.EncodeToString(sum[:]), host: host, port: number, myself: n.ID == s.cfg.Node,
 			from: int64(i * slots / len(nodes)), last: int64((i+1)*slots/len(nodes) - 1),

@@ -18,14 +18,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counters owns the keys below 1000 and all names; the forwarder has the others.
+// counters is a fake Local that owns all names and the uids below 1000.
 type counters struct {
 	mu      sync.Mutex
 	last    map[terms.Key]terms.Seq
 	entered chan struct{}
 	block   chan struct{}
-	runs    []int // how many came in one go
-	late    []int // and how many had to wait together
+	runs    []int // batch size of each AllocReady call
+	late    []int // batch size of each AllocEach call
 }
 
 func newCounters() *counters {
@@ -34,7 +34,7 @@ func newCounters() *counters {
 
 func (l *counters) owns(k terms.Key) bool { return k.Space != 1 || k.Hi < 1000 }
 
-// AllocReady answers all but what blocks.
+// AllocReady serves all keys except those that must wait.
 func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
 	l.mu.Lock()
 	l.runs = append(l.runs, len(asks))
@@ -50,7 +50,7 @@ func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
 	return waiting
 }
 
-// waits: the keys of 600 to 699 are never ready.
+// waits reports whether k always takes the blocking path, which uids 600 to 699 do.
 func (l *counters) waits(k terms.Key) bool { return k.Space == 1 && k.Hi/100 == 6 }
 
 func (l *counters) AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration) {
@@ -112,7 +112,7 @@ func (l *counters) CurrentEach(_ context.Context, reads []allocsvr.Read, _ time.
 	}
 }
 
-// elsewhereForward has the keys that own has not; their counters stand still.
+// fakeForward serves the keys that the local fake does not own, and returns fixed values for them.
 type elsewhereForward struct{ own *counters }
 
 func (elsewhereForward) Alloc(_ context.Context, calls []Call) {

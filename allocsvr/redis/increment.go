@@ -39,7 +39,7 @@ func incrBy(c *client, in scope, a [][]byte) verdict {
 	return c.incrementAlone(in, a[0], 0, func(v int64) { c.t.w.int(v) })
 }
 
-// decrements refuses a DECRBY unless it leaves the counter alone or increments it.
+// decrements returns the reason for rejecting a DECRBY, or "" if its argument is zero or negative.
 func decrements(a [][]byte) string {
 	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
 		return ""
@@ -51,7 +51,8 @@ func decrBy(c *client, a [][]byte) verdict {
 	return incrBy(c, scope{}, [][]byte{a[0], bytes.TrimPrefix(a[1], []byte("-"))})
 }
 
-// incrByFloat serves whole increments, which some clients send for any numeric type.
+// incrByFloat accepts only integer increments. Some clients send INCRBYFLOAT for every numeric
+// type.
 func incrByFloat(c *client, in scope, a [][]byte) verdict {
 	f, err := strconv.ParseFloat(string(a[1]), 64)
 	if err != nil {
@@ -64,8 +65,8 @@ func incrByFloat(c *client, in scope, a [][]byte) verdict {
 	return c.incrementAlone(in, a[0], n, c.decimal)
 }
 
-// beginIncrement starts an increment outside a batch, and returns the step that runs it.
-// An increment of 0 is a seed with 0: it creates a missing counter, as in Redis.
+// beginIncrement starts an unbatched increment and returns the operation that runs it. An increment
+// of 0 seeds a missing counter with 0, as in Redis.
 func (c *client) beginIncrement(in scope, text []byte, n uint32) (*dispatch.Operation, error) {
 	op := dispatch.Alloc
 	if n == 0 {

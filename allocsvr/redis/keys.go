@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// scope is where a command finds its counters: among the string keys, or among
-// the fields of one hash. Both kinds of command share their handlers.
+// scope selects whether a command addresses string keys or the fields of one hash, so that both
+// kinds of command can share handlers.
 type scope struct {
 	hash   []byte
 	inHash bool
@@ -39,9 +39,9 @@ func (c *client) useDatabase(n int) error {
 	return nil
 }
 
-// counter finds the counter of a key or a field.
+// counter resolves a key or a hash field to its counter.
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
-	if c.db.Names == nil { // a space of names may have been added
+	if c.db.Names == nil { // a name space may have been created since the last lookup
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}
@@ -72,7 +72,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// later admits the current request, and has run answer it on a goroutine that may wait.
+// later admits the current request and schedules run on a goroutine that may block. run writes the
+// reply.
 func (c *client) later(run func(r *dispatch.Request) error) verdict {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

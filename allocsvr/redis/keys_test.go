@@ -28,7 +28,7 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 	}
 	for text, c := range map[string]struct {
 		in0, in1 terms.Key
-		refused  string // on database 0
+		refused  string // expected error on database 0
 	}{
 		"0":                    {in0: terms.Key{Space: 1}},
 		"42":                   {in0: terms.Key{Space: 1, Hi: 42}},
@@ -80,7 +80,6 @@ func FuzzDecimal(f *testing.F) {
 	})
 }
 
-// One counter, whichever database it is asked on.
 func TestNamesAreTheSameOnBothDatabases(t *testing.T) {
 	s, _ := start(t, Config{})
 	ctx := context.Background()

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Clients write a command whole before they read; what they hear then is the
-// reason, not a reset.
+// Clients write a whole command before they read, so the server must consume an oversized command
+// and reply with an error instead of resetting the connection.
 func TestACommandBeyondTheLimitsIsToldWhy(t *testing.T) {
 	uid := func(i int) string { return fmt.Sprint(4_000_000_000 + i) }
 	long := func(n int) func(int) string {
@@ -71,7 +71,6 @@ func TestAPeerThatSendsForEverAfterItsLastReplyIsCutOff(t *testing.T) {
 	}
 }
 
-// Of what a peer sends after its last reply nothing is kept.
 func TestWhatComesAfterTheLastReplyIsNotKept(t *testing.T) {
 	h := loopByHand(t, newCounters())
 	h.send([]byte("*1000000\r\n$4\r\nMGET\r\n$1\r\n1\r\n"))

@@ -64,7 +64,8 @@ func TestEndlessInputIsNotBuffered(t *testing.T) {
 		arg := append([]byte("$1000\r\n"), append(bytes.Repeat([]byte{'x'}, 1000), '\r', '\n')...)
 		for range 10 {
 			c := raw(t, s)
-			// What the kernel holds for the client the server did not take: megabytes of its own accord.
+			// Shrink the send buffer. Otherwise the kernel buffers megabytes that the server never
+			// read.
 			_ = c.(*net.TCPConn).SetWriteBuffer(64 << 10)
 			_, _ = io.WriteString(c, "*10000\r\n")
 			sent := 0
@@ -134,7 +135,7 @@ func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
 	})
 }
 
-// Whatever is sent, and in whatever pieces, the commands are the same.
+// FuzzReader checks that the parser returns the same commands however its input is split.
 func FuzzReader(f *testing.F) {
 	f.Add([]byte("*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n"), 3)
 	f.Add([]byte("PING a\r\n"), 1)
@@ -148,7 +149,7 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// parseAll has the commands of b, which arrives in pieces.
+// parseAll feeds b to a parser in pieces of the given size and returns the parsed commands.
 func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) {
 	var p parser
 	var args [][]byte
@@ -177,11 +178,11 @@ func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) 
 	return commands, nil
 }
 
-// Parts of commands, of clients who may do anything, have one bound for all of them.
+// The partial commands of all clients share one memory limit, even if the clients are authorized.
 func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
 	testenv.Slow(t)
 	onBothFronts(t, func(t *testing.T, cfg Config) {
-		cfg.MaxWait = time.Minute // Nobody's part is given up meanwhile.
+		cfg.MaxWait = time.Minute // so that no partial command times out during the test
 		s, _ := start(t, cfg)
 		part := []byte("*10001\r\n$4\r\nMGET\r\n" + strings.Repeat("$128\r\n"+strings.Repeat("k", 128)+"\r\n", 8000))
 		refused := make(chan struct{}, 100)
@@ -195,7 +196,7 @@ func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
 			if _, err := c.Write(part); err != nil {
 				t.Fatal(err)
 			}
-			// Who is refused is over at once, and no longer counts.
+			// A rejected client's memory is released immediately.
 			for began := time.Now(); s.held.Load() > heldMax; time.Sleep(time.Millisecond) {
 				if time.Since(began) > 10*time.Second {
 					t.Fatalf("%d bytes are kept", s.held.Load())

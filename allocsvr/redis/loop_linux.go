@@ -11,44 +11,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// readBytes are read from a connection in one go.
+// readBytes is the size of one read from a connection.
 const readBytes = 64 << 10
 
-// loop serves its share of the connections, one at a time. All of it but post is
-// the loop's own goroutine's.
+// loop is an event loop that serves a share of the connections, one at a time. Only the loop's
+// goroutine may use it, except through post and the atomic fields.
 type loop struct {
 	s    *Server
 	poll *poller
 	buf  []byte
 	t    *turn
-	// spare turns, for those that connections take along.
+	// spare holds workspaces to replace those that waiting connections keep.
 	spare []*turn
 
-	// calls into the system so far that came with commands: waits, reads and writes.
+	// calls counts the epoll_wait, read and write system calls, for tests.
 	calls uint64
 
-	// slots has the connections; free are the empty ones.
+	// slots holds the connections, and free lists the indexes of the empty slots.
 	slots []*conn
 	free  []int32
 	open  int
-	// again are connections with more to read; they get another turn when the
-	// others had theirs.
+	// again lists the connections that have more to read. They are served again after all other
+	// ready connections.
 	again, turns []*conn
-	// late are those with conn.by; clock rings when the first is due.
+	// withDeadline holds the connections that have a deadline, and timer fires when the earliest is
+	// due.
 	late    map[*conn]struct{}
 	clock   *time.Timer
 	expires atomic.Bool
-	stopped bool // no more commands are taken
-	// now is when the last notices came.
+	stopped bool // set when the loop accepts no more commands
+	// now is the time at which the latest events arrived.
 	now time.Time
-	// crowded: some connections are unwanted.
+	// evictPending is set when some connection has its evicted flag set.
 	crowded atomic.Bool
 
 	mu sync.Mutex
-	// inbox has connections that are new, or that need not wait any more. There are
-	// about as many of them as Config.MaxConns at most.
+	// inbox holds connections that are new or have finished waiting. Its length is roughly bounded
+	// by Config.MaxConns.
 	inbox, taken []*conn
-	rung         bool // the loop has been woken and has not looked yet
+	rung         bool // a wakeup was signaled and has not been handled yet
 	closed       bool
 }
 
@@ -62,7 +63,7 @@ func newLoop(s *Server) (*loop, error) {
 	return &loop{s: s, poll: p, buf: make([]byte, readBytes), t: &turn{}, late: map[*conn]struct{}{}}, nil
 }
 
-// post hands a connection over to the loop, or none to have it look around.
+// post wakes the loop and, unless c is nil, passes it a connection. Any goroutine may call it.
 func (l *loop) post(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +82,7 @@ func (l *loop) post(c *conn) {
 	}
 }
 
-// run ends when the server stops and all connections have ended.
+// run serves connections until the server has stopped and all of them are closed.
 func (l *loop) run() {
 	defer l.end()
 	for steps := 1; !l.step(); steps++ {
@@ -91,13 +92,13 @@ func (l *loop) run() {
 	}
 }
 
-// yieldEvery is after how many steps a busy loop lets other goroutines run. If it
-// did not within 10 ms, the runtime would make it; and would look 50 000 times a
-// second for a millisecond, each time, whether it has to do so again.
+// yieldEvery is the number of steps after which a busy loop yields to other goroutines. Otherwise
+// the runtime would preempt the loop after 10 ms, and after each preemption its monitor thread
+// would poll 50,000 times a second for a millisecond.
 const yieldEvery = 64
 
-// step waits for something to do, unless there is, and does it. It reports whether
-// the loop's work is over.
+// step handles one round of events, and blocks if none is ready. It reports whether the loop has
+// finished.
 func (l *loop) step() (over bool) {
 	events, err := l.poll.wait(len(l.again) == 0)
 	l.calls++
@@ -126,7 +127,8 @@ func (l *loop) step() (over bool) {
 	return l.stopped && l.open == 0
 }
 
-// broken ends the server, or its clients would wait for ever. Nothing that a peer does leads here.
+// broken shuts the server down after an epoll failure, so that clients do not wait forever. No peer
+// can cause such a failure.
 func (l *loop) broken(err error) {
 	l.s.cfg.Logger.Error("redis connections cannot be watched any more", zap.Error(err))
 	l.s.ln.Close()
@@ -135,9 +137,10 @@ func (l *loop) broken(err error) {
 	l.s.loops.lookAround()
 }
 
-// lookAround does what others asked for.
+// checkNotifications handles requests from other goroutines: posted connections, expired deadlines,
+// evictions and shutdown.
 func (l *loop) lookAround() {
-	stopping := l.s.serving.Err() != nil // before the inbox: then nothing new comes into that
+	stopping := l.s.serving.Err() != nil // read before the inbox, so that no new connection is missed at shutdown
 	l.mu.Lock()
 	l.taken, l.inbox, l.rung = l.inbox, l.taken[:0], false
 	l.mu.Unlock()
@@ -163,7 +166,7 @@ func (l *loop) lookAround() {
 		l.stopped = true
 		l.each(func(c *conn) {
 			if !c.waits && len(c.unsent) == 0 {
-				l.leave(c) // what it has of a command is not carried out
+				l.leave(c) // a partial command is discarded
 			}
 		})
 	}
@@ -172,7 +175,7 @@ func (l *loop) lookAround() {
 	}
 }
 
-// doom closes a connection, or has it closed when it need not wait any more.
+// abort closes a connection, or marks it to be closed when its pending command finishes.
 func (l *loop) doom(c *conn) {
 	if c.doomed = true; !c.waits {
 		l.drop(c)
@@ -197,7 +200,7 @@ func (l *loop) end() {
 	l.poll.close()
 }
 
-// join takes in a new connection.
+// join adds a new connection to the loop.
 func (l *loop) join(c *conn) {
 	if n := len(l.free); n > 0 {
 		c.slot, l.free = l.free[n-1], l.free[:n-1]
@@ -229,7 +232,7 @@ func (l *loop) drop(c *conn) {
 	delete(l.late, c)
 }
 
-// noticed is what the poller says of a connection.
+// handleEvents handles the epoll events of one connection.
 func (l *loop) noticed(c *conn, events uint32) {
 	const hangUp = unix.EPOLLRDHUP | unix.EPOLLHUP | unix.EPOLLERR
 	if events&(unix.EPOLLIN|hangUp) != 0 {
@@ -245,10 +248,10 @@ func (l *loop) noticed(c *conn, events uint32) {
 	l.turn(c)
 }
 
-// turn reads once and carries out what that brings.
+// readAndServe reads once from the connection and runs the commands that arrived.
 func (l *loop) turn(c *conn) {
 	if c.fd < 0 || !c.readable || c.waits || len(c.unsent) > 0 {
-		return // readable is remembered
+		return // c.readable stays set, so the read happens later
 	}
 	n, err := unix.Read(c.fd, l.buf)
 	l.calls++
@@ -279,7 +282,7 @@ func (l *loop) turn(c *conn) {
 	l.answer(c, in)
 }
 
-// later gives a connection with more to read another turn.
+// later queues a connection that has more to read for the loop's next step.
 func (l *loop) later(c *conn) {
 	if c.fd >= 0 && c.readable && !c.waits && len(c.unsent) == 0 && !c.queued {
 		c.queued = true
@@ -287,9 +290,9 @@ func (l *loop) later(c *conn) {
 	}
 }
 
-// answer carries out what in has, sends the replies, and leaves the connection in
-// one of five states: closed, left, waiting, with replies unsent, or with at most a
-// part of a command.
+// answer runs the commands in the input and sends their replies. Afterwards the connection is
+// closed, half-closed, waiting for a command, blocked on unsent replies, or holding at most one
+// partial command.
 func (l *loop) answer(c *conn, in []byte) {
 	c.t = l.t
 	for {
@@ -344,7 +347,8 @@ func (l *loop) answer(c *conn, in []byte) {
 	l.later(c)
 }
 
-// send writes as much as the peer takes; not ok: the connection is broken.
+// send writes as much as the socket accepts without blocking. ok is false if the connection is
+// broken.
 func (l *loop) send(c *conn, out []byte) (sent int, ok bool) {
 	for sent < len(out) {
 		n, err := unix.Write(c.fd, out[sent:])
@@ -362,7 +366,8 @@ func (l *loop) send(c *conn, out []byte) (sent int, ok bool) {
 	return sent, true
 }
 
-// sendRest goes on with a connection whose peer takes replies again.
+// sendRest sends the buffered replies of a connection that has become writable, and then resumes
+// its commands.
 func (l *loop) sendRest(c *conn) {
 	sent, ok := l.send(c, c.unsent)
 	if !ok {
@@ -382,11 +387,10 @@ func (l *loop) sendRest(c *conn) {
 	l.answer(c, c.rest)
 }
 
-// leave ends a connection that was sent its last reply. To close it while there is
-// more to come would reset it, and a peer that still sends, as one does whose
-// command is too large, would hear of that and not of the reply. So the rest is
-// read and thrown away until the peer closes; but no more than discardMax of it,
-// for no longer than Config.MaxWait, and lingerMax when the server stops.
+// closeGracefully half-closes a connection after its last reply. Closing a socket with unread input
+// resets it, so a peer that is still sending, such as one with an oversized command, would see the
+// reset instead of the reply. The loop therefore discards input until the peer closes, up to
+// discardMax bytes and for at most Config.MaxWait, or lingerMax during shutdown.
 func (l *loop) leave(c *conn) {
 	if unix.Shutdown(c.fd, unix.SHUT_WR) != nil {
 		l.drop(c)
@@ -399,7 +403,8 @@ func (l *loop) leave(c *conn) {
 	l.later(c)
 }
 
-// discard throws away n bytes that came after the last reply.
+// discard counts n bytes that arrived after the last reply, and closes the connection beyond
+// discardMax.
 func (l *loop) discard(c *conn, n int) {
 	if c.discarded += n; c.discarded > discardMax {
 		l.drop(c)
@@ -408,8 +413,8 @@ func (l *loop) discard(c *conn, n int) {
 	l.later(c)
 }
 
-// wait lets a goroutine wait for what the connection's commands need. It takes
-// the turn along.
+// wait runs the connection's blocking work on a new goroutine. The connection keeps the current
+// workspace, and the loop switches to another.
 func (l *loop) wait(c *conn) {
 	c.waits = true
 	l.inTime(c)
@@ -424,8 +429,8 @@ func (l *loop) wait(c *conn) {
 	})
 }
 
-// resume goes on with a connection that has waited: with the replies of what it
-// waited for, and with what came behind that.
+// resume continues with a connection whose blocking work has finished. It sends the pending replies
+// and runs the commands that arrived later.
 func (l *loop) resume(c *conn) {
 	c.waits = false
 	if len(l.spare) < spareMax {

@@ -23,7 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// byHand is a loop that moves only when it is told to, with one connection.
+// manualLoop is an event loop with one connection, which the test steps manually.
 type byHand struct {
 	*testing.T
 	l    *loop
@@ -62,20 +62,20 @@ func loopByHand(t *testing.T, local Local) *byHand {
 	return h
 }
 
-// send has the peer send.
+// send writes b from the peer's end of the connection.
 func (h *byHand) send(b []byte) {
 	if n, err := unix.Write(h.peer, b); n != len(b) {
 		h.Fatalf("%d of %d bytes are sent: %v", n, len(b), err)
 	}
 }
 
-// take is what the peer has received.
+// take reads the bytes that the peer has received, without blocking.
 func (h *byHand) take(b []byte) []byte {
 	n, _ := unix.Read(h.peer, b)
 	return b[:max(n, 0)]
 }
 
-// want has the loop move until the peer has received that.
+// want steps the loop until the peer has received the given replies, and fails on any others.
 func (h *byHand) want(want string) {
 	h.Helper()
 	var got []byte
@@ -94,7 +94,8 @@ func (h *byHand) want(want string) {
 	}
 }
 
-// Warm and cold keys, those of another node, refusals, arrays and lines.
+// mixedCommands covers warm, cold and forwarded keys, rejected commands, and both array and inline
+// syntax.
 const medley = "*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n" + "*2\r\n$4\r\nINCR\r\n$3\r\n650\r\n" + "INCR 5000\r\n" + "\r\n" + "*0\r\n" +
 	"*3\r\n$6\r\nINCRBY\r\n$3\r\n650\r\n$2\r\n10\r\n" + "INCRBY 1 x\r\n" + "*4\r\n$4\r\nMGET\r\n$1\r\n1\r\n$4\r\n5000\r\n$3\r\n650\r\n" +
 	"GET 650\r\n" + "FOO\r\n" + "*2\r\n$4\r\nECHO\r\n$3\r\n\r\n*\r\n" + "incr 650\r\nPING\r\n"
@@ -136,7 +137,7 @@ func TestCommandsMayArriveInAnyPieces(t *testing.T) {
 	})
 }
 
-// countedForward notes how many calls came in one go.
+// countedForward records the batch size of each Alloc call.
 type countedForward struct {
 	elsewhereForward
 	mu   sync.Mutex
@@ -182,7 +183,7 @@ func TestWhatWaitsInAPipelineWaitsTogether(t *testing.T) {
 	}
 }
 
-// Random pipelines, against a simple model of what each command answers.
+// The replies to random pipelines are compared with a simple model.
 func TestRandomPipelinesAreAnsweredInOrder(t *testing.T) {
 	testenv.Slow(t)
 	s, _ := start(t, Config{})
@@ -265,7 +266,7 @@ func TestAPeerMayLeaveWhileItsCommandWaits(t *testing.T) {
 			_, _ = io.WriteString(c, "INCR 667\r\nINCR 1\r\n")
 			<-l.entered
 			_ = leave(c.(*net.TCPConn))
-			awaitConns(t, s, 1) // it waits all the same: its command is under way
+			awaitConns(t, s, 1) // the connection stays open while its command is in flight
 			close(l.block)
 			awaitConns(t, s, 0)
 		})
@@ -284,7 +285,7 @@ func TestAPeerMayLeaveWhileItsCommandWaits(t *testing.T) {
 	})
 }
 
-// What is sent before the end of the stream is answered, also if more than one read is needed.
+// Commands sent before EOF are answered, even if reading them takes several reads.
 func TestAHalfClosedPeerGetsItsReplies(t *testing.T) {
 	s, _ := start(t, Config{})
 	c := raw(t, s)
@@ -313,7 +314,7 @@ func TestAPeerThatDoesNotReadIsNotReadFrom(t *testing.T) {
 		if n := len(h.c.unsent); n > unsentMax+infoMax {
 			t.Fatalf("%d bytes are kept for a peer that does not read", n)
 		}
-		// What the peer sends meanwhile stays where it is, but for what was read already.
+		// Further input must stay in the socket instead of the server's buffer.
 		h.send(in)
 		sent += 1000
 		h.l.post(nil)
@@ -379,12 +380,12 @@ func TestThousandsOfConnectionsComeAndGo(t *testing.T) {
 				}
 				_ = c.SetDeadline(time.Now().Add(10 * time.Second))
 				switch j % 6 {
-				case 0: // says nothing
-				case 5: // and does not wait for the error
+				case 0: // the client sends nothing
+				case 5: // the client sends an invalid command and does not read the error
 					_, _ = io.WriteString(c, "*999999\r\n$4\r\nMGET\r\n")
 				case 1:
 					_, _ = io.WriteString(c, "*2\r\n$4\r\nIN")
-				case 2: // does not wait for the reply
+				case 2: // the client does not read the replies
 					_, _ = io.WriteString(c, "INCR 601\r\nINCR 5000\r\n")
 				default:
 					_, _ = io.WriteString(c, "INCR 602\r\nPING\r\n")
@@ -422,7 +423,7 @@ func TestStopAnswersWhatIsBehindTheCommandUnderWay(t *testing.T) {
 	}
 }
 
-// steady has every number at once, and allocates nothing.
+// warmLocal is a fake Local that never blocks and allocates no memory.
 type steady struct{ last terms.Seq }
 
 func (s *steady) AllocReady(asks []allocsvr.Ask) int {
@@ -446,8 +447,8 @@ func (s *steady) CurrentEach(context.Context, []allocsvr.Read, time.Duration) {
 	panic("it need not wait")
 }
 
-// However many commands come in a packet, they cost one wait, one read and one
-// write, and the heap nothing.
+// A packet of any number of warm commands costs one epoll_wait, one read and one write, and no heap
+// allocation.
 func TestAWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
 	const name = "a_name_of_more_than_thirty_two_bytes"
 	spaces := terms.DefaultSpaces()

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loops share the connections that are sockets.
+// loops distributes plain socket connections over the event loops.
 type loops struct {
 	all  []*loop
 	next int
@@ -37,7 +37,8 @@ func (ls *loops) start(s *Server) error {
 	return nil
 }
 
-// take serves a client, unless its connection is no socket.
+// take assigns a connection to an event loop. It returns false if the connection is not a plain
+// socket.
 func (ls *loops) take(nc net.Conn, c client) bool {
 	sc, ok := nc.(syscall.Conn)
 	if !ok {
@@ -62,8 +63,8 @@ func (ls *loops) lookAround() {
 	}
 }
 
-// detach takes a connection's socket away from package net, whose own poller
-// would else be told of everything that happens to it too.
+// detach removes a connection's socket from package net, whose poller would otherwise also receive
+// all of its events.
 func detach(nc net.Conn, sc syscall.Conn) (fd int, err error) {
 	defer nc.Close()
 	raw, err := sc.SyscallConn()
@@ -71,7 +72,7 @@ func detach(nc net.Conn, sc syscall.Conn) (fd int, err error) {
 		return 0, err
 	}
 	if cerr := raw.Control(func(have uintptr) {
-		// It stays as it is otherwise: it does not block, and does not delay small replies.
+		// The duplicate keeps the socket's O_NONBLOCK and TCP_NODELAY settings.
 		fd, err = unix.FcntlInt(have, unix.F_DUPFD_CLOEXEC, 0)
 	}); cerr != nil {
 		return 0, cerr
@@ -82,38 +83,38 @@ func detach(nc net.Conn, sc syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// conn is a client's connection. It belongs to its loop; while it waits, what
-// belongs to the client is that of the goroutine which waits for it.
+// conn is a client connection that an event loop serves. The loop owns it, except that the waiting
+// goroutine owns the embedded client while a command blocks.
 type conn struct {
 	client
 	l *loop
-	// fd is -1 once it is closed; slot is its place in the loop.
+	// fd is -1 after the connection is closed. slot is the connection's index in loop.slots.
 	fd   int
 	slot int32
 
-	// rest is what arrived and was not carried out: a part of a command, or all that
-	// came behind one that waits. unsent is replies that the peer did not take yet;
-	// then nothing more is carried out, nor read.
+	// rest holds input that has not run yet: a partial command, or the commands after a waiting
+	// one. unsent holds replies that the socket has not accepted. While unsent is not empty, the
+	// loop reads and runs nothing.
 	rest, unsent []byte
-	// readable: there may be something to read. hungUp: and then the end, so that a
-	// read which brings less than it could is not the last one.
+	// readable is set while the socket may have input. hungUp is set once the peer has closed, so
+	// that the loop keeps reading after a short read until it sees EOF.
 	readable, hungUp bool
-	// waits: for its goroutine. leaves: it ends when unsent is sent. doomed: it ends
-	// when it need not wait any more.
+	// waits is set while a goroutine runs a blocking command. closeAfterSend closes the connection
+	// once unsent is sent, and closeAfterWait closes it once the blocking command ends.
 	waits, leaves, doomed bool
-	queued                bool // in loop.again
-	// left: the last reply is sent, and what the peer still sends is thrown away:
-	// discarded bytes so far.
+	queued                bool // set while the connection is in loop.again
+	// halfClosed is set after the last reply was sent. discarded counts the bytes received since
+	// then.
 	left      bool
 	discarded int
-	// by is until when the peer must send the rest of a command, take unsent, or close
-	// what was left.
+	// deadline is the time by which the peer must finish its command, read its replies, or close a
+	// half-closed connection.
 	by time.Time
-	// unwanted: it is to make room for others.
+	// evicted is set when the connection limiter wants this connection closed to admit another.
 	unwanted atomic.Bool
 }
 
-// keep remembers what was not carried out.
+// keep saves the input that has not run yet.
 func (c *conn) keep(rest []byte) {
 	if len(rest) == 0 && cap(c.rest) > 1<<10 {
 		c.rest = nil
@@ -129,7 +130,7 @@ func (c *conn) close() {
 	c.guest.Leave()
 }
 
-// place is a conn as the port's crowd knows it.
+// limitedConn adapts a conn to the interface of the port's connection limiter.
 type place struct {
 	c    *conn
 	addr net.Addr
@@ -137,7 +138,8 @@ type place struct {
 
 func (p place) RemoteAddr() net.Addr { return p.addr }
 
-// Close has the loop close it: the socket's number may be another one's by now.
+// Close requests that the loop close the connection. Closing the descriptor directly is unsafe,
+// because its number may have been reused.
 func (p place) Close() error {
 	p.c.unwanted.Store(true)
 	p.c.l.crowded.Store(true)
@@ -145,17 +147,17 @@ func (p place) Close() error {
 	return nil
 }
 
-// poller tells which of many connections have something to do. Notices are
-// edge-triggered: each comes once, and whoever gets it remembers it.
+// poller wraps an epoll instance. Events are edge-triggered, so the caller must remember each event
+// until it has handled it.
 type poller struct {
 	fd, wakeFD int
 	events     []unix.EpollEvent
 }
 
-// wakeSlot is the slot that stands for a call of wake.
+// wakeSlot is the slot number in the events that wake causes.
 const wakeSlot = -1
 
-// eventsMax are taken in one go.
+// eventsMax is the maximum number of events that one epoll_wait returns.
 const eventsMax = 128
 
 func newPoller() (*poller, error) {
@@ -180,7 +182,7 @@ func (p *poller) close() {
 	unix.Close(p.fd)
 }
 
-// add has notices of fd come with that slot, until fd is closed.
+// add watches fd until it is closed, and tags its events with slot.
 func (p *poller) add(fd int, slot int32) error {
 	ev := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET, Fd: slot}
 	if err := unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &ev); err != nil {
@@ -189,20 +191,19 @@ func (p *poller) add(fd int, slot int32) error {
 	return nil
 }
 
-// wake has wait return. It may be called by anyone, until close.
+// wake makes wait return. Any goroutine may call it until the poller is closed.
 func (p *poller) wake() {
-	// The count need not be read: each write is an edge.
+	// The eventfd counter is never read, because each write triggers a new edge.
 	one := [8]byte{1}
 	_, _ = unix.Write(p.wakeFD, one[:])
 }
 
-// wait returns notices; without block, perhaps none.
+// wait returns the ready events. If block is false, it may return none.
 //
-// It blocks in the system call, as package net never would: the runtime takes the
-// processor away from a call that is not over after 20 µs if there is other work
-// for it. Yielding before costs a seventh of the whole at one command a packet;
-// waiting through the runtime's own poller, which was not measured, hands each
-// notice to another thread.
+// Unlike package net, wait blocks in the system call. The runtime reassigns the processor after 20
+// µs if it has other work. Yielding before the call costs a seventh of the total time at one
+// command per packet. Waiting through the runtime's poller, which was not measured, would pass each
+// event to another thread.
 func (p *poller) wait(block bool) ([]unix.EpollEvent, error) {
 	timeout := 0
 	if block {

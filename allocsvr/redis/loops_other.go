@@ -4,7 +4,7 @@ package redis
 
 import "net"
 
-// loops take no connection: here each has a goroutine of its own.
+// loops is a stub for systems without epoll, where each connection has its own goroutine.
 type loops struct{}
 
 func (*loops) start(*Server) error        { return nil }

@@ -8,18 +8,20 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// What one command may be made of. redcon's reader has no such limits, and
-// parses from the start again with each packet, so only its replies are used.
+// Size limits of one command. The package uses redcon only to encode replies, because redcon's
+// reader has no limits and parses the command again from the start for each packet.
 const (
 	maxArgs = 10_001
-	// maxArgBytes: longer than any key; a longer one is refused by its length alone.
+	// maxArgBytes exceeds the longest key. A longer argument is rejected as soon as its length is
+	// read.
 	maxArgBytes    = 1024
 	maxInlineBytes = 4096
-	// maxCommand: as many of the longest names as one MGET may have.
+	// maxCommand fits an MGET with the maximum number of names of the maximum length.
 	maxCommand = maxArgs * terms.NameBytesMax
 )
 
-// protocolError ends a connection after the client was told.
+// protocolError reports malformed input. The server sends it to the client and closes the
+// connection.
 type protocolError struct{ reason string }
 
 func (e *protocolError) Error() string { return "Protocol error: " + e.reason }
@@ -28,16 +30,15 @@ func protocolErrorf(format string, a ...any) error {
 	return &protocolError{fmt.Sprintf(format, a...)}
 }
 
-// parser reads commands out of what has arrived. It remembers how far it got with
-// the one that has not arrived whole, so that a peer who sends it in small pieces
-// has no byte of it looked at more often than it deserves.
+// parser parses commands incrementally. It remembers its position in an incomplete command, so that
+// a command that arrives in small pieces is not parsed again from the start.
 type parser struct {
-	// multi: the command under way is an array, of which left arguments, at least
-	// one, are still to come. The first at bytes of it are understood, and size of
-	// these are arguments.
+	// multi is set while an array command is incomplete. Then left is the number of missing
+	// arguments, at is the number of bytes parsed, and size is the total length of the parsed
+	// arguments.
 	multi          bool
 	left, at, size int
-	// spans of the arguments that have come, in the command's bytes.
+	// spans holds the offsets of the parsed arguments within the command.
 	spans []span
 }
 
@@ -45,18 +46,19 @@ type span struct{ from, to int32 }
 
 const spanBytes = 8
 
-// reset has the next call start with a new command, or with the last one again.
+// reset makes the next call of next parse from the start of its input.
 func (p *parser) reset() {
 	p.multi = false
 	if cap(p.spans) > 64 {
-		// Do not let one large command set the size of the connection for good.
+		// Free a large slice, so that one large command does not pin memory for the connection's
+		// lifetime.
 		p.spans = nil
 	}
 }
 
-// next reads the command that b begins with into args: n is its length, 0 while
-// it has not arrived whole. Then the next call's b begins with the same bytes. The
-// arguments, none for a blank line, are valid while b is.
+// next parses the command at the start of b into args and returns its length n. If the command is
+// incomplete, n is 0, and the next call's b must start with the same bytes. The arguments point
+// into b. A blank line has no arguments.
 func (p *parser) next(b []byte, args [][]byte) (_ [][]byte, n int, err error) {
 	args = args[:0]
 	if !p.multi {
@@ -91,7 +93,8 @@ func (p *parser) next(b []byte, args [][]byte) (_ [][]byte, n int, err error) {
 	return args, p.at, nil
 }
 
-// bulk finds the next argument, n bytes long; n is below 0 while it has not arrived whole.
+// bulk returns the offset and length of the next argument. n is negative if the argument is
+// incomplete.
 func (p *parser) bulk(b []byte) (from, n int, err error) {
 	line, header, err := line(b[p.at:])
 	if err != nil || header == 0 {
@@ -117,7 +120,7 @@ func (p *parser) bulk(b []byte) (from, n int, err error) {
 	return from, n, nil
 }
 
-// inline splits a line at blanks: what a person types into telnet.
+// inline splits an inline command, such as one typed into telnet, at spaces.
 func inline(line []byte, args [][]byte) ([][]byte, error) {
 	for i := 0; i < len(line); {
 		for i < len(line) && line[i] == ' ' {
@@ -137,8 +140,8 @@ func inline(line []byte, args [][]byte) ([][]byte, error) {
 	return args, nil
 }
 
-// line finds the line that b begins with, up to CR LF (or LF), without it. n is
-// its length with it, 0 while its end has not arrived.
+// line returns the first line of b without its CR LF or LF. n is the length including the
+// terminator, or 0 if the line is incomplete.
 func line(b []byte) (line []byte, n int, err error) {
 	// Nearly all lines are headers such as "$16", which are too short to be worth a search.
 	if len(b) > 4 && b[0] > '\r' && b[1] > '\r' {
@@ -165,7 +168,7 @@ func line(b []byte) (line []byte, n int, err error) {
 
 var errLength = errors.New("not a length")
 
-// length reads a short decimal number.
+// length parses a decimal length of at most nine digits.
 func length(b []byte) (int, error) {
 	if len(b) == 0 || len(b) > 9 {
 		return 0, errLength

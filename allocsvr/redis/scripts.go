@@ -8,12 +8,12 @@ import (
 
 // script is a known script that increments KEYS[1] by ARGV[1]. No Lua is run.
 type script struct {
-	// ifExists: the reply for a missing key is null. The check and the increment
-	// are atomic together because a counter never stops existing.
+	// ifExists makes the script reply null for a missing key. The check and the increment are
+	// effectively atomic, because counters are never deleted.
 	ifExists bool
 }
 
-// scripts are the two that django-redis sends for incr, with white space collapsed.
+// scripts holds the two scripts that django-redis sends for incr, with white space collapsed.
 var scripts = map[string]script{
 	"return redis.call('INCRBY', KEYS[1], ARGV[1])": {},
 	"local exists = redis.call('EXISTS', KEYS[1]) if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end": {ifExists: true},
@@ -31,7 +31,7 @@ func unknownScript(a [][]byte) string {
 	return noScripts
 }
 
-// eval is EVAL script 1 key increment.
+// eval handles EVAL script 1 key increment.
 func eval(c *client, a [][]byte) verdict {
 	s, _ := findScript(a)
 	n, refusal := increment(a[3])

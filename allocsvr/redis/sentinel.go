@@ -15,11 +15,12 @@ import (
 // client asks the next Sentinel. No event is ever published.
 
 const (
-	// defaultMaster is the name in Redis's own examples.
+	// defaultMaster is the master name used in the Redis documentation's examples.
 	defaultMaster = "mymaster"
 	// readyPoll is how often a node that has Sentinel clients checks whether it can serve.
 	readyPoll = 250 * time.Millisecond
-	// unreadyPolls in a row disconnect the clients. Fewer are normal during an election.
+	// unreadyPolls is the number of consecutive failed checks after which clients are disconnected.
+	// Fewer failures are normal during a leader election.
 	unreadyPolls = 8
 	// channelsMax and channelBytesMax limit the subscriptions of a connection.
 	channelsMax, channelBytesMax = 32, 64
@@ -110,7 +111,7 @@ func sentinelChannel(name []byte) bool {
 	return len(text) <= channelBytesMax && (strings.IndexAny(text, "+-") == 0 || strings.HasPrefix(text, "[-+]") || text == "switch-master" || text == "*")
 }
 
-// otherChannels refuses an application's own channels, on which it would wait forever.
+// otherChannels rejects non-Sentinel channels, because a subscriber would wait on them forever.
 func otherChannels(names [][]byte) string {
 	if slices.ContainsFunc(names, func(name []byte) bool { return !sentinelChannel(name) }) {
 		return "there are no channels except Sentinel's, such as +switch-master"

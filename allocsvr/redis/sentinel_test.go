@@ -46,7 +46,7 @@ func TestSentinelNamesThisNodeOnlyWhileItServes(t *testing.T) {
 		down.Store(true)
 		expect("SENTINEL get-master-addr-by-name anything", "nil")
 		expect("SENTINEL masters", "s_down")
-		for old("PING") != "closed" { // until the connection's deadline
+		for old("PING") != "closed" { // the connection's deadline bounds this loop
 			time.Sleep(50 * time.Millisecond)
 		}
 		down.Store(false)

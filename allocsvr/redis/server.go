@@ -21,61 +21,65 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Node is a server like this one, as clients reach it.
+// Node is the ID and the Redis address of one node.
 type Node struct {
 	ID, Addr string
 }
 
-// Config of a Server.
+// Config configures a Server.
 type Config struct {
 	// Pipeline serves the commands. If it is nil, one is built from Local and Forward.
 	Pipeline *dispatch.Pipeline
 	Local    Local
 	Forward  Forward
-	// Spaces are the cluster's, by id; none while they are not known yet.
+	// Spaces returns the cluster's spaces in ID order, or none if they are not known yet.
 	Spaces func() []terms.Space
-	// Databases maps database numbers to the names of their spaces, where the default does not fit.
+	// Databases overrides the default mapping from database numbers to space names.
 	Databases rediskey.Databases
-	// Node is this one's ID; Nodes are all that serve, so that clients of a Redis
-	// cluster find another one when theirs is gone. nil: only this one.
+	// Node is this node's ID. Nodes lists all serving nodes, so that Redis cluster clients can fail
+	// over. If Nodes is nil, only this node is listed.
 	Node  string
 	Nodes func() []Node
 	// Cluster is a master name for Sentinel clients.
 	Cluster string
-	// Ready reports why this node cannot serve, so that Sentinel clients go elsewhere. nil: it always can.
+	// Ready returns an error while this node cannot serve, so that Sentinel clients fail over. If
+	// Ready is nil, the node is always ready.
 	Ready func() error
-	// Replicas is how many stores besides the leader have a reservation before it is used. nil: none.
+	// Replicas returns the number of followers that persist a range reservation before it is used.
+	// If Replicas is nil, the number is 0.
 	Replicas func() int
-	// Password that clients must give, unless they log in as a user; "" for none.
+	// Password is required from clients that do not log in as a user. If it is empty, no password
+	// is required.
 	Password string
-	// Guard says what clients may do; nil: everything.
+	// Guard authorizes commands. If it is nil, all commands are allowed.
 	Guard *access.Guard
-	// TLS secures the port; nil: it is not.
+	// TLS enables TLS on the port if it is not nil.
 	TLS *tls.Config
-	// MaxConns bounds the connections. For one more, others make room: package crowd says which. 0: 10 000.
+	// MaxConns limits the number of connections. At the limit, package crowd chooses a connection
+	// to evict. The default is 10,000.
 	MaxConns int
-	// CallTimeout bounds a command. 0: 5 s.
+	// CallTimeout limits the execution time of a command. The default is 5 s.
 	CallTimeout time.Duration
-	// MaxWait bounds the time from the first byte of a command to its last, the
-	// writing of a reply, and the time a peer has to close after its last one. 0: 30 s.
+	// MaxWait limits how long a peer may take to finish sending a command, to read a reply, or to
+	// close after its last reply. The default is 30 s.
 	MaxWait time.Duration
 	Version string
 	Logger  *zap.Logger
 
-	linger  time.Duration // 0: lingerMax
-	streams bool          // no event loop, also where there is one
+	linger  time.Duration // overrides lingerMax in tests
+	streams bool          // disables the event loops in tests
 }
 
-// lingerMax is how long a peer has to close when the server stops. One that waits for
-// replies does so at once; one that keeps idle connections finds out when it next
-// uses them, and is not waited for any longer.
+// lingerMax is how long the server waits for a peer to close during shutdown. A peer that is
+// reading replies closes immediately. An idle pooled connection would notice only at its next use,
+// so the server does not wait longer.
 const lingerMax = 100 * time.Millisecond
 
-// discardMax is how much of what a peer sends after its last reply is thrown away.
-// It is more than any command that a client would send by mistake.
+// discardMax is the number of bytes that the server discards after a connection's last reply before
+// it closes the connection. It exceeds any command that a client would send by mistake.
 const discardMax = 4 << 20
 
-// Server serves until Stop.
+// Server serves the Redis protocol on one listener.
 type Server struct {
 	cfg   Config
 	ln    net.Listener
@@ -83,22 +87,23 @@ type Server struct {
 	wg    sync.WaitGroup
 	crowd *crowd.Crowd
 	ids   atomic.Int64
-	held  atomic.Int64 // bytes that client.hold has counted
+	held  atomic.Int64 // total charged by client.chargeBuffers
 
-	// sentinelOnce starts disconnectWhenUnready, which ends the clients whose id is less than disconnectBelow.
+	// sentinelOnce starts disconnectWhenUnready. Clients whose ID is below disconnectBelow are
+	// disconnected.
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 
-	// serving ends when no new commands are taken, ctx when those under way need not be
-	// answered either.
+	// serving is canceled when the server stops accepting commands. ctx is canceled when it also
+	// abandons the commands in flight.
 	serving, ctx context.Context
 	refuse, kill context.CancelFunc
-	accepting    chan struct{} // closed when nothing is accepted any more
+	accepting    chan struct{} // closed when the accept loop has exited
 }
 
-// Serve serves on ln, which it owns from now on, also when it fails. Sockets are
-// served by an event loop where there is one; all else, as connections under TLS,
-// by a goroutine each.
+// Serve starts a server on ln and takes ownership of ln, even if it fails. Event loops serve plain
+// sockets where epoll is available. Other connections, such as TLS connections, have one goroutine
+// each.
 func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	cfg.MaxConns = cmp.Or(cfg.MaxConns, 10_000)
 	cfg.CallTimeout = cmp.Or(cfg.CallTimeout, 5*time.Second)
@@ -126,11 +131,11 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Addr is where it listens.
+// Addr returns the listener's address.
 func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 
-// Stop takes no new commands, answers those that were read, and gives the peers a
-// moment to read that; it waits for all of it until ctx ends.
+// Stop stops accepting commands, answers those already read, and briefly waits for peers to read
+// the replies. When ctx ends, Stop closes the remaining connections.
 func (s *Server) Stop(ctx context.Context) error {
 	s.ln.Close()
 	<-s.accepting
@@ -150,7 +155,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// strangersShare of all connections may be open without having said anything.
+// At most 1/unauthenticatedShare of MaxConns may be connections that have not yet sent anything as
+// an authorized client.
 const strangersShare = 16
 
 const acceptBackoff = 50 * time.Millisecond

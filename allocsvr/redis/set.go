@@ -12,9 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// setting is one command of the SET family.
+// setting describes one command of the SET family.
 type setting struct {
-	// ifAbsent and ifExists are NX and XX.
+	// ifAbsent and ifExists are the NX and XX options.
 	ifAbsent, ifExists bool
 	reply              setReply
 }
@@ -22,16 +22,16 @@ type setting struct {
 type setReply uint8
 
 const (
-	replyOK       setReply = iota // OK, or null if the condition failed
-	replyApplied                  // 1, or 0 if the condition failed
-	replyCreated                  // the number of new counters
-	replyPrevious                 // the previous value
+	replyOK       setReply = iota // replies OK, or null if the NX or XX condition failed
+	replyApplied                  // replies 1, or 0 if the NX or XX condition failed
+	replyCreated                  // replies with the number of counters created
+	replyPrevious                 // replies with the counter's previous value
 )
 
 const syntaxError = "ERR syntax error"
 
-// setTo is SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
-// Counters do not expire, so that times have no effect.
+// setTo handles SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
+// Counters never expire, so expiry options are validated and ignored.
 func setTo(c *client, a [][]byte) verdict {
 	var how setting
 	for options := a[2:]; len(options) > 0; options = options[1:] {
@@ -67,7 +67,7 @@ func checkExpiry(option [][]byte) (refusal string) {
 	return ""
 }
 
-// setExpiring is SETEX or PSETEX key time n.
+// setExpiring handles SETEX and PSETEX, whose arguments are key, time and value.
 func setExpiring(c *client, a [][]byte) verdict {
 	return setTo(c, [][]byte{a[0], a[2], []byte("EX"), a[1]})
 }
@@ -82,7 +82,8 @@ func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
 		}
 		values[i] = terms.Seq(to)
 	}
-	// The SET of a user who may only seed is sent as a seed, and denied if it finds a counter.
+	// If the user may only seed new counters, SET runs as a seed and is denied if the counter
+	// exists.
 	seedOnly := c.who.May(access.RaiseRule)
 	c.begin(dispatch.Advance)
 	last := lastPairs(a)
@@ -119,7 +120,7 @@ func lastPairs(a [][]byte) map[string]int {
 
 func (set setting) run(r *dispatch.Request, seedOnly error) (applied bool, err error) {
 	if set.ifExists || len(r.Items) > 1 {
-		// Look first, so that a command that cannot apply changes nothing.
+		// Read the counters first, so that a command whose condition fails changes nothing.
 		if err := r.Step(dispatch.Current); err != nil {
 			return false, err
 		}
@@ -136,7 +137,7 @@ func (set setting) run(r *dispatch.Request, seedOnly error) (applied bool, err e
 	return set.applies(r.Items, seedOnly)
 }
 
-// applies judges the command by the counters as they were before it.
+// applies reports whether the command's conditions hold for the counters' previous values.
 func (set setting) applies(items []dispatch.Item, seedOnly error) (bool, error) {
 	for i := range items {
 		switch it := &items[i]; {

@@ -75,7 +75,8 @@ func TestSetRaisesAndNeverLowers(t *testing.T) {
 	})
 }
 
-// Of many who seed a counter one does, and none of its numbers is given twice.
+// When several clients seed a counter concurrently, exactly one succeeds, and no number is issued
+// twice.
 func TestOneOfManySeedsACounter(t *testing.T) {
 	s, _ := start(t, Config{})
 	var wg sync.WaitGroup
@@ -114,7 +115,7 @@ func TestSetInATransactionAndInAPipeline(t *testing.T) {
 	}
 }
 
-// A web page can have a browser send commands within a request.
+// A web page can make a browser send Redis commands inside an HTTP request.
 func TestAWebRequestIsNoCommand(t *testing.T) {
 	onBothFronts(t, func(t *testing.T, cfg Config) {
 		for _, in := range []string{"POST / HTTP/1.1\r\nINCR 1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\nINCR 1\r\n", "post x\r\nINCR 1\r\n"} {

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 )
 
-// refuseEarly answers any command while the node does not know its users.
+// refuseEarly rejects a command that arrives before the node has loaded its users.
 func (c *client) refuseEarly(name []byte, why error) verdict {
 	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, status.CodeOf(why))
 	if bytes.EqualFold(name, []byte("EVAL")) {

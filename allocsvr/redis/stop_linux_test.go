@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Each number that was issued is told, also to peers that go on sending.
+// Every issued number reaches its client, even if the client keeps sending during Stop.
 func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
 	s, l := start(t, Config{linger: 10 * time.Second})
 	var wg, answered sync.WaitGroup
@@ -29,7 +29,7 @@ func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
 		pipe := []byte(strings.Repeat(command, 100))
 		wg.Go(func() {
 			for err := error(nil); err == nil; time.Sleep(100 * time.Microsecond) {
-				_, err = c.Write(pipe[:len(pipe)-i]) // some end within a command
+				_, err = c.Write(pipe[:len(pipe)-i]) // for most clients, this write ends in the middle of a command
 				if err == nil {
 					_, err = c.Write(pipe[len(pipe)-i:])
 				}
@@ -39,7 +39,7 @@ func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
 			defer c.Close()
 			for r := bufio.NewReader(c); ; told[i]++ {
 				if told[i]%100 == 0 {
-					time.Sleep(time.Millisecond) // replies pile up
+					time.Sleep(time.Millisecond) // read slowly, so that replies accumulate
 				}
 				if _, err := r.ReadString('\n'); err != nil {
 					if !errors.Is(err, io.EOF) {
@@ -65,7 +65,7 @@ func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
 	}
 }
 
-// What has arrived and was not read resets a connection that is closed.
+// Closing a socket with unread input would reset the connection and lose the reply.
 func TestAPeerThatSentMoreBeforeTheStopReadsItsReply(t *testing.T) {
 	h := loopByHand(t, newCounters())
 	h.send([]byte("PING\r\nIN"))

@@ -11,15 +11,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// stream serves a client on a goroutine of its own.
+// stream serves one client on a dedicated goroutine.
 type stream struct {
 	client
 	nc net.Conn
-	// by is until when the peer must send the rest of a command.
+	// deadline is the time by which the peer must finish sending its current command.
 	by time.Time
 }
 
-// streamBytes are read in one go, at least; a stream keeps no more while it is idle.
+// streamBytes is the initial size of a stream's read buffer, and its size while the stream is idle.
 const streamBytes = 4 << 10
 
 var turns = sync.Pool{New: func() any { return &turn{} }}
@@ -67,7 +67,8 @@ func (f *stream) run() {
 	}
 }
 
-// shakeHands learns who is there. A certificate is as good as a password.
+// handshake performs the TLS handshake and identifies the peer. A client certificate replaces the
+// password.
 func (f *stream) shakeHands(t *tls.Conn) bool {
 	ctx, cancel := context.WithTimeout(f.s.serving, f.s.cfg.MaxWait)
 	defer cancel()
@@ -80,8 +81,8 @@ func (f *stream) shakeHands(t *tls.Conn) bool {
 	return true
 }
 
-// answer carries out what in has and sends the replies. It returns what is a part of
-// a command, and whether the connection goes on.
+// answer runs the commands in the input and sends their replies. It returns any incomplete command,
+// and whether the connection stays open.
 func (f *stream) answer(in []byte) (rest []byte, on bool) {
 	f.t = turns.Get().(*turn)
 	defer func() {
@@ -115,7 +116,8 @@ func (f *stream) answer(in []byte) (rest []byte, on bool) {
 	}
 }
 
-// hurry gives the peer until MaxWait after the first byte of a command to send the rest.
+// startDeadline sets the read deadline to MaxWait after the first byte of a partial command, and
+// clears it if there is no partial command.
 func (f *stream) hurry(part, anew bool) {
 	was := f.by
 	switch {
@@ -129,7 +131,8 @@ func (f *stream) hurry(part, anew bool) {
 	}
 }
 
-// leave ends the stream after its last reply, as loop.leave does.
+// closeGracefully half-closes the connection after its last reply and discards remaining input,
+// like loop.closeGracefully.
 func (f *stream) leave() {
 	f.release()
 	c, ok := f.nc.(interface{ CloseWrite() error })

@@ -14,14 +14,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// onBothFronts runs a test for the event loop, where there is one, and for a goroutine a connection.
+// inBothServingModes runs a test once with event loops, where available, and once with a goroutine
+// per connection.
 func onBothFronts(t *testing.T, test func(t *testing.T, cfg Config)) {
 	t.Run("loop", func(t *testing.T) { test(t, Config{}) })
 	t.Run("stream", func(t *testing.T) { test(t, Config{streams: true}) })
 }
 
 func TestConnectionsUnderTLSAreServed(t *testing.T) {
-	web := httptest.NewTLSServer(nil) // it has a certificate
+	web := httptest.NewTLSServer(nil) // started only to obtain a test certificate
 	web.Close()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

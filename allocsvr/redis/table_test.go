@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// example is a line of the tables in docs/reference/redis.md.
+// example is one row of the command tables in docs/reference/redis.md.
 type example struct {
 	line        int
 	names       []string
@@ -98,13 +98,13 @@ func TestTheTableIsTrueOfRedis(t *testing.T) {
 	}
 }
 
-// redisServer is the socket of a server that ends with the test.
+// redisServer starts a redis-server for the test and returns the path of its Unix socket.
 func redisServer(t *testing.T) string {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {
 		t.Skip("redis-server is not on the PATH: Debian's package of that name has it")
 	}
-	// Of a short name: a socket's is at most some 100 bytes long.
+	// Use a short directory name, because a socket path is limited to about 100 bytes.
 	dir, err := os.MkdirTemp("", "redis")
 	if err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func reply(t *testing.T, c net.Conn, r *bufio.Reader, command string) string {
 	return got
 }
 
-// readReply reads a reply and writes it as docs/reference/redis.md does.
+// readReply reads a reply and formats it in the notation of docs/reference/redis.md.
 func readReply(r *bufio.Reader) (string, error) {
 	line, err := r.ReadString('\n')
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// tool runs a program of Redis' own against the server, if the machine has it.
+// tool runs a Redis command-line tool against the server, and skips the test if the tool is not
+// installed.
 func tool(t *testing.T, s *Server, stdin, name string, args ...string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -57,7 +58,7 @@ func TestRedisBenchmark(t *testing.T) {
 	}
 }
 
-// arrayOf is a command of n arguments after its name.
+// arrayOf encodes a command with n arguments as a RESP array.
 func arrayOf(name string, n int, arg func(i int) string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n$%d\r\n%s\r\n", n+1, len(name), name)

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// What EXEC answers, and how far the counters are after it.
+// Each case checks the replies and the counter values after the transaction.
 func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
 	const queued = "+QUEUED\r\n"
 	for name, c := range map[string]struct {
@@ -90,7 +90,8 @@ func TestATransactionThatIsTooLongDoesNothing(t *testing.T) {
 	}
 }
 
-// Its replies are sent together, however many they are, so that all of it is carried out for a peer that reads no more.
+// A transaction's replies are sent together, however many there are, so that it runs completely
+// even if the peer stops reading.
 func TestALargeTransactionIsCarriedOutInOneGo(t *testing.T) {
 	testenv.Slow(t)
 	l := newCounters()

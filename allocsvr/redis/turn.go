@@ -6,24 +6,25 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// turn is what one connection at a time needs while its commands are carried out.
-// A loop has one for all of its connections; one that has to wait takes it along.
+// workspace holds the buffers and request state that a connection needs while its commands run. An
+// event loop shares one workspace among its connections. A connection keeps the workspace while it
+// waits for a blocking command.
 type turn struct {
-	// w has the replies that are not sent.
+	// w buffers the replies that have not been sent.
 	w    replies
 	args [][]byte
-	// op is the operation of the current command; nil if it has none.
+	// op is the current command's pipeline operation, or nil if it has none.
 	op *dispatch.Operation
-	// req is reused by all commands that arrived together; nil before the first.
+	// req is reused by all commands that arrived together. It is nil before the first of them.
 	req *dispatch.Request
-	// batching is the operation of the unanswered commands in req; nil for none. Consecutive
-	// increments, or reads of one key each, run together, so that they also wait together.
+	// batching is the operation of the unanswered commands in req, or nil if there are none.
+	// Consecutive increments or single-key reads run as one batch, so that they wait together.
 	batching *dispatch.Operation
-	// waits is what has to be done on a goroutine that may wait.
+	// waits is the pending blocking work, which must not run on an event loop.
 	waits func(*client)
 }
 
-// batchMax is how many commands run together.
+// batchMax is the maximum number of commands in a batch.
 const batchMax = 128
 
 // begin starts a request. The previous one must have been recorded.
@@ -38,7 +39,7 @@ func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 	return t.req
 }
 
-// endRequests is called when the replies are ready to be sent.
+// endRequests ends the pipeline request once its replies are ready to be sent.
 func (t *turn) endRequests() {
 	if t.req != nil {
 		t.req.End(nil)
@@ -46,8 +47,7 @@ func (t *turn) endRequests() {
 	}
 }
 
-// clear makes the turn ready for another connection. What one of them made
-// uncommonly large is dropped.
+// clear resets the workspace for another connection, and frees unusually large buffers.
 func (t *turn) clear() {
 	t.endRequests()
 	t.waits = nil
@@ -59,7 +59,7 @@ func (t *turn) clear() {
 	}
 }
 
-// replies are written one behind the other.
+// replies is a buffer of RESP-encoded replies.
 type replies struct{ b []byte }
 
 func (r *replies) simple(s string) { r.b = redcon.AppendString(r.b, s) }
@@ -83,7 +83,8 @@ func (r *replies) raw(s string) { r.b = append(r.b, s...) }
 
 func (r *replies) null() { r.b = redcon.AppendNull(r.b) }
 
-// batch adds an increment by n, or a read, to the batch of its neighbours.
+// batch adds an increment by n, or a read, to the current batch. It first flushes a batch of a
+// different operation.
 func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) verdict {
 	t := c.t
 	counter, err := c.counter(in, text)
@@ -104,8 +105,8 @@ func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) 
 	return done
 }
 
-// settle runs the batched commands and writes their replies. It comes
-// before whatever else is written to the connection. false: some have to wait.
+// flushBatch runs the batched commands and writes their replies. It must be called before any other
+// reply is written. It returns false if some of the commands must wait.
 func (c *client) settle() bool {
 	switch {
 	case c.t.batching == nil:
@@ -126,7 +127,8 @@ func (c *client) awaitBatch() {
 	c.answerBatch()
 }
 
-// keepReadOrder keeps a read that had to wait from overtaking a later read of the same key.
+// keepReadOrder keeps pipelined reads of one key monotonic. A read that had to wait may have seen a
+// higher value than a later read that did not.
 func keepReadOrder(items []dispatch.Item) {
 	for i := range items {
 		for j := range i {
@@ -153,7 +155,7 @@ func (c *client) answerBatch() {
 	c.t.batching = nil
 }
 
-// await does the waiting, on a goroutine that may.
+// await runs the pending blocking work. It must not be called on an event loop.
 func (c *client) await() {
 	c.t.waits(c)
 	c.t.waits = nil

@@ -12,10 +12,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redistest"
 )
 
-// chat numbers messages as chat back ends do: the first one after a start looks up how far
-// the room is in its database. It answers the numbers that each room gave out, in order.
+// chat numbers messages like a typical chat backend, which seeds a missing counter from its
+// database before it increments the counter. It returns each room's numbers, sorted.
 func chat(t *testing.T, addr string) map[string][]int64 {
-	r := goredis.NewClient(&goredis.Options{Addr: addr}) // in its default settings
+	r := goredis.NewClient(&goredis.Options{Addr: addr}) // default client settings
 	defer r.Close()
 	inDatabase := map[string]int64{"im:seq:channel:7": 5000, "group:42": 1, "single:1001_1002": 0, "042": 77}
 	next := func(ctx context.Context, room string) (int64, error) {
@@ -31,7 +31,7 @@ func chat(t *testing.T, addr string) map[string][]int64 {
 	var mu sync.Mutex
 	got := map[string][]int64{}
 	var wg sync.WaitGroup
-	for range 8 { // processes of it
+	for range 8 { // each goroutine simulates one backend process
 		wg.Go(func() {
 			for range 25 {
 				for room := range inDatabase {

@@ -24,7 +24,9 @@ func waitAOF(c *client, a [][]byte) {
 	}
 }
 
-// durableReplicas writes an error unless the arguments, which end with replicas and timeout, can be answered.
+// durableReplicas returns the number of followers that persist a reservation. args end with the
+// requested replica count and the timeout. If they are invalid or can never be satisfied, it writes
+// an error reply instead.
 func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	var wanted, timeout int64
 	for _, arg := range args {
@@ -38,7 +40,8 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	if c.s.cfg.Replicas != nil {
 		replicas = int64(c.s.cfg.Replicas())
 	}
-	// Redis would block forever, so the caller may take any number as success.
+	// With timeout 0, Redis blocks until enough replicas confirm, so the client may treat any count
+	// as success.
 	if wanted > replicas && timeout == 0 {
 		c.t.w.error(fmt.Sprintf("ERR a reservation is confirmed on %d replicas, never on %d: ask for fewer, or add stores", replicas, wanted))
 		return 0, false
