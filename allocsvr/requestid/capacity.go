@@ -21,7 +21,8 @@ func (t *Window) capacity() int {
 	return int(max(reserve, min(share, spare, indexPagesMax)))
 }
 
-// room is the number of pages that the cache may add; it is negative above the capacity.
+// sparePages returns the number of pages that the cache may add. It is negative if the cache
+// exceeds its capacity.
 func (t *Window) room() int {
 	capacity := t.capacity()
 	t.mu.Lock()
@@ -68,7 +69,7 @@ func (s *section) sweep(now uint64) {
 // expireBatch bounds the pages that one call frees while it holds a section's lock.
 const expireBatch = 256
 
-// expire frees pages that are too old for every space.
+// expire frees the pages whose records have expired in every space.
 func (s *section) expire(now uint64) {
 	for range expireBatch {
 		p := s.oldest()
@@ -85,8 +86,9 @@ func (t *Window) noteEvicted(p *page) {
 	t.evictedUpTo[p.space] = max(t.evictedUpTo[p.space], p.newest)
 }
 
-// Retention returns the age of the youngest request ID that was evicted before its window
-// ended, and the length of that window. If there is none, both are Options.Window.
+// Retention returns the age of the newest request ID that was evicted before it expired, and the
+// retention period configured for its space. If there is no such ID, both results are
+// Options.Window.
 func (t *Window) Retention(now uint64) (effective, configured time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,7 +101,7 @@ func (t *Window) Retention(now uint64) (effective, configured time.Duration) {
 	return time.Duration(have) * time.Millisecond, time.Duration(want) * time.Millisecond
 }
 
-// SectionEntries is an upper bound of the number of request IDs in a section.
+// SectionEntries returns an upper bound on the number of request IDs in a section.
 func (t *Window) SectionEntries(no terms.Section) int {
 	defer t.arena.Guard().Enter().Exit()
 	pages, _ := t.records.Pages(no)

@@ -17,7 +17,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// sizedFixture has the default capacity in an arena of the given size.
+// sizedFixture returns a cache with the default capacity in an arena of the given size.
 func sizedFixture(t *testing.T, bytes int64) *fixture {
 	a, err := arena.Open(arena.Options{BootID: "boot-1", Region: region.NewHeap("heap", 0), MaxBytes: bytes})
 	check(t, err)
@@ -49,7 +49,7 @@ func TestDefaultCapacityCoversTheWindowAt8000RequestsASecond(t *testing.T) {
 
 func TestCacheYieldsToCountersAndReportsItsRetention(t *testing.T) {
 	const n, now = 20_000, start + 20_000
-	f := sizedFixture(t, 2<<20) // 256 pages
+	f := sizedFixture(t, 2<<20) // an arena of 256 pages
 	f.send(uid(0), n)
 	if effective, configured := f.table.Retention(now); effective != configured {
 		t.Fatalf("retention %v before any eviction", effective)

@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// patience is how long sections that move wait for their windows to arrive. A next owner
-	// that stands still would not serve them sooner either, and when its lease has run out
-	// another is planned: as after the loss of a machine, with the default TTL.
+	// transferTimeout is how long a handover waits for its caches to be delivered. A shorter
+	// timeout would not help, because a stalled new owner could not serve the sections either. With
+	// the default TTL, its lease expires within this time and the leader plans another owner.
 	patience = 2500 * time.Millisecond
-	// restFor is for how long a next owner that did not answer is left alone, so that
-	// moving many sections ends in time without it.
+	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
+	// handover of many sections still finishes in time.
 	restFor = 3 * time.Second
-	// pauseMin is the first of the pauses between tries; they double.
+	// pauseMin is the initial retry backoff. It doubles with each retry.
 	pauseMin = 2 * time.Millisecond
 )
 
 // PeerConn is a connection to another AllocSvr.
 type PeerConn interface {
-	// TakeWindow returns when ctx ends, at the latest.
+	// TakeWindow sends cache chunks to the peer. It must return when ctx ends.
 	TakeWindow(ctx context.Context, req *seqpb.TakeWindowRequest) (*seqpb.TakeWindowReply, error)
 	Close() error
 }
@@ -36,39 +36,40 @@ type PeerConn interface {
 // DialPeer connects to the AllocSvr at addr. It must not block for long.
 type DialPeer func(addr string) (PeerConn, error)
 
-// Config of a Carrier. All fields are needed.
+// Config configures a Carrier. All fields are required.
 type Config struct {
 	ClusterID string
 	Session   terms.SessionID
 	Window    *Window
 	Dial      DialPeer
-	// Sent is told how many windows arrived, and how many did not.
+	// Sent is called with the number of section caches that were delivered and the number that were
+	// not.
 	Sent   func(arrived, failed int)
 	Logger *zap.Logger
 }
 
-// Target is where a section is planned to go.
+// Target is a section's planned new owner.
 type Target struct {
-	// Epoch that the section gets at To, which is reached at Addr.
+	// Epoch is the section's epoch at the new owner, whose session is To and whose address is Addr.
 	Epoch terms.Epoch
 	To    terms.SessionID
 	Addr  string
-	// Permit proves there that the section comes from this session.
+	// Permit proves to the new owner that this session is handing the section over.
 	Permit string
 }
 
-// Item is a closed section whose window is to be carried.
+// Item is a closed section whose deduplication cache must be sent to its new owner.
 type Item struct {
 	Section terms.Section
 	Target
-	// Held are the keys that it has; see Export.
+	// Held lists the section's keys, as a prefetch hint. See Export.
 	Held []terms.Key
-	// Then is called when the window has arrived, or is given up; it must not block.
+	// Then is called when the cache was delivered or its transfer was abandoned. It must not block.
 	Then func()
 }
 
-// Carrier sends windows to their next owners, for one session. It owns a goroutine for
-// each of those that it sends to at the moment.
+// Carrier sends one session's deduplication caches to the sections' new owners. It runs one
+// goroutine per transfer in flight.
 type Carrier struct {
 	cfg  Config
 	ctx  context.Context
@@ -76,35 +77,36 @@ type Carrier struct {
 	wg   sync.WaitGroup
 
 	mu    sync.Mutex
-	plan  map[terms.Section]Target // the newest
-	trips map[*trip]struct{}       // under way
+	plan  map[terms.Section]Target // latest plan passed to Plan
+	trips map[*trip]struct{}       // transfers in flight
 	conns map[peer]PeerConn
-	rests map[peer]time.Time // until when a next owner is left alone
+	rests map[peer]time.Time // end of the cooldown of each peer that did not respond
 }
 
-// peer is one life of a next owner.
+// peer identifies one session of a new owner.
 type peer struct {
 	to   terms.SessionID
 	addr string
 }
 
-// trip is what goes to one next owner, in the order of the items.
+// transfer is a list of caches that are sent, in order, to one new owner.
 type trip struct {
 	peer
 	items []Item
 	stop  context.CancelFunc
-	// unfit windows could not be sent at all.
+	// unsendable counts the caches that could not be exported or encoded.
 	unfit int
 }
 
-// NewCarrier makes a carrier. Close it.
+// NewCarrier returns a Carrier, which the caller must close.
 func NewCarrier(cfg Config) *Carrier {
 	c := &Carrier{cfg: cfg, trips: map[*trip]struct{}{}, conns: map[peer]PeerConn{}, rests: map[peer]time.Time{}}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
 }
 
-// Close ends it. What it has not let go by then it never does.
+// Close cancels all transfers and waits for them to end. Item.Then is never called for the canceled
+// items.
 func (c *Carrier) Close() {
 	c.stop()
 	c.wg.Wait()
@@ -113,7 +115,8 @@ func (c *Carrier) Close() {
 	}
 }
 
-// Plan says where each section is to go now. What is on its way elsewhere turns round.
+// Plan sets each section's planned owner, and redirects the transfers in flight whose target has
+// changed.
 func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +131,7 @@ func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	}
 }
 
-// planned is where the section is to go now. It needs mu.
+// planned returns the item's current target. The caller must hold c.mu.
 func (c *Carrier) planned(it Item) Target {
 	if now, ok := c.plan[it.Section]; ok && now.Epoch == it.Epoch {
 		return now
@@ -136,11 +139,12 @@ func (c *Carrier) planned(it Item) Target {
 	return it.Target
 }
 
-// Carry sends the windows of closed sections, in which nobody takes numbers any more.
+// Carry starts sending the caches of the given sections, which must be closed and have no calls in
+// flight.
 func (c *Carrier) Carry(items []Item) { c.setOut(items, time.Now().Add(patience)) }
 
-// setOut begins a trip to each next owner. All are over by that time. What is to come
-// back to this session need not travel: see Stage.Keep.
+// startTransfers starts one transfer per new owner, with the given deadline. A section that returns
+// to this session needs no transfer (see Stage.Keep).
 func (c *Carrier) setOut(items []Item, by time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,8 +172,8 @@ func (c *Carrier) setOut(items []Item, by time.Time) {
 	}
 }
 
-// arrived ends a trip, of which left did not arrive: that goes to whoever is planned now,
-// if it is another one, or without its windows.
+// finishTransfer ends a transfer that did not deliver the items in left. Each is resent if its
+// planned owner has changed and time remains, and is otherwise released without its cache.
 func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
 	var turned, lost []Item
 	c.mu.Lock()
@@ -202,7 +206,7 @@ func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
 	c.setOut(turned, by)
 }
 
-// letGo has the sections released, unless the carrier is closed.
+// releaseItems calls each item's Then, which releases its section, unless the Carrier is closed.
 func (c *Carrier) letGo(items []Item) {
 	for i := range items {
 		if c.ctx.Err() == nil {
@@ -229,8 +233,8 @@ func (c *Carrier) conn(k peer) (PeerConn, error) {
 	return conn, err
 }
 
-// travel sends the windows, small ones together, and lets each section go when all of its
-// window has arrived. With an error, left has not.
+// send transmits a transfer's caches, combining small ones into one message, and releases each
+// section once its whole cache is delivered. On error, left holds the undelivered items.
 func (c *Carrier) travel(ctx context.Context, t *trip) (left []Item, err error) {
 	left = t.items
 	conn, err := c.conn(t.peer)
@@ -238,7 +242,7 @@ func (c *Carrier) travel(ctx context.Context, t *trip) (left []Item, err error) 
 		return left, err
 	}
 	var parts []*seqpb.WindowPart
-	whole, bytes := 0, 0 // so many of left are in parts to their ends
+	whole, bytes := 0, 0 // whole counts the leading items of left whose last chunk is in parts
 	send := func() error {
 		if len(parts) > 0 {
 			req := c.request(t.peer)
@@ -274,7 +278,7 @@ func (c *Carrier) request(to peer) *seqpb.TakeWindowRequest {
 	return &seqpb.TakeWindowRequest{ClusterId: c.cfg.ClusterID, FromSession: uint64(c.cfg.Session), ToSession: uint64(to.to)}
 }
 
-// parts are a section's window as it is sent; nil: it cannot be.
+// parts encodes a section's cache as chunks. It returns nil if the cache cannot be sent.
 func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	now := uint64(time.Now().UnixMilli())
 	e, err := c.cfg.Window.Parting(it.Section, it.Held, now)
@@ -299,8 +303,8 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	return parts
 }
 
-// call repeats what may succeed if it is repeated, while there is time: a next owner
-// that has just started may not know its session yet, and a busy one is still importing.
+// call sends req and retries transient failures until ctx ends. A new owner that has just started
+// may not know its session yet, and a busy one may still be importing.
 func call(ctx context.Context, conn PeerConn, req *seqpb.TakeWindowRequest) error {
 	for pause := pauseMin; ; pause *= 2 {
 		rep, err := conn.TakeWindow(ctx, req)

@@ -1,57 +1,55 @@
-// Package requestid remembers, for a while, which numbers a request got, so that a
-// retry with the same request id gets the same numbers back.
+// Package requestid implements the deduplication cache (Window). The cache remembers the numbers
+// that recent requests received, so that a retry with the same request ID gets the same numbers.
 //
 // Guarantees:
-//   - Within the window, the same (key, id) with the same n gets the same answer;
-//     with another n it is refused (*MismatchError). A retry that races its original
-//     waits for it.
-//   - The record and the numbers are one step, also for a process that is killed
-//     (arena.Note): after a resume a number taken is on record, or was never taken.
-//   - Since is honest: all answers given from then on are remembered. Whatever makes
-//     the window forget moves it forward first.
 //
-// Where it is: in pages of the arena, per section, 32 bytes a record; the index in
-// front of them is ordinary memory and is rebuilt. A section's records live as long
-// as its keys do: they are exported after the section was closed and its calls have
-// ended, and are gone with arena.FreeSection or OpenSection.
+//   - Within the retention period, a request with the same key, ID and count gets the same numbers.
+//     With a different count it fails with a *MismatchError. A retry that races with the original
+//     request waits for it.
+//   - Issuing the numbers and storing the record are atomic, even if the process is killed
+//     (arena.Note). After a restart, a number was either issued and recorded, or not issued.
+//   - All responses from Since onward are in the cache. Since is advanced before any record is
+//     dropped.
 //
-// A page has records of one space. When the window is full (see capacity.go; or no
-// room in the arena), the oldest page of records of any section and space is dropped,
-// when a space is (SpaceOptions.EntriesMax), the oldest of that space; and Since moves
-// past them, of that section and space. There is no bound for single keys: it would
-// take a count for each. A new process and a next owner take over the latest Since of
-// all spaces of a section, and the records of each.
+// Records take 32 bytes each and are stored per section in arena pages. Their index is on the Go
+// heap and is rebuilt after a restart. A section's records have the same lifetime as its keys: they
+// are exported after the section is closed and its calls have ended, and arena.FreeSection and
+// OpenSection discard them.
 //
-// Records that fail their check are dropped with all of their section, which starts
-// empty and says why in the log.
+// Each page holds records of one space. When the cache (see capacity.go) or the arena is full, the
+// oldest page of any section and space is evicted. When a space reaches SpaceOptions.EntriesMax,
+// the oldest page of that space is evicted. Either way, Since advances past the evicted records for
+// their section and space. There is no per-key limit, which would need a count for every key. A
+// restarted process or a new owner keeps the records of all spaces, but uses the latest Since of
+// any space for the whole section.
 //
-// A Window has no clock: now is Unix milliseconds from the caller. It does not know leases
-// or routes; its caller checks those after any wait.
+// If a record fails its checksum, its section's cache is discarded and the reason is logged.
 //
-// # To the next owner
+// A Window has no clock: the caller passes the time in Unix milliseconds. It knows nothing of
+// leases or routes, which the caller must check again after any wait.
 //
-// In a planned move the records of a section go along: straight from the last owner to the
-// next, beside the log.
+// # Handover
 //
-// The last owner closes the section, so that its window is final, sends it (Carrier)
-// and only then releases the section. The next owner keeps it (Stage) until it opens
-// the section, which it does when the release has assigned it.
+// In a planned handover, the old owner sends a section's records directly to the new owner,
+// bypassing the Raft log. It closes the section so that the cache is final, sends the cache
+// (Carrier), and only then releases the section. The new owner holds the cache (Stage) until the
+// section is assigned to it and opened.
 //
 // Guarantees:
-//   - A window is imported whole or not at all: all parts of one taking, each with
-//     its checksum, at exactly the epoch that they were sent for. Otherwise the new
-//     owner's window begins with it, and says so.
-//   - A move waits for windows no longer than patience; then it goes on without. If
-//     another next owner is planned meanwhile, they turn to that one. A next owner that
-//     did not answer is left alone for a while.
-//   - The last owner keeps a copy: if the next one is drained before the section gets
-//     there, it may come back at the next epoch, which nobody served in between.
-//   - What is kept is bounded (stageMax) and is forgotten after keepFor.
-//   - Beside the window goes a list of the keys that the section has: a hint for the
-//     next owner, which is used for nothing but to raise them ahead of their callers.
-//   - Sections that have neither keys nor a window cost nothing.
 //
-// If the section ends elsewhere than planned, what was sent there is never used: the
-// epoch at which it may be opened is another session's, and there is no second
-// section at that epoch.
+//   - A cache is imported completely or not at all. All chunks must come from one export and pass
+//     their checksums, and the section must open at exactly the epoch for which they were sent.
+//     Otherwise the new owner starts with an empty cache, and Since reflects that.
+//   - A handover waits at most transferTimeout for its caches, and then proceeds without them. If
+//     the planned owner changes in the meantime, the transfer is redirected. A new owner that did
+//     not respond is skipped for peerCooldown.
+//   - The old owner keeps a copy. If the new owner is drained before it receives the section, the
+//     section may return at the next epoch without having been served elsewhere.
+//   - Staged caches are limited to stageMax bytes and expire after keepFor.
+//   - The section's key list is sent with the cache, only as a hint for the new owner to prefetch
+//     ranges.
+//   - Nothing is sent for a section that has neither keys nor a cache.
+//
+// If the section is assigned to another node than planned, the planned node never uses its copy,
+// because the copy's epoch belongs to the other node's session and is never assigned again.
 package requestid

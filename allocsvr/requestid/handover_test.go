@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// records have digests that are spread as those of a hash are.
+// records returns n entries whose digests are evenly distributed.
 func records(n int) []Entry {
 	out := make([]Entry, n)
 	for i := range out {
@@ -27,7 +27,7 @@ func records(n int) []Entry {
 	return out
 }
 
-// request has a window of n records for section 3 at epoch 5, in parts.
+// request returns a request with all chunks of an n-record cache for section 3 at epoch 5.
 func request(n int, taken uint64) *seqpb.TakeWindowRequest {
 	q := &seqpb.TakeWindowRequest{ClusterId: "c", FromSession: 1, ToSession: 2}
 	parts := split(Export{Since: 900, Entries: records(n)})
@@ -46,7 +46,7 @@ func seal(q *seqpb.TakeWindowRequest) *seqpb.TakeWindowRequest {
 	return q
 }
 
-// only leaves the named parts.
+// only removes all chunks from q except those with the given indexes.
 func only(q *seqpb.TakeWindowRequest, parts ...int) *seqpb.TakeWindowRequest {
 	all := q.Parts
 	q.Parts = nil
@@ -190,7 +190,7 @@ func TestAStageRefusesWhatCannotBe(t *testing.T) {
 		func(q *seqpb.TakeWindowRequest) { q.Parts[0].Window[3] ^= 4 },
 	} {
 		q := request(3, 1)
-		change(q) // and the checksum as it was
+		change(q) // the checksum is deliberately not updated
 		s.must(t, q, seqpb.RefusalCode_REFUSAL_INVALID)
 	}
 }
@@ -208,7 +208,7 @@ func FuzzTakeWindow(f *testing.F) {
 		s.Take(q)
 		q.ClusterId, q.FromSession, q.ToSession = "c", 1, 2
 		q.Parts = slices.DeleteFunc(q.Parts, func(p *seqpb.WindowPart) bool { return p == nil })
-		s.Take(seal(q)) // and behind the checksum
+		s.Take(seal(q)) // retry with valid checksums, to reach the decoder
 		for no := range terms.Section(8) {
 			s.Open(no, terms.Epoch(1<<62))
 		}
@@ -218,7 +218,7 @@ func FuzzTakeWindow(f *testing.F) {
 	})
 }
 
-// network has one next owner, and says what becomes of each call.
+// network is a fake connection to one new owner, with injectable delays and errors.
 type network struct {
 	stage *Stage
 	fate  func(call int) error
@@ -265,12 +265,13 @@ func (n *network) TakeWindow(ctx context.Context, q *seqpb.TakeWindowRequest) (*
 	return n.stage.Take(q), nil
 }
 
-// refusedError has the next owner refuse a call.
+// refusedError makes the fake new owner reject a call.
 type refusedError struct{ r *seqpb.Refusal }
 
 func (e *refusedError) Error() string { return e.r.Message }
 
-// carry sends sections 0 to 3 with so many records each, and tells what became of it and how long it took.
+// carry transfers sections 0 to 3, each with the given number of records, and returns the outcome
+// and the duration.
 func carry(t *testing.T, n *network, each int) (released []terms.Section, arrived, failed int, took time.Duration) {
 	t.Helper()
 	a, err := arena.Open(arena.Options{Cluster: "c", Node: "a1", BootID: "b", Region: region.NewHeap("a1", 0)})
@@ -400,7 +401,7 @@ func TestAFinalRefusalIsNotRepeated(t *testing.T) {
 	})
 }
 
-// A next owner that is slow, as one that stands still for a second, gets all windows.
+// A slow new owner, such as one that pauses for a second, still receives all caches.
 func TestASlowNextOwnerGetsAllWindows(t *testing.T) {
 	for name, c := range map[string]struct {
 		slow time.Duration

@@ -72,7 +72,7 @@ func (f *fixture) open() {
 	f.a, f.table = a, testTable(a, f.max)
 }
 
-// die is the end of the process and the resumption by the next.
+// restart simulates a process crash and resumes the arena.
 func (f *fixture) die() {
 	f.t.Helper()
 	_ = f.a.Close(false)
@@ -94,7 +94,7 @@ func reqID(n uint64) (id ID) {
 
 func sectionOf(k terms.Key) terms.Section { return k.Section(testSections) }
 
-// alloc is what an AllocSvr does for one request.
+// alloc executes one request as an AllocSvr would.
 func (f *fixture) alloc(k terms.Key, id ID, n uint32, now uint64) (first terms.Seq, replayed bool, err error) {
 	return alloc(f.t, f.a, f.table, k, id, n, now)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The process dies when the numbers are the request's own already, just before or
-// just after its record is stored, and before cur moved: the next one finishes both.
+// The process crashes while the cell is pending, just before or just after the record is stored.
+// The next process must store the record and advance the counter.
 func TestARequestInterruptedInItsStepIsFinished(t *testing.T) {
 	for what, recorded := range map[string]bool{"before the record": false, "after the record": true} {
 		t.Run(what, func(t *testing.T) {

@@ -23,13 +23,13 @@ func killOptions(path string) arena.Options {
 	return arena.Options{Cluster: "test", Node: "a1", BootID: "boot-1", Path: path, MaxBytes: 16 << 20}
 }
 
-// killTable is small, so that pages are dropped and moved all the time.
+// killTable returns a small cache, so that pages are constantly evicted and reassigned.
 func killTable(a *arena.Arena) *Window { return testTable(a, 6*pageEntries) }
 
 const killKeys = 3
 
-// answerUntilKilled is the child: it asks for one number after another, each with
-// an id that counts on from the argument.
+// answerUntilKilled runs in the child process. It allocates one number per request, with
+// consecutive request IDs that start at the value read from stdin.
 func answerUntilKilled(path string) {
 	die := func(err error) {
 		_, _ = os.Stderr.WriteString(err.Error() + "\n")
@@ -90,9 +90,8 @@ func resumeOrStart(path string) (*arena.Arena, *Window, error) {
 	return a, table, nil
 }
 
-// Requests go on through deaths in mid-flight, each retried until it is answered:
-// every number of every key is some request's, exactly once, so not one is lost to
-// a caller that did not hear its answer.
+// The child process is killed repeatedly under load, and each request is retried until it is
+// answered. Every number must go to exactly one request, so a lost response causes no gap.
 func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
@@ -107,7 +106,7 @@ func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
 	if testing.Short() || raceEnabled {
 		rounds = 5
 	}
-	next := uint64(0) // id to be asked next
+	next := uint64(0) // next request ID to send
 	var last [killKeys]terms.Seq
 	for round := range rounds {
 		cmd := exec.Command(os.Args[0])
@@ -124,7 +123,7 @@ func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		// The last answers may have been on their way: ask some again.
+		// The last responses may have been lost, so retry the most recent requests.
 		again := min(next, 20)
 		if _, err := in.Write(binary.LittleEndian.AppendUint64(nil, next-again)); err != nil {
 			t.Fatal(err)
@@ -146,7 +145,7 @@ func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
 				t.Fatalf("request %d, want %d", id, expect)
 			}
 			expect++
-			// Requests are dealt out in turn, so each has one right answer.
+			// Requests go to the keys round-robin, so each has one correct result.
 			if want := terms.Seq(id/killKeys + 1); first != want {
 				t.Fatalf("round %d: request %d got %d, want %d", round, id, first, want)
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// All in: pages with their directory, index, and what Go keeps beside them.
+// The measurement includes the pages, their directory entries, the index and other heap overhead.
 func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled {
@@ -33,7 +33,7 @@ func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	// The arena is in the heap here, so what it reserves ahead is taken off.
+	// The test's arena is on the Go heap, so subtract the memory that it reserves.
 	before, pagesBefore, reservedBefore := heap(), f.a.Stats().Bytes, f.a.Stats().Reserved
 	fill(1000, n)
 	entries := float64(f.table.Stats().Entries - 1000)
@@ -48,8 +48,8 @@ func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
 	}
 }
 
-// As it is in a cluster: a table that is full, over many sections and two spaces, so
-// that the page each of them writes to is half empty.
+// As in a real cluster, the cache is full and spans many sections and two spaces, each with a
+// partly filled page.
 func TestARecordTakesAtMostFortyEightBytesInAFullTableOfManySections(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled || testing.Short() {
@@ -77,7 +77,7 @@ func TestARecordTakesAtMostFortyEightBytesInAFullTableOfManySections(t *testing.
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Without a counter: this is about the record.
+		// Write the record directly, because only the records' memory is measured.
 		r, err := o.Token.s.reserve(o.Token.life, k.Space, start+i/1000)
 		if err != nil {
 			t.Fatal(err)

@@ -10,23 +10,23 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// page is one of the arena's pages of records, of one section and space.
+// page is an arena page that holds records of one section and space.
 type page struct {
 	s            *section
 	mem          *arena.Page
-	space        terms.SpaceID // of its records; 0: of any
+	space        terms.SpaceID // 0 if the page may hold records of any space
 	ord          int
 	base, serial uint64
 	salt         uint64
-	newest       uint64 // Unix ms
-	next         int    // entry to use next
-	reserved     int    // entries given out and not committed yet
+	newest       uint64 // time of the newest record, in Unix ms
+	next         int    // index of the next free entry
+	reserved     int    // entries that are reserved but not yet committed
 }
 
-// fits reports whether a record of this moment can be told from the page's base.
+// fits reports whether the time now can be encoded as an offset from the page's base time.
 func (p *page) fits(now uint64) bool { return now <= p.base || now-p.base <= deltaMax }
 
-// newPage begins a page, after those are given back that are too old for any space.
+// newPage frees the section's expired pages and then adds an empty page.
 func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 	s.expire(now)
 	mem, err := s.t.page(s, space)
@@ -39,10 +39,9 @@ func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 	return p, nil
 }
 
-// page gets a page for a locked section: a new one, or the oldest of any section
-// that can be had. A space with a bound of its own takes its own oldest when it has
-// come to it. If all of those are in use this moment it takes another, and gives
-// more back the next time.
+// page obtains a page for s, which must be locked. It allocates a new page or evicts the oldest
+// available page of any section. A space that has reached its own limit evicts its own oldest page.
+// If all pages of that space are busy, the space exceeds its limit until the next call.
 func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var got *arena.Page
 	for over := t.over(space); over > 0; over-- {
@@ -79,7 +78,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	return nil, full
 }
 
-// over is by how many pages a space, with one more, would exceed its own bound.
+// excessPages returns by how many pages a space would exceed its own limit if it added a page.
 func (t *Window) over(space terms.SpaceID) int {
 	most, ok := t.limits.Load().pagesMax[space]
 	if !ok {
@@ -90,8 +89,8 @@ func (t *Window) over(space terms.SpaceID) int {
 	return t.pages[space] + 1 - most
 }
 
-// stealOldest drops the oldest page that can be had, of one space or of all, for the use of
-// a locked section; nil if there is none.
+// stealOldest evicts the oldest available page, optionally of one space, and reassigns it to the
+// locked section to. It returns nil if no page is available.
 func (t *Window) stealOldest(to *section, of ...terms.SpaceID) *arena.Page {
 	for {
 		mem := t.dropOldest(to, of...)
@@ -104,8 +103,8 @@ func (t *Window) stealOldest(to *section, of ...terms.SpaceID) *arena.Page {
 	}
 }
 
-// dropOldest looks at all sections, once for each page of records. One that is locked by
-// somebody else is passed over: waiting for it could be waiting for each other.
+// dropOldest evicts the oldest page, optionally of one space. It scans all sections for each page
+// that it evicts, and skips sections that another goroutine has locked, to avoid deadlock.
 func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 	t.sectionsMu.RLock()
 	sections := t.sections
@@ -115,14 +114,14 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // its section stays locked
+	var oldest *page // the candidate's section stays locked
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
 				continue
 			}
 			if t.records.Life(s.no) != s.life {
-				s.load() // its pages are gone already; no longer counted
+				s.load() // the arena already freed the section's pages, so stop counting them
 			}
 		}
 		p := s.oldest(of...)
@@ -146,7 +145,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 	return mem
 }
 
-// oldest is the oldest page that is not written to this moment, of one space or of all.
+// oldest returns the section's oldest page that has no write in progress, optionally of one space.
 func (s *section) oldest(of ...terms.SpaceID) *page {
 	var oldest *page
 	for _, p := range s.pages {
@@ -169,7 +168,7 @@ func byAge(a, b *page) int {
 	return cmp.Or(cmp.Compare(a.newest, b.newest), cmp.Compare(a.serial, b.serial))
 }
 
-// filled moves a page that has just become full behind all others.
+// filled moves a page that has just become full to the end of the section's list.
 func (s *section) filled(p *page) {
 	for i, q := range slices.Backward(s.pages) {
 		if q == p {
@@ -179,7 +178,7 @@ func (s *section) filled(p *page) {
 	}
 }
 
-// drop forgets a page of records, after Since no longer promises them.
+// drop advances Since past a page's records and then removes the page from the section.
 func (s *section) drop(p *page) *arena.Page {
 	switch since := p.newest + 1; {
 	case p.space == 0:
@@ -187,8 +186,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.cut[p.space] = max(s.cut[p.space], since)
 	}
-	// What is noted is for all spaces. In an import, what is noted already is later
-	// than what the import will allow.
+	// The arena stores one Since for all spaces. During an import, do not lower the stored value,
+	// because the imported records are not complete yet.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}
@@ -198,7 +197,7 @@ func (s *section) drop(p *page) *arena.Page {
 			s.index.remove(w[0].Load(), placeOf(p.ord, i), s.digestA)
 		}
 	}
-	// The page is near the front of what may be a long list.
+	// Shift the front of the list, because the page is near the front and the list may be long.
 	copy(s.pages[1:], s.pages[:slices.Index(s.pages, p)])
 	s.pages[0], s.pages = nil, s.pages[1:]
 	s.ords[p.ord], s.freeOrds = nil, append(s.freeOrds, p.ord)
@@ -209,7 +208,7 @@ func (s *section) drop(p *page) *arena.Page {
 	return p.mem
 }
 
-// list counts a page in, and unlist out.
+// list adds a page to the cache's page counts, and unlist removes it.
 func (t *Window) list(p *page) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,7 +6,7 @@ func TestPagesThatAreGoneAreForgotten(t *testing.T) {
 	f := newFixture(t, 0)
 	now := uint64(start)
 	for i := range uint64(400 * pageEntries) {
-		// Each record outlives the window by the time of the next page.
+		// Advance the clock by one retention period per page, so that old pages keep expiring.
 		now += 20 * minute / pageEntries
 		if _, _, err := f.alloc(uid(7), reqID(i), 1, now); err != nil {
 			t.Fatal(err)

@@ -9,13 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// ID is a request id: the UUID of a client's message.
+// ID is a request ID, such as the UUID of a client's message.
 type ID [16]byte
 
-// Digest stands for a key and a request id: the first 112 bits of a SHA-256.
+// Digest identifies a key and a request ID by the first 112 bits of their SHA-256 hash.
 type Digest struct {
 	A uint64
-	B uint64 // 48 bits
+	B uint64 // only the low 48 bits are used
 }
 
 const lowBits48 = 1<<48 - 1
@@ -30,20 +30,21 @@ func digestOf(k terms.Key, id ID) Digest {
 	return Digest{A: binary.BigEndian.Uint64(sum[0:]), B: binary.BigEndian.Uint64(sum[8:]) >> 16}
 }
 
-// Entry is one record: what (key, id) got, and when (Unix ms).
+// Entry is one cache record: the numbers that a request received, and the time in Unix ms.
 type Entry struct {
 	Digest
 	First terms.Seq
-	Count uint32 // below afterHoleBit
+	Count uint32 // must be less than afterHoleBit
 	At    uint64
-	// AfterHole: the numbers were the first after a declared hole, which a
-	// repetition must declare too, since the first answer may have been lost.
+	// AfterHole is set if the numbers were the first after a gap. A retry must report the gap too,
+	// because the first response may have been lost.
 	AfterHole bool
-	// Space of its key; 0 in what an older version wrote: not known.
+	// Space is the key's space, or 0 in records from an older version that did not store it.
 	Space terms.SpaceID
 }
 
-// afterHoleBit is AfterHole beside the count, in memory and in an export.
+// afterHoleBit stores Entry.AfterHole in the top bit of the count, both in the arena and in an
+// export.
 const afterHoleBit = 1 << 31
 
 func countWord(n uint32, afterHole bool) uint32 {
@@ -55,14 +56,14 @@ func countWord(n uint32, afterHole bool) uint32 {
 
 func (e Entry) countWord() uint32 { return countWord(e.Count, e.AfterHole) }
 
-// A page of records:
+// A page of records has this layout:
 //
 //	word 0: [check:32][1:32]   0 = not in use yet
-//	word 1: base, Unix ms      word 2: serial, growing through the whole table
-//	word 3: the space of its keys; 0: of any
+//	word 1: base time, Unix ms   word 2: serial, increasing across the whole cache
+//	word 3: the space of its keys, or 0 for any space
 //	records of 4 words:
-//	  word 0: A    word 1: [check:16][B:48], 0 = no record, stored last
-//	  word 2: first    word 3: [ms since base:32][after a hole:1][count:31]
+//	  word 0: A       word 1: [check:16][B:48], 0 = no record, written last
+//	  word 2: first   word 3: [ms since base:32][after a gap:1][count:31]
 const (
 	headWords   = 4
 	entryWords  = 4
@@ -77,7 +78,7 @@ type (
 
 func entryAt(p *pageMem, i int) *entryMem { return (*entryMem)(p[headWords+i*entryWords:]) }
 
-// The check is a multiply-shift hash as in package arena: every single flipped bit moves it.
+// The checksum is a multiply-shift hash, as in package arena. It detects every single flipped bit.
 const (
 	mulA     uint64 = 0x9E3779B97F4A7C15
 	mulB     uint64 = 0xC2B2AE3D27D4EB4F
@@ -109,7 +110,7 @@ func writeHead(p *pageMem, s terms.Section, base, serial uint64, space terms.Spa
 	return salt
 }
 
-// readHead reports used false for a page whose head was never finished.
+// readHead decodes a page header. used is false if the header was never completely written.
 func readHead(p *pageMem, s terms.Section) (base, serial, salt uint64, space terms.SpaceID, used, ok bool) {
 	head := p[0].Load()
 	if head == 0 {
@@ -144,15 +145,15 @@ func readEntry(w *entryMem, base, salt uint64) (e Entry, used, ok bool) {
 	return e, true, good && b>>48 == checkEntry(e.A, e.B, uint64(e.First), meta, salt)
 }
 
-// index finds a record by its digest: an open-addressed table of places, at most
-// 7/8 full. Records come and go all the time, so a removal closes the gap instead
-// of leaving a mark.
+// index maps digests to record locations. It is an open-addressing hash table that is at most 7/8
+// full. Records are added and removed constantly, so removal shifts entries back instead of leaving
+// tombstones.
 type index struct {
-	slots []uint32 // [place + 1:27][tag:5]; 0: empty
+	slots []uint32 // [location + 1:27][tag:5], or 0 if empty
 	live  int
 }
 
-// place is where a record is: page ordinal and entry.
+// location identifies a record by its page ordinal and entry index.
 type place uint32
 
 const (
@@ -160,7 +161,8 @@ const (
 	// A slot's tag is the low bits of the digest. It saves most probes a cache miss on the record.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
-	// indexPagesMax is less than what a slot can address, since concurrent writers can exceed the capacity.
+	// indexPagesMax is less than the number of pages that a slot can address, because concurrent
+	// writers can exceed the capacity.
 	indexPagesMax = 1 << (32 - tagBits - placeShift) * 3 / 4
 )
 
@@ -174,7 +176,7 @@ func (p place) split() (ord, entry int) { return int(p >> placeShift), int(p & (
 
 func (x *index) home(a uint64) int { return int(a >> 32 * uint64(len(x.slots)) >> 32) }
 
-// find returns the place for which is says yes, of those that may have the digest.
+// find probes for the digest word a and returns the first location that the callback accepts.
 func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 	if x.live == 0 {
 		return 0, false
@@ -193,7 +195,7 @@ func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 	}
 }
 
-// put adds a place; digest tells the first half of any place's digest.
+// put adds a location. The digest callback returns Digest.A of the record at any location.
 func (x *index) put(a uint64, p place, digest func(place) uint64) {
 	if (x.live+1)*8 > len(x.slots)*7 {
 		x.resize(x.live+1, digest)
@@ -202,7 +204,7 @@ func (x *index) put(a uint64, p place, digest func(place) uint64) {
 	x.live++
 }
 
-// resize rebuilds the table for n records, which must be at least those that it has.
+// resize rebuilds the table for n records. n must be at least the current record count.
 func (x *index) resize(n int, digest func(place) uint64) {
 	old := x.slots
 	x.slots = make([]uint32, max(8, n*10/7))
@@ -223,7 +225,7 @@ func (x *index) set(a uint64, s uint32) {
 	x.slots[i] = s
 }
 
-// remove takes a place out, if it is there.
+// remove deletes a location from the index if it is present.
 func (x *index) remove(a uint64, p place, digest func(place) uint64) {
 	if x.live == 0 {
 		return
@@ -248,7 +250,7 @@ func (x *index) remove(a uint64, p place, digest func(place) uint64) {
 			if x.slots[j] == 0 {
 				return
 			}
-			// It may move to the gap unless its home lies behind the gap.
+			// Entry j may move to the empty slot i unless its home slot lies between i and j.
 			h := x.home(digest(placeIn(x.slots[j])))
 			if (j-h+n)%n >= (j-i+n)%n {
 				break

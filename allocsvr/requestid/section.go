@@ -12,30 +12,32 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// section is the window of one section. What it has follows the arena: when the
-// section's life there has changed, all of this is dropped and read again.
+// section is the deduplication cache of one section. It mirrors the arena, and is reloaded whenever
+// the section's generation in the arena changes.
 type section struct {
 	t  *Window
 	no terms.Section
 
 	mu   sync.Mutex
 	life uint64
-	// since: all answers given from then on (Unix ms) are on record. 0: not known yet.
+	// since is the time, in Unix ms, from which all responses are recorded. It is 0 until it is
+	// first set.
 	since     uint64
 	importing bool
-	begun     bool    // a request was carried out, or is, in this life
+	begun     bool    // set once a request has begun in this generation
 	pages     []*page // oldest first
-	ords      []*page // by ordinal; nil: free
+	ords      []*page // pages by ordinal; nil for a free ordinal
 	freeOrds  []int
-	// writing has the newest page of each space, which is written to.
+	// writing holds the page that receives each space's new records.
 	writing map[terms.SpaceID]*page
-	// cut is since when a space's answers are on record, where that is later than since.
+	// sinceBySpace overrides since for the spaces whose records are complete only from a later
+	// time.
 	cut     map[terms.SpaceID]uint64
 	index   index
 	pending map[Digest]*pending
 }
 
-// reserved is the place of a record to be.
+// reserved is an entry that is reserved for a record.
 type reserved struct {
 	p     *page
 	entry int
@@ -43,13 +45,13 @@ type reserved struct {
 
 func (r reserved) write(d Digest, first terms.Seq, n uint32, at uint64) {
 	delta := uint64(0)
-	if at > r.p.base { // a clock that went back is held at the page's base
+	if at > r.p.base { // if the clock went backward, use the page's base time
 		delta = min(at-r.p.base, deltaMax)
 	}
 	writeEntry(entryAt(r.p.mem.Words, r.entry), d, first, uint32(delta), n, r.p.salt)
 }
 
-// sinceFor is since when all answers of a space are on record and not too old.
+// sinceFor returns the time from which all of a space's responses are recorded and unexpired.
 func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
 	since, window := max(s.since, s.cut[space]), s.t.window(space)
 	if now < window {
@@ -58,7 +60,7 @@ func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
 	return max(since, now-window)
 }
 
-// sinceForAll is since when answers of every space are on record.
+// sinceForAll returns the time from which the responses of every space are recorded.
 func (s *section) sinceForAll() uint64 {
 	since := s.since
 	for _, cut := range s.cut {
@@ -95,7 +97,7 @@ func (s *section) forget(at place, d Digest) {
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
 }
 
-// refresh makes the section what the arena has of it.
+// refresh reloads the section if its generation has changed, and sets since to now if it is unset.
 func (s *section) refresh(now uint64) {
 	if s.t.records.Life(s.no) != s.life {
 		s.load()
@@ -113,7 +115,7 @@ func (s *section) load() {
 	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
 	s.writing, s.cut = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
-	s.pending = make(map[Digest]*pending) // those of before end by themselves
+	s.pending = make(map[Digest]*pending) // requests of the previous generation end on their own
 	var found []*arena.Page
 	found, s.life = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
@@ -169,7 +171,7 @@ func (s *section) read(found []*arena.Page) error {
 	return nil
 }
 
-// add lists a page as the newest.
+// add registers p as the section's newest page.
 func (s *section) add(p *page) {
 	if n := len(s.freeOrds); n > 0 {
 		p.ord, s.freeOrds = s.freeOrds[n-1], s.freeOrds[:n-1]
@@ -183,7 +185,7 @@ func (s *section) add(p *page) {
 	s.t.list(p)
 }
 
-// reserve finds a place for a record of this moment. Hold the arena's Guard.
+// reserve reserves an entry for a record with the time now. The caller must hold the arena's Guard.
 func (s *section) reserve(life uint64, space terms.SpaceID, now uint64) (reserved, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -210,7 +212,8 @@ func (s *section) reserveLocked(space terms.SpaceID, now uint64) (reserved, erro
 	return r, nil
 }
 
-// unreserve gives a place back: to the next record, unless another one came behind it.
+// unreserve cancels a reservation. The entry is reused unless a later entry was reserved in the
+// meantime.
 func (s *section) unreserve(life uint64, r reserved) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -222,7 +225,7 @@ func (s *section) unreserve(life uint64, r reserved) {
 	}
 }
 
-// commit makes a written record findable, in the place of the pending request.
+// commit adds a written record to the index and removes its pending request.
 func (s *section) commit(life uint64, r reserved, d Digest, pending *pending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +251,7 @@ func (s *section) abandon(d Digest, pending *pending) {
 // running out. The other sections are indexed on first use or by Trim.
 const resumeEntries = 100_000
 
-// resumed reads what a dead process left.
+// resumed indexes the records that the previous process left, up to resumeEntries.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
 	budget := resumeEntries
@@ -267,7 +270,7 @@ func (t *Window) resumed(sections uint32) {
 	}
 }
 
-// keep puts the record of an interrupted request in its place.
+// commitIntent stores the record of a request that a crash interrupted.
 func (t *Window) keep(in arena.Intent) error {
 	s := t.section(in.Key.Section(t.count))
 	s.mu.Lock()

@@ -8,7 +8,8 @@ import (
 
 func few(u uint64) terms.Key { return terms.Key{Space: 4, Hi: u} }
 
-// A space at its own bound forgets its own oldest, and says so; others keep theirs.
+// A space at its own limit evicts its oldest records and advances its Since. Other spaces keep
+// their records.
 func TestASpaceAtItsOwnBoundForgetsItsOwnOldest(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	f.want(uid(0), reqID(1), 1, start, 1, false)
@@ -32,7 +33,7 @@ func TestASpaceAtItsOwnBoundForgetsItsOwnOldest(t *testing.T) {
 	f.want(few(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
 	f.want(few(0), reqID(0), 1, now, n+1, false)
 
-	// The next process remembers the same. It promises no more, of any space.
+	// After a restart, the records are still present and Since has not moved backward.
 	f.die()
 	f.want(uid(0), reqID(1), 1, now, 1, true)
 	f.want(few(0), reqID(n-1), 1, now, n, true)
@@ -41,7 +42,7 @@ func TestASpaceAtItsOwnBoundForgetsItsOwnOldest(t *testing.T) {
 	}
 }
 
-// Sections that all use a small space take its pages from each other.
+// A space's limit is shared, so its sections evict each other's pages.
 func TestASpaceHasItsBoundOverAllSections(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	for i := range uint64(4000) {
@@ -59,7 +60,7 @@ func TestASpaceHasItsBoundOverAllSections(t *testing.T) {
 	}
 }
 
-// What was written before pages had a space is remembered, and of any space.
+// Older versions wrote pages without a space ID. Their records must match keys of any space.
 func TestPagesOfAnOlderVersionAreRemembered(t *testing.T) {
 	f := newFixture(t, 0)
 	s, err := f.table.lock(0, start)
@@ -88,7 +89,7 @@ func TestPagesOfAnOlderVersionAreRemembered(t *testing.T) {
 	}
 }
 
-// Spaces go along to the next owner, so that a bound holds there too.
+// Exported records keep their space, so that per-space limits also apply at the new owner.
 func TestTheNextOwnerKnowsTheSpaces(t *testing.T) {
 	f, g := newFixture(t, 0), newFixture(t, 40*pageEntries)
 	for i := range uint64(pageEntries * 3 / 2) {

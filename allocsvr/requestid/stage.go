@@ -13,18 +13,20 @@ import (
 )
 
 const (
-	// keepFor is how long a window is kept for a section that has not come yet: the
-	// release is on its way, and may wait for an election.
+	// keepFor is how long a received cache is kept while its section is not yet assigned. The old
+	// owner's release may be delayed by a leader election.
 	keepFor = 30 * time.Second
-	// stageMax bounds the memory of what is kept.
+	// stageMax limits the total memory of staged caches.
 	stageMax = 64 << 20
-	// entryBytes, keyBytes and windowBytes are what a record, a key and a window take in memory.
+	// entryBytes, keyBytes and windowBytes are the in-memory sizes of a record, a key and a
+	// stagedCache.
 	entryBytes  = 48
 	keyBytes    = 24
 	windowBytes = 256
 )
 
-// Stage keeps the windows of sections that are about to come. It belongs to one session.
+// Stage holds the deduplication caches of sections that are about to be assigned to this node. It
+// belongs to one session.
 type Stage struct {
 	clusterID string
 	session   terms.SessionID
@@ -32,24 +34,26 @@ type Stage struct {
 	limit     int
 
 	mu sync.Mutex
-	// opened is the highest epoch of each section that is not waited for any more.
+	// opened holds the highest epoch at which each section was opened. Caches for that epoch or
+	// earlier ones are ignored.
 	opened []terms.Epoch
 	kept   map[terms.Section]*window
 	bytes  int
 }
 
-// window is a section's, as far as it has come.
+// stagedCache holds the chunks of one section's cache that have arrived so far.
 type window struct {
 	epoch terms.Epoch
-	from  uint64 // the last owner's session; 0: this one, see Keep
+	from  uint64 // the old owner's session, or 0 for this session's own copy (see Keep)
 	taken uint64
-	parts []*Export // nil: has not come yet
+	parts []*Export // nil for a chunk that has not arrived
 	came  int
 	bytes int
 	until time.Time
 }
 
-// NewStage makes the stage of a session, with its pass, in a Set of that many sections.
+// NewStage returns a Stage for the given session and its secret, in a Set with the given number of
+// sections.
 func NewStage(clusterID string, session terms.SessionID, pass []byte, sections uint32) *Stage {
 	return &Stage{
 		clusterID: clusterID, session: session, pass: pass, limit: stageMax,
@@ -57,7 +61,8 @@ func NewStage(clusterID string, session terms.SessionID, pass []byte, sections u
 	}
 }
 
-// Take is Peer.TakeWindow: all of the request is kept, but for what comes too late, or nothing.
+// Take implements Peer.TakeWindow. It either rejects the whole request or stages all of its chunks,
+// except those that are already outdated.
 func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 	switch {
 	case req.ClusterId != s.clusterID:
@@ -76,7 +81,7 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		if int(p.Section) >= len(s.opened) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d of %d", p.Section, len(s.opened))
 		}
-		// Only the owner that the leader told to give the section up can show this.
+		// Only the owner that the leader instructed to hand the section over has this permit.
 		if !hmac.Equal(p.Permit, state.Permit(s.pass, terms.SessionID(req.FromSession), terms.Section(p.Section), terms.Epoch(p.Epoch))) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not owned by session %d at epoch %d", p.Section, req.FromSession, p.Epoch)
 		}
@@ -133,8 +138,9 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 	s.bytes += e.bytes()
 }
 
-// Keep has a window that this session gave up itself, in case the section is planned anew
-// and opens here again at that epoch, the next one: then nobody has served it in between.
+// Keep stages the cache of a section that this session is handing over. If the plan changes and the
+// section reopens here at the given epoch, which is the next one, no other node has served it and
+// the cache is still complete.
 func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,11 +152,11 @@ func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.bytes += e.bytes()
 }
 
-// bytes is what it takes in memory.
+// bytes returns the export's approximate size in memory.
 func (e *Export) bytes() int { return len(e.Entries)*entryBytes + len(e.Held)*keyBytes + windowBytes }
 
-// Open ends the waiting for a section that is opened at epoch e. ok: this is the
-// whole window that its last owner sent for just that.
+// Open removes and returns the staged cache of a section that is opening at epoch e. ok is true
+// only if the old owner's complete cache for exactly that epoch has arrived.
 func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +166,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		return Export{}, false
 	}
 	if w.epoch > e {
-		return Export{}, false // for a later time
+		return Export{}, false // keep the cache for its later epoch
 	}
 	s.dropLocked(no)
 	if w.epoch != e || w.came != len(w.parts) {
@@ -178,14 +184,14 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 	return all, true
 }
 
-// Sweep forgets what has waited too long.
+// Sweep discards the staged caches that are older than keepFor.
 func (s *Stage) Sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweepLocked()
 }
 
-// Bytes is about how much memory is in use.
+// Bytes returns the approximate memory that the staged caches use.
 func (s *Stage) Bytes() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -201,8 +207,8 @@ func (s *Stage) sweepLocked() {
 	}
 }
 
-// dropOwnLocked makes room for what comes from others: that will be needed, and what this
-// session gave up itself hardly ever is.
+// dropOwnLocked evicts this session's own copies, which are rarely needed, to free memory for
+// caches from other nodes.
 func (s *Stage) dropOwnLocked() {
 	for no, w := range s.kept {
 		if w.from == 0 {

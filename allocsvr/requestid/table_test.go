@@ -20,7 +20,7 @@ func TestARetryGetsTheSameNumbers(t *testing.T) {
 	f.want(uid(1), reqID(2), 5, start, 2, false)
 	f.want(uid(1), reqID(1), 1, start+minute, 1, true)
 	f.want(uid(1), reqID(2), 5, start+20*minute, 2, true)
-	f.want(uid(2), reqID(1), 1, start, 1, false) // another key: another request
+	f.want(uid(2), reqID(1), 1, start, 1, false) // the same ID on another key is a different request
 	f.want(terms.Key{Space: 3, Hi: 1}, reqID(1), 1, start, 1, false)
 	f.want(uid(1), reqID(3), 1, start, 7, false)
 }
@@ -51,7 +51,7 @@ func TestAnotherCountIsRefused(t *testing.T) {
 	if _, _, err := f.alloc(uid(1), reqID(1), 4, start); !errors.As(err, &m) || m.Was != 3 || m.Want != 4 {
 		t.Fatal(err)
 	}
-	f.want(uid(1), reqID(9), 1, start, 4, false) // nothing was taken
+	f.want(uid(1), reqID(9), 1, start, 4, false) // the rejected request issued no numbers
 	o, _ := f.table.Begin(sectionOf(uid(1)), uid(1), reqID(2), 3, start)
 	if _, err := f.table.Begin(sectionOf(uid(1)), uid(1), reqID(2), 4, start); !errors.As(err, &m) {
 		t.Fatal("while it is carried out:", err)
@@ -87,7 +87,7 @@ func TestARetryWaitsForItsOriginal(t *testing.T) {
 		if first, err := carryOut(f.a, o.Token, uid(256), 2, start); first != 1 || err != nil {
 			t.Fatal(first, err)
 		}
-		o.Token.Abort() // too late, and harmless
+		o.Token.Abort() // Abort after success is a no-op
 		wg.Wait()
 	})
 }
@@ -221,7 +221,7 @@ func TestAFullTableDropsTheOldestAndPromisesNoMore(t *testing.T) {
 			t.Fatalf("round %d: %d kept, %d counted", round, kept, f.table.Stats().Entries)
 		}
 		kept = 0
-		f.die() // and the next process promises no more either
+		f.die() // repeat the check after a restart
 	}
 }
 
@@ -249,7 +249,7 @@ func TestNoRoomAtAllIsAnError(t *testing.T) {
 			t.Fatal(berr)
 		}
 		tokens = append(tokens, o.Token)
-		// A place is held by a request in mid-air.
+		// An uncommitted reservation prevents its page from being evicted.
 		if _, err = o.Token.s.reserve(o.Token.life, 1, start); err != nil {
 			break
 		}
@@ -299,7 +299,7 @@ func TestFlippedRecordsAreForgottenLoudly(t *testing.T) {
 				t.Fatal("since", since)
 			}
 			f.want(uid(0), reqID(2), 1, start+minute, 3, false)
-			f.want(uid(256), reqID(2), 1, start+minute, 1, true) // another section
+			f.want(uid(256), reqID(2), 1, start+minute, 1, true) // other sections keep their records
 			f.die()
 			f.want(uid(0), reqID(2), 1, start+minute, 3, true)
 		})
@@ -319,7 +319,8 @@ func TestEverySingleBitMovesTheCheckOfARecord(t *testing.T) {
 	}
 }
 
-// The table against a map, with deaths, moves and time passing.
+// The cache is compared with a map while the process restarts, sections are handed over and time
+// passes.
 func TestTheTableAnswersLikeAMap(t *testing.T) {
 	type request struct {
 		k  terms.Key
@@ -404,7 +405,7 @@ func TestTheTableAnswersLikeAMap(t *testing.T) {
 				if since := f.table.Since(no, 1, now); since > max(e.Since, now-20*minute) && f.max == 0 {
 					t.Fatalf("since +%d, exported +%d", since-start, e.Since-start)
 				}
-				for k, cur := range last { // its keys come back where they were
+				for k, cur := range last { // restore the counters of the section's keys
 					if sectionOf(k) == no {
 						c, err := f.a.Ensure(k)
 						if err != nil {
@@ -419,7 +420,8 @@ func TestTheTableAnswersLikeAMap(t *testing.T) {
 	})
 }
 
-// Many callers, few requests: each gets one answer, and all numbers are used.
+// Several callers send the same requests concurrently. Each request must execute once and have one
+// result.
 func TestRacingRetriesShareOneAnswer(t *testing.T) {
 	f := newFixture(t, 0)
 	const requests, keys, callers = 400, 3, 6

@@ -12,28 +12,29 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Export is a section's window on its way to the next owner, and beside it a list of keys.
+// Export is a section's deduplication cache and key list, as sent to the section's new owner.
 type Export struct {
-	// Since: all answers given from then on (Unix ms) are among the entries; 0: there is no window.
+	// Since is the time, in Unix ms, from which Entries has all responses. It is 0 if the section
+	// has no cache.
 	Since   uint64
 	Entries []Entry
-	// Held are keys that the last owner held. It is a hint, and may lack some.
+	// Held lists keys that the old owner held. It is a prefetch hint and may be incomplete.
 	Held []terms.Key
 }
 
-// Used reports whether the section has a window that could be of use to its next
-// owner: one that an id was ever looked up in, or that came from its last.
+// Used reports whether the section has a cache worth transferring, that is, whether it has seen a
+// request ID or imported a cache.
 func (t *Window) Used(no terms.Section) bool {
 	defer t.arena.Guard().Enter().Exit()
 	return t.records.Since(no) != 0
 }
 
-// NotBefore has the section promise nothing of before ms (Unix): keys came into it
-// of which the past is not known here. Call it before they are served.
+// NotBefore advances the section's Since to ms, in Unix milliseconds. Call it before serving keys
+// that arrived without their request history.
 func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	defer t.arena.Guard().Enter().Exit()
 	if t.records.Since(no) == 0 {
-		return // it begins with the first id
+		return // the first request ID will set Since
 	}
 	s, err := t.lock(no, ms)
 	if err != nil {
@@ -46,8 +47,8 @@ func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	}
 }
 
-// Export copies the section's window, without what is too old for any space. It is
-// complete when the section was closed before and its calls have ended.
+// Export copies the section's cache, except records that have expired in every space. The copy is
+// complete if the section is closed and its calls have ended.
 func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
@@ -82,8 +83,8 @@ func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error)
 	return e, nil
 }
 
-// Parting is what goes along with a section that is given up: its window if that is of
-// use, and the keys that it held. With an error it has the keys alone.
+// Parting returns the data to send with a section that is handed over: its keys and, if it was
+// used, its cache. On error, the result has only the keys.
 func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Export, err error) {
 	if t.Used(no) {
 		e, err = t.export(no, now, transferMax)
@@ -92,8 +93,9 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 	return e, err
 }
 
-// Import adds what the last owner exported. Its Since is taken over if no request
-// was begun here before; so import before serving. Requests known already stay as they are.
+// Import adds the records that the old owner exported, and keeps existing records unchanged. It
+// adopts the export's Since only if no request has begun in the section, so call Import before
+// serving.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -164,7 +166,7 @@ func (e Export) Append(dst []byte) []byte {
 	return binary.LittleEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
 }
 
-// DecodeExport reads what Append wrote, and refuses anything else.
+// DecodeExport decodes and validates the output of Append.
 func DecodeExport(b []byte) (Export, error) {
 	if len(b) < exportHead+exportTail {
 		return Export{}, fmt.Errorf("deduplication cache: %d bytes are too few", len(b))
@@ -206,23 +208,25 @@ func DecodeExport(b []byte) (Export, error) {
 }
 
 const (
-	// partEntries is how many records are in one part: some 720 kB.
+	// partEntries is the maximum number of records in one chunk, about 720 kB.
 	partEntries = 20_000
-	// partKeys is how many keys are in one, and heldMax how many of a section are told of.
+	// partKeys is the maximum number of keys in one chunk, and heldMax the maximum sent for one
+	// section.
 	partKeys = 40_000
 	heldMax  = 2 * partKeys
-	// messageBytes is about how much is sent at once, if it is not one part.
+	// messageBytes is the approximate size limit of a message that has several chunks.
 	messageBytes = 800_000
-	// partsMax and transferMax bound what moves with one section, which serves nothing meanwhile.
+	// partsMax and transferMax limit the chunks and records sent for one section, which is
+	// unavailable during the transfer.
 	partsMax    = 64
 	transferMax = partsMax * partEntries
-	// partsLimit is that with the keys.
+	// partsLimit is the maximum number of chunks per section, including the chunks of keys.
 	partsLimit = partsMax + heldMax/partKeys
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum covers a part and whose it is.
+// checksum covers a chunk's content and metadata, and the request's cluster and sessions.
 func checksum(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) uint32 {
 	b := make([]byte, 0, 64+len(req.ClusterId))
 	b = append(b, req.ClusterId...)
@@ -234,7 +238,7 @@ func checksum(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) uint32 {
 	return crc32.Update(crc32.Checksum(b, castagnoli), castagnoli, p.Window)
 }
 
-// split cuts an export into parts; there is always one. nil: it is too large to be sent.
+// split encodes an export as one or more chunks. It returns nil if the export is too large to send.
 func split(e Export) (parts [][]byte) {
 	if len(e.Entries) > transferMax {
 		return nil
@@ -251,7 +255,7 @@ func split(e Export) (parts [][]byte) {
 	return parts
 }
 
-// read verifies a part by itself.
+// read validates and decodes one chunk.
 func read(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) (Export, error) {
 	switch {
 	case p == nil:

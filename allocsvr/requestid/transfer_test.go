@@ -20,7 +20,7 @@ func TestTheNextOwnerRemembers(t *testing.T) {
 	if n := len(e.Entries); n < 200 || n > 201 {
 		t.Fatalf("%d entries are exported, of 20 minutes", n)
 	}
-	for range 2 { // twice is harmless
+	for range 2 { // Import is idempotent
 		if err := to.table.Import(0, e, now); err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestAnImportAfterTheFirstRequestPromisesNothing(t *testing.T) {
 	if since := to.table.Since(0, 1, start+3*minute); since != start+2*minute {
 		t.Fatal(since - start)
 	}
-	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true) // but helps
+	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true) // the imported record still deduplicates
 }
 
 func TestAnImportIntoAFullTableIsHonest(t *testing.T) {

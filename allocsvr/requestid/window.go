@@ -13,48 +13,49 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// DefaultWindow is how long a request id is remembered unless its space says otherwise.
+// DefaultWindow is the default retention period of request IDs. A space can override it.
 const DefaultWindow = 20 * time.Minute
 
-// DefaultEntriesMax is the smallest default capacity in an arena that has the space: about 40 MB.
+// DefaultEntriesMax is the minimum default capacity, about 40 MB, if the arena is large enough.
 const DefaultEntriesMax = 1 << 20
 
-// Options of a Window.
+// Options configures a Window.
 type Options struct {
 	Arena *arena.Arena
-	// EntriesMax bounds the records of all sections; 0 follows the arena's size. Records
-	// come in pages of 127 that belong to one section, so a table for many sections
-	// needs some more to be of use.
+	// EntriesMax limits the number of records across all sections. If it is 0, the limit depends on
+	// the arena's size. Each page holds 127 records of one section, so a cache with many sections
+	// needs extra capacity for partly filled pages.
 	EntriesMax int
-	// FillPercent is how far a cache without EntriesMax may fill the arena, counters included; 0 is 80.
+	// FillPercent limits how full the arena may become, counters included, when EntriesMax is 0.
+	// The default is 80.
 	FillPercent int
-	// Window is for how long records are of use; 0 is DefaultWindow.
+	// Window is the retention period of records. The default is DefaultWindow.
 	Window time.Duration
 	Logger *zap.Logger
 }
 
-// SpaceOptions is what differs for one space. The zero value of a field: nothing.
+// SpaceOptions overrides Options for one space. Zero fields override nothing.
 type SpaceOptions struct {
 	Window time.Duration
-	// EntriesMax bounds the records of the space's keys, within Options.EntriesMax.
+	// EntriesMax limits the number of records in the space. Options.EntriesMax also applies.
 	EntriesMax int
 }
 
-// limits is what holds for single spaces.
+// limits holds the per-space overrides.
 type limits struct {
 	windowMS map[terms.SpaceID]uint64
-	longest  uint64 // of all windows
+	longest  uint64 // longest retention period of any space, in ms
 	pagesMax map[terms.SpaceID]int
 }
 
-// Window is the request-id window of one AllocSvr. All methods may be called from
-// any goroutine, and, but for New, none before the arena was Reset or Adopted.
+// Window is the deduplication cache of one AllocSvr. Its methods are safe for concurrent use.
+// Except for SetSpaces, they must not be called before the arena's Reset or Adopt.
 type Window struct {
 	arena    *arena.Arena
 	records  *arena.Records
 	log      *zap.Logger
 	windowMS uint64
-	pagesMax int // 0: see capacity
+	pagesMax int // 0 if the capacity depends on the arena's size
 	limits   atomic.Pointer[limits]
 
 	fillPercent int
@@ -62,19 +63,19 @@ type Window struct {
 
 	sectionsMu sync.RWMutex
 	sections   []*section
-	count      uint32 // sections of the resumed arena; used by keep only
+	count      uint32 // section count of the resumed arena; used only by commitIntent
 
-	mu     sync.Mutex            // after any section's
-	pages  map[terms.SpaceID]int // how many there are of each space
-	live   int                   // and of all
-	serial uint64                // of the newest
+	mu     sync.Mutex            // lock order: section.mu first, then mu
+	pages  map[terms.SpaceID]int // page count of each space
+	live   int                   // total page count
+	serial uint64                // serial number of the newest page
 	// evictedUpTo is the time of the newest evicted record of each space.
 	evictedUpTo map[terms.SpaceID]uint64
-	// forgotten counts records dropped for want of room, before their time or after.
+	// forgotten counts the records evicted to free memory, whether or not they had expired.
 	forgotten atomic.Uint64
 }
 
-// NewWindow makes the window of an arena. Call it before the arena's Adopt.
+// NewWindow returns the deduplication cache of an arena. Call it before the arena's Adopt.
 func NewWindow(o Options) *Window {
 	if o.FillPercent <= 0 {
 		o.FillPercent = defaultFillPercent
@@ -98,11 +99,10 @@ func NewWindow(o Options) *Window {
 	return t
 }
 
-// pagesFor is how many pages hold so many records.
+// pagesFor returns the number of pages needed for the given number of records.
 func pagesFor(entries int) int { return (entries + pageEntries - 1) / pageEntries }
 
-// SetSpaces says what differs for single spaces. Call it before the arena is Reset
-// or Adopted, each time.
+// SetSpaces sets the per-space overrides. Call it before each Reset or Adopt of the arena.
 func (t *Window) SetSpaces(spaces map[terms.SpaceID]SpaceOptions) {
 	l := &limits{windowMS: map[terms.SpaceID]uint64{}, longest: t.windowMS, pagesMax: map[terms.SpaceID]int{}}
 	for id, o := range spaces {
@@ -141,32 +141,33 @@ func (t *Window) section(no terms.Section) *section {
 	return t.sections[no]
 }
 
-// Kind is what Begin found.
+// Kind is the result of a cache lookup.
 type Kind uint8
 
 const (
-	// Miss: the request is new; it is the caller's to carry out with the Token.
+	// Miss means that the request is new, and that the caller must execute it with the Token.
 	Miss Kind = iota + 1
-	// Hit: it was answered before; First is the answer.
+	// Hit means that the request was already answered, with the numbers that start at First.
 	Hit
-	// Busy: it is being carried out. Look again when Original is closed.
+	// Busy means that the original request is in flight. Call Begin again after Original is closed.
 	Busy
 )
 
-// Outcome of Begin.
+// Outcome is the result of Begin.
 type Outcome struct {
 	Kind  Kind
-	First terms.Seq // of a Hit
-	// AfterHole, of a Hit: see Entry.
+	First terms.Seq // set for a Hit
+	// AfterHole is set for a Hit whose numbers were the first after a gap.
 	AfterHole bool
-	Token     *Token          // of a Miss
-	Original  <-chan struct{} // of Busy
-	// Since when (Unix ms) all answers for keys of this section and space are remembered.
+	Token     *Token          // set for a Miss
+	Original  <-chan struct{} // set for Busy; closed when the original request ends
+	// Since is the time, in Unix ms, from which the cache has all responses for the key's section
+	// and space.
 	Since uint64
 }
 
-// Begin looks the request id up. n must be at least 1. The errors are *MismatchError
-// and ErrNotReady.
+// Begin looks up a request ID and registers the request if it is new. n must be at least 1. The
+// possible errors are *MismatchError and ErrNotReady.
 func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uint64) (Outcome, error) {
 	d := digestOf(key, id)
 	defer t.arena.Guard().Enter().Exit()
@@ -184,7 +185,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 			}
 			return Outcome{Kind: Hit, First: e.First, AfterHole: e.AfterHole, Since: since}, nil
 		}
-		s.forget(at, d) // or there would be two records of one request
+		s.forget(at, d) // drop the expired record, so that the request is not recorded twice
 	}
 	if p := s.pending[d]; p != nil {
 		if p.n != n {
@@ -202,7 +203,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 	}, nil
 }
 
-// lock returns the section, locked, knowing what the arena has of it now.
+// lock returns the section, locked and synchronized with the arena.
 func (t *Window) lock(no terms.Section, now uint64) (*section, error) {
 	life := t.records.Life(no)
 	if life == 0 {
@@ -217,8 +218,8 @@ func (t *Window) lock(no terms.Section, now uint64) (*section, error) {
 	return s, nil
 }
 
-// Since is from when on (Unix ms) all answers for keys of this section and space
-// are remembered; 0 if the section is not open here.
+// Since returns the time, in Unix ms, from which the cache has all responses for the given section
+// and space. It returns 0 if the section is not open on this node.
 func (t *Window) Since(no terms.Section, space terms.SpaceID, now uint64) uint64 {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -229,22 +230,22 @@ func (t *Window) Since(no terms.Section, space terms.SpaceID, now uint64) uint64
 	return s.sinceFor(space, now)
 }
 
-// pending is a request that is being carried out.
+// pending is a request in flight.
 type pending struct {
 	n    uint32
 	done chan struct{}
 }
 
-// Stats of a Window.
+// Stats reports a Window's record counts and memory use.
 type Stats struct {
 	Entries, EntriesMax int
-	// Forgotten records were dropped for want of room.
+	// Forgotten is the number of records evicted to free memory.
 	Forgotten uint64
-	// Bytes of pages and index.
+	// Bytes is the memory used by the pages and the index.
 	Bytes int64
 }
 
-// Stats takes each section's lock for a moment.
+// Stats returns the totals over all sections. It briefly locks each section.
 func (t *Window) Stats() Stats {
 	st := Stats{EntriesMax: t.capacity() * pageEntries, Forgotten: t.forgotten.Load()}
 	t.sectionsMu.RLock()
@@ -258,12 +259,12 @@ func (t *Window) Stats() Stats {
 	return st
 }
 
-// pageBytes is about what a page takes beside its memory: its struct, its places in
-// the lists, and its entry in the arena's directory.
+// pageBytes is the approximate overhead of a page: its struct, its list entries and its entry in
+// the arena's directory.
 const pageBytes = 240
 
-// Token is the right and the duty to carry a request out: call the Take methods
-// until one succeeds, or Abort. It is used by one goroutine at a time.
+// Token makes its holder responsible for executing a new request. The holder must call Take or
+// ExtendTake until one succeeds, or call Abort. Only one goroutine may use a Token at a time.
 type Token struct {
 	s       *section
 	life    uint64
@@ -274,10 +275,10 @@ type Token struct {
 	ended   bool
 }
 
-// Take is arena.Cell.Take, with the numbers on record in the same step. After
-// TakeOK the token has ended; after another result it can be tried again. Hold the
-// arena's Guard. The errors are ErrMoved, and *arena.FullError when there is no room
-// for a record even after dropping old ones.
+// Take is like arena.Cell.Take, but also records the numbers atomically. TakeOK ends the token, and
+// after any other result Take may be retried. The caller must hold the arena's Guard. Take returns
+// ErrMoved if the section was freed, and an *arena.FullError if no record can be stored even after
+// eviction.
 func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.TakeResult, err error) {
 	err = k.noted(now, false, func(n *arena.Note) terms.Seq {
 		first, left, r = c.TakeNoted(uint64(k.n), n)
@@ -286,8 +287,8 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake is arena.Cell.ExtendTake, on record as the first numbers after a
-// declared hole; see Take. first 0: nothing was taken.
+// ExtendTake is like arena.Cell.ExtendTake, but also records the numbers as the first after a gap.
+// first is 0 if no numbers were issued. See Take for the other rules.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
 		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)
@@ -304,7 +305,7 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	if err != nil {
 		return err
 	}
-	// The record is stored under the cell's lock, so it may take none of ours.
+	// Commit runs under the cell's lock, so it must not take any lock of this package.
 	first := take(&arena.Note{
 		Key:    k.key,
 		Data:   [3]uint64{k.digest.A, k.digest.B, intentTime(now, afterHole)},
@@ -319,7 +320,7 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	return nil
 }
 
-// intentTime is the time of a request as an intent keeps it, with Entry.AfterHole in the top bit.
+// intentTime encodes a request's time for an intent, with Entry.AfterHole in the top bit.
 func intentTime(now uint64, afterHole bool) uint64 {
 	if afterHole {
 		now |= 1 << 63
@@ -327,7 +328,8 @@ func intentTime(now uint64, afterHole bool) uint64 {
 	return now
 }
 
-// Abort gives the request up: who waits for it begins again. After the end it does nothing.
+// Abort abandons the request, so that a waiting retry can execute it. It does nothing if the token
+// has ended.
 func (k *Token) Abort() {
 	if k.ended {
 		return
@@ -341,13 +343,14 @@ func (k *Token) end() {
 	close(k.pending.done)
 }
 
-// ErrMoved: the section was closed and forgotten since Begin. Abort, and look for its owner.
+// ErrMoved means that the section was freed after Begin. The caller must abort the token and find
+// the new owner.
 var ErrMoved = errors.New("the section changed owners during the request")
 
-// ErrNotReady: the section is not open here.
+// ErrNotReady means that the section is not open on this node.
 var ErrNotReady = errors.New("the section has no deduplication cache here")
 
-// MismatchError: the request id was used for another count of numbers.
+// MismatchError reports that a request ID was reused with a different count.
 type MismatchError struct {
 	Key       terms.Key
 	Was, Want uint32
