@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// article is MessageIdGenerator.nextIdBySecond as "Message numbers from timestamps" prints
-// it, line by line: what TimeSlots is compared with.
+// article is the reference implementation for TimeSlots: a line-by-line port of
+// MessageIdGenerator.nextIdBySecond from "Message numbers from timestamps".
 type article struct {
 	slots [24 * 60 * 60]atomic.Int64
 }
@@ -67,8 +67,8 @@ func (a *article) next(currentMills, nodeID int64) int64 {
 	return (sec+secOffset)*10000000 + nodeID*1000000 + 200*allocOffset + 621355968000000000
 }
 
-// Where the article's algorithm keeps its word, a process that is alone with its node
-// number makes the same ids, message by message.
+// On inputs that the reference algorithm handles correctly, a process that does not share its node
+// number generates exactly the same IDs.
 func TestTimeSlotsAreTheArticlesIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(48 * time.Hour)
@@ -77,7 +77,7 @@ func TestTimeSlotsAreTheArticlesIDs(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		for i := range 300_000 {
 			message := noon.Add(time.Duration(r.Int64N(int64(time.Hour))))
-			if i%2 == 0 { // of these, 20 a second are too many for it
+			if i%2 == 0 { // half of the messages fall into 20 seconds, which overflow
 				message = noon.Add(time.Duration(r.IntN(20)) * time.Minute)
 			}
 			if got, want := must[int64](t)(g.Next(t.Context(), message)), a.next(message.UnixMilli(), 3); got != want {
@@ -87,7 +87,8 @@ func TestTimeSlotsAreTheArticlesIDs(t *testing.T) {
 	})
 }
 
-// Section 5 of the article says where its algorithm repeats ids or leaves its node's range.
+// Section 5 of "Message numbers from timestamps" lists the cases in which its algorithm repeats IDs
+// or leaves its node's range. TimeSlots must handle all of them.
 func TestWhatTheArticleAdmitsIsMended(t *testing.T) {
 	now := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
 	for _, c := range []struct {
@@ -126,7 +127,7 @@ func TestWhatTheArticleAdmitsIsMended(t *testing.T) {
 	}
 }
 
-// Redis keeps scores as doubles.
+// Redis stores sorted-set scores as doubles, so adjacent IDs must remain distinct as float64.
 func TestTimeSlotsDifferAsScores(t *testing.T) {
 	for _, year := range []int{1970, 2026, 2100, 2500} {
 		second := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix() + slotZone

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// TimeSlots beside the article's own algorithm. In "one second" all messages have one time,
-// which is the worst there is; the article's then errs from the 18th full second on, and
-// no longer does the work.
+// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. "one second" is the worst
+// case, in which all messages have the same time. In that case the reference algorithm returns
+// wrong IDs from the 18th full second on, and so does less work.
 func BenchmarkTimeSlots(b *testing.B) {
 	ctx := context.Background()
-	// A run begins with empty slots, and some days ago, so that it has room.
+	// Start several days in the past, so that the run does not exceed MessageAheadMax.
 	begin := time.Now().Add(-7 * 24 * time.Hour)
 	for name, start := range map[string]func(b *testing.B) func(time.Time){
 		"ours": func(b *testing.B) func(time.Time) {

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// claims are the calls of a generator to its counter that are under way: one for each
-// thing that is wanted, and all who want it wait for the same. They go on when a
-// caller gives up, and end with the generator.
+// claims tracks a generator's in-flight counter requests. There is at most one per resource, and
+// all callers that need the resource wait for it. A request continues after its callers give up,
+// and is canceled when the generator is closed.
 type claims struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu sync.Mutex
-	// underway is nil once closed.
+	// inFlight is nil after close.
 	underway map[int64]*claim
 }
 
@@ -25,8 +25,8 @@ type claim struct {
 	err error
 }
 
-// afterFailure is how long a failed claim answers for the next ones of its kind, so
-// that a counter which refuses at once is not asked for each id.
+// failureBackoff is how long a failed claim's error is reused for later claims of the same
+// resource, so that a counter that fails immediately is not called for every ID.
 const afterFailure = 100 * time.Millisecond
 
 func newClaims() *claims {
@@ -34,7 +34,8 @@ func newClaims() *claims {
 	return &claims{ctx: ctx, cancel: cancel, underway: map[int64]*claim{}}
 }
 
-// begin has work done for a thing, unless that is under way.
+// begin starts work in the background to claim a resource, unless a claim for that resource is
+// already in flight.
 func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,7 +65,7 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	return cl
 }
 
-// await is begin, and waits for the end.
+// await calls begin and waits until the claim finishes or ctx ends.
 func (c *claims) await(ctx context.Context, thing int64, work func(context.Context) error) error {
 	cl := c.begin(thing, work)
 	select {

@@ -5,12 +5,11 @@ import (
 	"time"
 )
 
-// clock is the machine's time without steps back: if that is set back, the clock goes
-// on from where it was, at its old pace, until the process ends. The exception is a
-// large jump forward that is then corrected: the clock follows the correction.
+// clock is a wall clock that does not step backward. If the system time is set back, the clock
+// keeps advancing from its last value for the life of the process. The exception is a large forward
+// jump that is later corrected, in which case the clock follows the correction.
 type clock struct {
-	// read gives the machine's time, and the time since some moment by a clock
-	// that nobody sets, in nanoseconds.
+	// read returns the wall-clock time and the monotonic time, in nanoseconds.
 	read func() (wall, elapsed int64)
 	// lead is the largest wall−elapsed seen so far.
 	lead atomic.Int64
@@ -18,7 +17,7 @@ type clock struct {
 	initial int64
 }
 
-// jumpMax is the largest forward jump that outlasts its correction, to keep IDs ascending.
+// jumpMax is the largest forward jump whose correction is ignored, which keeps IDs ascending.
 const jumpMax = int64(5 * time.Minute)
 
 func newClock() *clock {
@@ -29,10 +28,10 @@ func newClock() *clock {
 	}}
 }
 
-// now is in nanoseconds since 1970.
+// now returns the time in Unix nanoseconds.
 func (c *clock) now() int64 {
 	for {
-		lead := c.lead.Load() // first, or an old reading could pass for a correction
+		lead := c.lead.Load() // load before read, or a stale reading could look like a correction
 		wall, elapsed := c.read()
 		if corrected := max(wall-elapsed, c.initial); lead-corrected > jumpMax {
 			c.lead.CompareAndSwap(lead, corrected)

@@ -1,35 +1,33 @@
-// Package ids makes the ids that are no stream's numbers: Snowflake ids, ranges
-// (as Leaf's segments), time-slot ids and session ids. They are made in the
-// caller's process; docs/use/ids.md says which to take for what.
+// Package ids generates unique IDs in the caller's process: Snowflake IDs, segment IDs (as in
+// Leaf), time-slot IDs and session IDs. docs/use/ids.md explains which kind to choose.
 //
-// # Why no id is made twice
+// # Uniqueness
 //
-// A counter of this service gives each of its numbers once, whatever crashes,
-// pauses or has a wrong clock. So whatever a process must have for itself here is
-// the number of a counter: who is given number 4 by the counter of a minute is the
-// minute's fourth worker, for good, and nobody else ever is. There are no leases
-// that could end and no clocks that must be right, and two processes with one
-// configuration are just two callers of the same counters. A process claims what
-// it needs some time ahead, and makes ids only from what it was given.
+// A seqsvr counter issues each number only once, despite crashes, pauses and wrong clocks. Every
+// resource that a generator needs exclusively is therefore claimed as a number from a counter. For
+// example, the process that receives number 4 from a minute's counter is permanently the only
+// fourth worker of that minute. Uniqueness does not depend on leases or on correct clocks, and
+// processes can share one configuration. A generator claims resources ahead of time, and generates
+// IDs only from what it has claimed.
 //
-//	kind       what a number stands for                             counters
-//	Snowflake  a worker number, for one minute of the ids' time     some a minute
-//	Sessions   the same, of 16, or a lane of one                    up to 24 a minute
-//	TimeSlots  an n, for each second of one minute of message time  some a minute and node
-//	Segments   the id itself                                        one
+//	Kind        What a counter's number represents            Counters used
+//	Snowflake   a worker number for one minute                a few per minute
+//	Sessions    one of 16 worker numbers, or a lane of one    up to 24 per minute
+//	TimeSlots   an index in each second of a message minute   a few per minute and node
+//	Segments    the ID itself                                 one
 //
-// Each minute has counters of its own, at the price of a record each. One counter a worker that
-// counts the minutes would leave fewer, but after a rest it would have to leap to the present,
-// and two processes that have it leap at once would put it out of reach.
+// Each minute has its own counters, which costs one record per counter. One counter per worker that
+// counts minutes would need fewer records, but it would have to jump to the present after an idle
+// period, and two processes that did so concurrently would push it too far into the future.
 //
-// Ids of one kind and one name never repeat. All who use a name must have the same
-// layout; for another layout take another name.
+// IDs of the same kind and name never repeat. All users of a name must use the same layout, so use
+// a new name for a new layout.
 //
-// # What can go wrong
+// # Failures
 //
-// While the counters cannot be reached, ids are made from what was claimed: for
-// half a minute at least, or half a range. Then calls fail with the counter's
-// error, and succeed again once it answers. The loss of an AllocSvr's machine makes its
-// counters leap. What they leap over is lost, which is why each finite thing has
-// several counters, one after the other (see pool).
+// While the counters are unreachable, a generator continues with what it has claimed, which lasts
+// at least half a minute or half a range. After that, calls return the counter's error until the
+// counter is reachable again. The loss of an AllocSvr's machine leaves a gap in its counters. Each
+// finite resource is therefore spread over several counters, so that a gap wastes only part of it
+// (see pool).
 package ids

@@ -2,14 +2,14 @@ package ids
 
 import "errors"
 
-// For errors.Is. No id was made with any of them.
+// Test for these errors with errors.Is. A call that returns one of them generated no ID.
 var (
-	// ErrInvalid: a text or number that is no id, or a wrong argument.
+	// ErrInvalid reports a malformed ID or an invalid argument.
 	ErrInvalid = errors.New("invalid")
-	// ErrOutOfReach: a time for which no ids can be made (any more).
+	// ErrOutOfReach reports a time outside the range for which IDs can be generated.
 	ErrOutOfReach = errors.New("time out of range")
-	// ErrUsedUp: all that there is for this time has been given out.
+	// ErrUsedUp reports that all worker numbers or slots for the requested time are taken.
 	ErrUsedUp = errors.New("used up")
-	// ErrClosed: the generator was closed.
+	// ErrClosed reports that the generator was closed.
 	ErrClosed = errors.New("closed")
 )

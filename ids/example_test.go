@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// memory stands for a cluster in these examples. In a program take counter.Of(client, space)
-// of package ids/counter.
+// memory replaces the cluster in these examples. In an application, use counter.Of(client, space)
+// from package ids/counter.
 type memory struct {
 	mu       sync.Mutex
 	counters map[string]uint64
@@ -45,7 +45,7 @@ func ExampleLayout_Parse() {
 	// Output: 2022-06-28 16:07:40.105 +0000 UTC 378 0 <nil>
 }
 
-// An id in the place of the message's own time, however late it is handled.
+// The ID reflects the message's own time, even if the message is processed late.
 func ExampleTimeSlots() {
 	ctx := context.Background()
 	messages, err := ids.NewTimeSlots(ctx, demo(), "messages", 2)

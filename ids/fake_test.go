@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// cluster is the counters of a cluster in memory.
+// cluster is an in-memory fake of a cluster's counters.
 type cluster struct {
 	mu       sync.Mutex
 	counters map[string]uint64
@@ -37,7 +37,7 @@ func (c *cluster) set(down error) {
 	c.down = down
 }
 
-// loseMachine has all counters leap, as after the loss of the machine that held them.
+// loseMachine adds a gap to every counter, as the loss of an AllocSvr's machine would.
 func (c *cluster) loseMachine(step uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -49,7 +49,7 @@ func (c *cluster) loseMachine(step uint64) {
 func must[T any](t testing.TB) func(T, error) T {
 	return func(v T, err error) T {
 		if err != nil {
-			t.Helper() // is slow
+			t.Helper() // called only on failure, because Helper is slow
 			t.Fatal(err)
 		}
 		return v

@@ -23,14 +23,14 @@ func TestSlowSnowflakesSpreadOverShards(t *testing.T) {
 				counts[must[int64](t)(g.Next(t.Context()))%shards]++
 				time.Sleep(2 * time.Millisecond)
 			}
-			if slices.Min(counts) < 200 || slices.Max(counts) > 600 { // ten standard deviations
+			if slices.Min(counts) < 200 || slices.Max(counts) > 600 { // the tolerance is ten standard deviations
 				t.Errorf("%d shards: %v", shards, counts)
 			}
 		}
 	})
 }
 
-// sharingCluster adds AllocShared.
+// sharingCluster adds AllocShared to a fake counter.
 type sharingCluster struct {
 	RestorableCounter
 	mu     sync.Mutex

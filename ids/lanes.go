@@ -11,8 +11,9 @@ import (
 // more than 16 processes can generate session IDs of one name.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns a number of the key that Alloc never returns. All callers should get
-	// the same one for some minutes; a new one costs capacity, but not uniqueness.
+	// AllocShared returns a number of the key that Alloc never returns. All callers should receive
+	// the same number for several minutes. Returning a different number wastes capacity but does
+	// not affect uniqueness.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
@@ -22,8 +23,8 @@ type lane struct {
 	first, last int64
 }
 
-// sessionLanes is how many processes share each worker of session IDs. The first processes
-// get whole workers. Both halves are alike, because a restore withholds the lower one.
+// sessionLanes is the number of processes that share each session ID worker. The first processes
+// get whole workers. The two halves are identical, because a restore withholds the lower half.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
@@ -34,7 +35,7 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
 	if !ok || l.lanes == nil {
-		// Every minute starts at the first counter: pool.withheld relies on that.
+		// Every minute's claims start at the first counter, which pool.withheld relies on.
 		worker, _, err := workers.take(ctx, new(uint32), 1)
 		return lane{worker, 0, sequences - 1}, err
 	}
@@ -48,8 +49,9 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join claims one of a worker's lanes, in a pool with one counter per worker. The processes
-// that share a worker win its counter as a group, so one that does not know lanes finds it taken.
+// join claims one of a worker's lanes, in a pool with one counter per worker. The processes that
+// share a worker claim its counter as a group, so a process without lane support sees the worker as
+// taken.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

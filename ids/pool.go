@@ -7,32 +7,32 @@ import (
 	"time"
 )
 
-// Counter gives each number of a key once, from 1 on. A cluster of this service
-// does: see package ids/counter.
+// Counter issues each number of a key at most once, starting at 1. Package ids/counter implements
+// it with a seqsvr cluster.
 type Counter interface {
-	// Alloc gives the numbers first … first+n−1 of a key to this call alone.
-	// After an error they may be lost, which does no harm here.
+	// Alloc issues the numbers first … first+n−1 of a key exclusively to this call. After an
+	// error the numbers may be lost, which this package tolerates.
 	Alloc(ctx context.Context, key string, n uint32) (first uint64, err error)
 }
 
-// pool is something finite that is given out once, in shares 0 … size−1: the
-// workers of a minute, or the places of a second. Share i is a number of one of its
-// counters, each of which stands for `part` shares. There are several since a
-// counter leaps when its machine is lost: that costs the rest of one part.
+// pool is a finite resource, such as a minute's worker numbers or a second's slots, whose shares 0
+// … size−1 are each claimed at most once. Each share is a number of one of the pool's counters.
+// A pool has several counters, so that a gap after a machine loss wastes only the remaining shares
+// of one counter.
 type pool struct {
 	counter Counter
-	// key of counter c is key/c.
+	// key is the prefix of the counters' keys. Counter c has the key key/c.
 	key string
-	// size is a multiple of part.
+	// size is the total number of shares, a multiple of perCounter.
 	size, part uint32
-	// opens is the earliest time at which any process may have claimed a share.
+	// earliestClaim is the earliest time at which any process may have claimed a share.
 	opens time.Time
-	// minute is the start of the message minute that a pool of time slots is for; zero in other pools.
+	// minute is the start of the message minute in a pool of time slots, and zero in other pools.
 	minute time.Time
 }
 
-// take gives up to n shares that nobody else has or will have: first …
-// first+count−1. It asks the counter `at` first, and notes there which one it came to.
+// take exclusively claims up to n shares, first … first+count−1. It starts with counter *at,
+// and leaves the last counter that it tried in *at.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.part
 	for range counters {
@@ -56,7 +56,7 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 	return 0, 0, ErrUsedUp
 }
 
-// counterKey is where the counters of one kind of ids are.
+// counterKey returns the key prefix of the counters for one name and kind of ID.
 func counterKey(name, kind string) (string, error) {
 	if name == "" || len(name) > nameBytesMax {
 		return "", fmt.Errorf("the name %.80q of ids is %w: want 1 to %d bytes", name, ErrInvalid, nameBytesMax)
@@ -64,5 +64,5 @@ func counterKey(name, kind string) (string, error) {
 	return "ids/" + name + "/" + kind, nil
 }
 
-// nameBytesMax leaves room in a key's 128 bytes for what counterKey and pool add.
+// nameBytesMax limits a generator's name, so that its counter keys fit in 128 bytes.
 const nameBytesMax = 64

@@ -11,8 +11,8 @@ import (
 // unused keys then start above a floor instead of at 1.
 type RestorableCounter interface {
 	Counter
-	// Floor returns the number above which an allocated key started, which is the same for
-	// every caller, and the times of recent restores. It is 0 for a key that started at 1.
+	// Floor returns the number above which an allocated key started, and the times of recent
+	// restores. The floor is the same for every caller, and is 0 for a key that started at 1.
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
@@ -20,9 +20,9 @@ type RestorableCounter interface {
 // minute, plus one for differences between clocks.
 const claimLead = 2 * time.Minute
 
-// withheld is how many of the lowest shares may belong to claims that a restore lost.
-// Claims fill a pool from the bottom, so each restore since the pool could first be
-// claimed gives up the lower half of what remained.
+// withheld returns the number of low shares that are unusable because a restore may have lost their
+// claims. Claims fill a pool from the bottom, so each restore since p.earliestClaim withholds the
+// lower half of the remaining shares.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -33,9 +33,10 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first message minute that is usable after the restores, which are
-// in ascending order. Any slot of an earlier minute may belong to a lost claim. IDs for those
-// minutes move to this one, so the next restore gives it up too, however soon it follows.
+// slotsLostUntil returns the first message minute that is usable after the restores, which are in
+// ascending order. Any slot of an earlier minute may belong to a lost claim. IDs for those minutes
+// overflow into the returned minute, so the next restore also makes that minute unusable, however
+// soon it follows.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -53,16 +54,17 @@ func (e *lostMinuteError) Error() string {
 	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
-// aboveFloor converts the first of n numbers from counter `at` into what a counter
-// that started at 1 would have returned. A result above p.part means that it is used up.
-// Withheld shares are consumed, not renumbered, so callers need not agree on the restores.
+// aboveFloor converts the first of n numbers from counter at into the number that a counter
+// starting at 1 would have returned. A result above p.perCounter means that the counter is
+// exhausted. Withheld shares are consumed, not renumbered, so callers need not agree on the
+// restores.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
 	if !ok || number <= uint64(p.part) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// Below a floor of p.part, other callers have used the numbers unconverted.
+	// If the floor is below p.perCounter, other callers have already used the numbers unconverted.
 	if err != nil || floor < uint64(p.part) || floor >= number {
 		return number, err
 	}
@@ -73,7 +75,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	if skip >= uint64(p.part) {
 		return number, nil
 	}
-	// Small steps, because concurrent callers that each skipped all the rest would use up the counter.
+	// Skip in small steps, because concurrent callers that each skipped the full amount would
+	// exhaust the counter.
 	for number-floor <= skip {
 		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
 		if extra >= n {
@@ -90,7 +93,7 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 // skipStepsMax bounds the calls that skip one counter's withheld shares.
 const skipStepsMax = 256
 
-// workersUsedUp is the error for a pool of workers that has none left.
+// workersUsedUp returns the error for an exhausted pool of worker numbers.
 func (p pool) workersUsedUp(ctx context.Context) error {
 	restores := p.restores(ctx)
 	withheld := p.withheld(restores)
@@ -102,8 +105,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns the times of recent restores, if they can be found. It uses a
-// key of its own, because counters that came with the backup have no floor.
+// restores returns the times of recent restores, or nil if they cannot be read. It allocates from a
+// separate probe key, because counters that were in the backup have no floor.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// restoredCluster has lost all its counters in each of its restores.
+// restoredCluster is a fake cluster that lost all of its counters in each restore.
 type restoredCluster struct {
 	*cluster
 	floor    uint64
@@ -62,7 +62,7 @@ func TestPoolWithholdsSharesThatARestoreMayHaveLost(t *testing.T) {
 	}
 }
 
-// distantCluster has a latency, so that the calls of concurrent claims interleave.
+// distantCluster adds latency, so that the calls of concurrent claims interleave.
 type distantCluster struct{ restoredCluster }
 
 func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.Time, error) {

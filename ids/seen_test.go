@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// seen finds ids that come twice. It keeps a bit an id, and so wants them dense.
+// seen detects duplicate IDs. It stores one bit per ID, so it is efficient only for dense IDs.
 type seen struct {
 	shards [64]struct {
 		sync.Mutex

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// Segments makes ids that are numbers of one counter, of which it has a range at a time,
-// as Leaf's segment mode. They ascend within a process; ranges of several processes
-// interleave, and what a process had left is skipped when it ends. When half a range is
-// used the next is fetched, as large as lasts some ten seconds at the present rate.
+// Segments generates IDs from one counter and fetches them a range at a time, like Leaf's segment
+// mode. IDs ascend within a process. Ranges of different processes interleave, and a process's
+// unused IDs are skipped when it exits. When half of a range is used, the next range is prefetched,
+// sized to last about ten seconds at the current rate.
 type Segments struct {
 	key     string
 	counter Counter
@@ -24,23 +24,25 @@ type Segments struct {
 // segment is the range first … first+size−1.
 type segment struct {
 	first, size int64
-	// since is when it was fetched; left were left of the range before it then.
+	// since is when the range was fetched, and left is how many IDs the previous range still had at
+	// that time.
 	since time.Time
 	left  int64
-	// taken may exceed size: those callers wait for next.
+	// taken counts the calls on this range. It may exceed size, and the excess callers wait for
+	// next.
 	taken atomic.Int64
 	next  atomic.Pointer[segment]
 }
 
 const (
 	segmentSizeMin = 10
-	// segmentSizeMax is well below what one request may ask for.
+	// segmentSizeMax is well below the maximum count of one allocation request.
 	segmentSizeMax = 100_000
-	// segmentLasts is how long a range is to last.
+	// segmentDuration is how long a range should last.
 	segmentLasts = 10 * time.Second
 )
 
-// NewSegments makes a generator.
+// NewSegments returns a segment ID generator for the given name.
 func NewSegments(c Counter, name string) (*Segments, error) {
 	key, err := SegmentKey(name)
 	if err != nil {
@@ -54,7 +56,7 @@ func NewSegments(c Counter, name string) (*Segments, error) {
 // SegmentKey returns the key of the counter behind the segment IDs of a name.
 func SegmentKey(name string) (string, error) { return counterKey(name, "segment") }
 
-// AdvancingCounter is a Counter that Segments.StartAbove can raise.
+// AdvancingCounter is a Counter that can be advanced, which Segments.StartAbove requires.
 type AdvancingCounter interface {
 	Counter
 	// Advance makes every later number of the key greater than to. It never lowers a counter.
@@ -64,9 +66,9 @@ type AdvancingCounter interface {
 // SegmentFloorMax bounds StartAbove, so that a mistake cannot exhaust the counter.
 const SegmentFloorMax = 1 << 62
 
-// StartAbove makes all later IDs of this generator, and of new ones with its name, greater
-// than floor, such as the largest ID of existing rows. Other running generators use up
-// their ranges unless they call it too. It can be repeated at every start.
+// StartAbove makes all later IDs of this generator, and of new generators with the same name,
+// greater than floor, such as the largest ID of existing rows. Other running generators finish
+// their current ranges unless they also call StartAbove. It is safe to call at every start.
 func (g *Segments) StartAbove(ctx context.Context, floor int64) error {
 	counter, ok := g.counter.(AdvancingCounter)
 	switch {
@@ -87,7 +89,8 @@ func (g *Segments) StartAbove(ctx context.Context, floor int64) error {
 	}
 }
 
-// Next makes an id, from 1 on. It waits only when a range ends before the next one has come.
+// Next returns a new ID, starting at 1. It blocks only if the current range runs out before the
+// next one has arrived.
 func (g *Segments) Next(ctx context.Context) (int64, error) {
 	for {
 		s := g.current.Load()
@@ -110,7 +113,7 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 	}
 }
 
-// fetch gets the range that follows another.
+// fetch returns a function that fetches the range that follows s.
 func (g *Segments) fetch(s *segment) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if s.next.Load() != nil {
@@ -129,7 +132,8 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 	}
 }
 
-// following is how large the next range should be: at most four times as large or as small.
+// nextSize returns the size of the next range, which is between a quarter and four times the size
+// of s.
 func (s *segment) following(now time.Time) int64 {
 	if s.size == 0 {
 		return segmentSizeMin
@@ -140,5 +144,5 @@ func (s *segment) following(now time.Time) int64 {
 	return int64(min(max(size, segmentSizeMin), segmentSizeMax))
 }
 
-// Close ends what the generator does in the background.
+// Close stops the generator's background requests.
 func (g *Segments) Close() { g.claims.close() }

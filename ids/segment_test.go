@@ -46,7 +46,7 @@ func TestRangesFollowTheRate(t *testing.T) {
 	})
 }
 
-// slow is a cluster whose answers take a second.
+// slow is a fake cluster that takes one second to respond.
 type slow struct{ *cluster }
 
 func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
@@ -57,7 +57,7 @@ func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 func TestTheNextRangeIsThereInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := segments(t, slow{newCluster()})
-		for range 1000 { // until ranges fit the rate
+		for range 1000 { // warm up until the range size matches the rate
 			must[int64](t)(g.Next(t.Context()))
 			time.Sleep(10 * time.Millisecond)
 		}

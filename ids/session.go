@@ -9,21 +9,22 @@ import (
 	"time"
 )
 
-// SessionID is a message's id that has its conversation in it, as RongCloud makes
-// them: from the highest bits to the lowest 42 of time (milliseconds since 1970), 12
-// of spin (4 of a worker number, 8 of a sequence), 4 of the conversation's type and 22
-// of the conversation. Bytes and texts are in the order of time.
+// SessionID is an 80-bit message ID that embeds its conversation, in RongCloud's format. From the
+// highest bit to the lowest, it has 42 bits of Unix milliseconds, a 12-bit spin field (4 bits of
+// worker number and 8 of sequence), 4 bits of conversation type and 22 bits of conversation number.
+// Both the bytes and the text form sort by time.
 type SessionID [10]byte
 
 const (
 	digits = "0123456789ABCDEFGHIJKLMNOPQRSTUV"
-	// MaxConversation is the largest number of a conversation, MaxConversationType of its type.
+	// MaxConversation and MaxConversationType are the largest conversation number and type.
 	MaxConversation     = 1<<22 - 1
 	MaxConversationType = 1<<4 - 1
 )
 
 func sessionID(m moment, kind uint8, conversation uint32) SessionID {
-	// The upper 48 bits are the time and 6 of the spin's; the lower 32 the rest.
+	// The upper 48 bits hold the time and 6 bits of the spin field. The lower 32 bits hold the
+	// rest.
 	spin := uint64(m.worker<<8 | m.sequence)
 	high := uint64(m.tick)<<6 | spin>>6
 	low := uint32(spin&0x3F)<<26 | uint32(kind)<<22 | conversation
@@ -41,34 +42,34 @@ func (id SessionID) low() uint32 {
 	return uint32(id[6])<<24 | uint32(id[7])<<16 | uint32(id[8])<<8 | uint32(id[9])
 }
 
-// Time is when the id was made.
+// Time returns the time at which the ID was generated.
 func (id SessionID) Time() time.Time { return time.UnixMilli(int64(id.high() >> 6)).UTC() }
 
 func (id SessionID) spin() uint32 { return uint32(id.high()&0x3F)<<6 | id.low()>>26 }
 
-// Worker is the number that the id's maker had in the id's minute.
+// Worker returns the worker number that the generating process held in the ID's minute.
 func (id SessionID) Worker() uint32 { return id.spin() >> 8 }
 
-// Sequence tells the ids of one worker and millisecond apart.
+// Sequence returns the number that distinguishes IDs of the same worker and millisecond.
 func (id SessionID) Sequence() uint32 { return id.spin() & 0xFF }
 
-// ConversationType is what the caller gave.
+// ConversationType returns the conversation type that was passed to Sessions.Next.
 func (id SessionID) ConversationType() uint8 { return uint8(id.low() >> 22 & MaxConversationType) }
 
-// Conversation is what the caller gave.
+// Conversation returns the conversation number that was passed to Sessions.Next.
 func (id SessionID) Conversation() uint32 { return id.low() & MaxConversation }
 
-// Compare orders ids by time.
+// Compare orders IDs by time.
 func (id SessionID) Compare(other SessionID) int { return bytes.Compare(id[:], other[:]) }
 
-// String is the id's 16 digits of base 32 in groups of four, like BD8U-FCOJ-LDC5-L789.
+// String returns the ID as 16 base-32 digits in groups of four, like BD8U-FCOJ-LDC5-L789.
 func (id SessionID) String() string {
 	text := make([]byte, 0, 19)
 	for group := range 4 {
 		if group > 0 {
 			text = append(text, '-')
 		}
-		// 20 bits, which begin at a byte or in the middle of one.
+		// Each group has 20 bits, which start at a byte boundary or in the middle of a byte.
 		at := group * 20
 		bits := uint32(id[at/8])<<16 | uint32(id[at/8+1])<<8 | uint32(id[at/8+2])
 		bits = bits >> (4 - at%8) & 0xFFFFF
@@ -77,16 +78,16 @@ func (id SessionID) String() string {
 	return string(text)
 }
 
-// MarshalText gives the text of String, also in JSON.
+// MarshalText returns the same text as String, which JSON encoding also uses.
 func (id SessionID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText is ParseSessionID.
+// UnmarshalText parses text with ParseSessionID.
 func (id *SessionID) UnmarshalText(text []byte) (err error) {
 	*id, err = ParseSessionID(string(text))
 	return err
 }
 
-// ParseSessionID reads what String writes, and nothing else.
+// ParseSessionID parses the output of SessionID.String and rejects any other text.
 func ParseSessionID(text string) (SessionID, error) {
 	var id SessionID
 	bad := func(why string) (SessionID, error) {
@@ -115,21 +116,21 @@ func ParseSessionID(text string) (SessionID, error) {
 	return id, nil
 }
 
-// ConversationOf makes a conversation's number of its name. Several names share a number:
-// it is a hint for people and for routing, and no id's uniqueness rests on it.
+// ConversationOf hashes a conversation name to a conversation number. Names may collide, so the
+// number is only a hint for people and for routing. Uniqueness does not depend on it.
 func ConversationOf(name string) uint32 {
 	h := fnv.New32a()
-	_, _ = h.Write([]byte(name)) // never fails
+	_, _ = h.Write([]byte(name)) // writing to a hash never fails
 	return (h.Sum32()>>22 ^ h.Sum32()) & MaxConversation
 }
 
-// Sessions makes session ids. The format has 16 worker numbers, so that 16 processes
-// can make ids of one name in a minute, with 256 a millisecond each. With a SharingCounter,
-// as from package counter, up to 472 processes divide those among themselves.
+// Sessions generates session IDs. The format has 16 worker numbers, so 16 processes per minute can
+// generate IDs of one name, each at up to 256 IDs per millisecond. With a SharingCounter, such as
+// the one in package counter, up to 472 processes share that capacity.
 type Sessions struct{ line timeline }
 
-// NewSessions makes a generator. Each start of a process takes one of the minute's 16
-// worker numbers, or part of one.
+// NewSessions returns a session ID generator for the given name. Each generator claims one of the
+// minute's 16 worker numbers, or a lane of one.
 func NewSessions(c Counter, name string) (*Sessions, error) {
 	key, err := counterKey(name, "session")
 	if err != nil {
@@ -143,7 +144,7 @@ func NewSessions(c Counter, name string) (*Sessions, error) {
 	}}, nil
 }
 
-// Next makes an id for a message of a conversation.
+// Next returns a new ID for a message of the given conversation.
 func (s *Sessions) Next(ctx context.Context, conversationType uint8, conversation uint32) (SessionID, error) {
 	if conversationType > MaxConversationType || conversation > MaxConversation {
 		return SessionID{}, fmt.Errorf("no session id: conversation %d of type %d is %w: want at most %d and %d",
@@ -156,5 +157,5 @@ func (s *Sessions) Next(ctx context.Context, conversationType uint8, conversatio
 	return sessionID(m, conversationType, conversation), nil
 }
 
-// Close ends what the generator does in the background.
+// Close stops the generator's background requests.
 func (s *Sessions) Close() { s.line.claims.close() }

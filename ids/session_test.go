@@ -48,7 +48,7 @@ func TestASessionIDHasItsParts(t *testing.T) {
 	})
 }
 
-// The article about three ways to number messages shows this one.
+// The ID is the published example of RongCloud's message ID format.
 func TestTheArticlesSessionID(t *testing.T) {
 	const text = "BD8U-FCOJ-LDC5-L789"
 	id := must[SessionID](t)(ParseSessionID(text))

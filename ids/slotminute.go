@@ -8,28 +8,29 @@ import (
 	"time"
 )
 
-// slotMinute is what this process owns of a minute of message time: places, the same ones
-// in each of its seconds. A second takes them in the order in which they were claimed.
-// It is replaced when more are claimed, and what was there stays in front.
+// slotMinute holds the slot indexes that this process has claimed for one minute of message time.
+// The same indexes apply to every second of the minute, and are used in the order in which they
+// were claimed. A further claim replaces the slotMinute with a copy that has the new indexes
+// appended.
 type slotMinute struct {
 	number int64
-	// places is how many there are: the sum of runs.
+	// places is the total number of indexes in runs.
 	places uint32
 	runs   []placeRun
-	// at is the counter that the last ones came from.
+	// at is the pool counter that the last claim used.
 	at uint32
-	// full: there are no more to claim.
+	// full is set when the minute has no more indexes to claim.
 	full bool
-	// renewed: more were claimed ahead, or are being.
+	// renewed is set once a prefetch of more indexes has started.
 	renewed atomic.Bool
 }
 
 type placeRun struct{ first, count uint32 }
 
-// placesMin is the least that is claimed at once.
+// placesMin is the minimum number of slot indexes that one claim requests.
 const placesMin = 10
 
-// place is the n of the i-th id of a second.
+// place returns the slot index of the i-th ID in a second.
 func (m *slotMinute) place(i uint32) int64 {
 	for _, r := range m.runs {
 		if i < r.count {
@@ -37,10 +38,10 @@ func (m *slotMinute) place(i uint32) int64 {
 		}
 		i -= r.count
 	}
-	panic("ids: a place beyond those of its minute") // i < m.places is checked before it is taken
+	panic("ids: a place beyond those of its minute") // callers check that i < m.places
 }
 
-// with is the minute with a further run.
+// with returns a copy of m with another run of indexes appended.
 func (m *slotMinute) with(first, count, at uint32) *slotMinute {
 	next := &slotMinute{number: m.number, places: m.places + count, at: at}
 	next.runs = append(next.runs, m.runs...)
@@ -56,7 +57,7 @@ func (g *TimeSlots) minute(number int64) *atomic.Pointer[slotMinute] {
 	return &g.minutes[uint64(number)%(reachSeconds/secondsMinute)]
 }
 
-// openMinute claims the first places of a minute, unless there are some.
+// openMinute claims the first slot indexes of a minute, unless this process already has some.
 func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	m := g.minute(number).Load()
 	switch {
@@ -68,8 +69,8 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim gets up to so many more places for the seconds of a minute, if there are still as
-// few as its caller saw.
+// claim returns a function that claims more slot indexes for a minute. The function does nothing if
+// the minute already has more than seen indexes.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

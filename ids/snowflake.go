@@ -6,26 +6,26 @@ import (
 	"time"
 )
 
-// Layout says how an id of 63 bits is made of a time, a worker number and a
-// sequence number, from the highest bits to the lowest.
+// Layout defines how a 63-bit ID is divided into a timestamp, a worker number and a sequence
+// number, from the highest bits to the lowest.
 type Layout struct {
-	// Epoch is the time 0.
+	// Epoch is the time of timestamp 0.
 	Epoch time.Time
-	// Unit is the length of a tick of time: 1 ms to 1 s, and a whole number of
-	// them in a second.
+	// Unit is the length of one timestamp tick. It must be between 1 ms and 1 s, and divide a
+	// second evenly.
 	Unit time.Duration
-	// TimeBits, WorkerBits and SequenceBits are 63 or less together.
+	// TimeBits, WorkerBits and SequenceBits must total at most 63.
 	TimeBits, WorkerBits, SequenceBits uint8
 }
 
-// Twitter is the layout of Twitter's Snowflake: 41, 10 and 12 bits, until 2080. It gives
-// at most 4096 ids a millisecond to each worker.
+// Twitter is the layout of Twitter's Snowflake, with 41, 10 and 12 bits. It lasts until 2080, and
+// allows each worker 4096 IDs per millisecond.
 var Twitter = Layout{
 	Epoch: time.UnixMilli(1288834974657), Unit: time.Millisecond,
 	TimeBits: 41, WorkerBits: 10, SequenceBits: 12,
 }
 
-// Parts are what a Snowflake id is made of.
+// Parts holds the fields of a Snowflake ID.
 type Parts struct {
 	Time     time.Time
 	Worker   uint32
@@ -45,7 +45,7 @@ func (l Layout) check() error {
 	return nil
 }
 
-// Parse takes an id of this layout apart.
+// Parse splits an ID of this layout into its fields.
 func (l Layout) Parse(id int64) (Parts, error) {
 	if err := l.check(); err != nil {
 		return Parts{}, err
@@ -62,20 +62,21 @@ func (l Layout) Parse(id int64) (Parts, error) {
 	}, nil
 }
 
-// Snowflake makes Snowflake ids. A process gets another worker number for each
-// minute, from the cluster. Its ids ascend, also when its clock is set back; those of
-// several processes are in order of time as far as their clocks agree. In a burst above the
-// layout's rate ids run ahead of the clock, by 0.1 s at most.
+// Snowflake generates Snowflake IDs. A generator claims a new worker number from the cluster for
+// each minute. Its IDs ascend even if the clock is set back. IDs from different processes are
+// ordered by time as far as their clocks agree. In a burst above the layout's rate, IDs run ahead
+// of the clock by at most 0.1 s.
 //
-// Each tick starts at a random sequence number, so that id % n is uniform at low rates too.
-// If the clock jumps forward by over five minutes and is corrected, IDs return to the present.
+// Each tick starts at a random sequence number, so that id % n is uniform even at low rates. If the
+// clock jumps forward by more than five minutes and is then corrected, IDs return to the current
+// time.
 type Snowflake struct {
 	layout Layout
 	line   timeline
 }
 
-// NewSnowflake makes a generator. In a minute there are as many worker numbers as the
-// layout has, and each start of a process takes one.
+// NewSnowflake returns a Snowflake ID generator for the given name. Each generator claims one of
+// the layout's worker numbers per minute, so a restarted process uses another one.
 func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	if err := l.check(); err != nil {
 		return nil, err
@@ -93,8 +94,8 @@ func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	}}, nil
 }
 
-// Next makes an id. It waits where more are asked for than the layout has for the
-// time, and once a minute at most for the cluster, if that did not answer ahead.
+// Next returns a new ID. It blocks if the rate exceeds the layout's capacity. At most once a
+// minute, it also waits for the cluster if the next worker number was not prefetched in time.
 func (s *Snowflake) Next(ctx context.Context) (int64, error) {
 	m, err := s.line.next(ctx)
 	if err != nil {
@@ -104,5 +105,5 @@ func (s *Snowflake) Next(ctx context.Context) (int64, error) {
 	return m.tick<<(l.WorkerBits+l.SequenceBits) | int64(m.worker)<<l.SequenceBits | int64(m.sequence), nil
 }
 
-// Close ends what the generator does in the background.
+// Close stops the generator's background requests.
 func (s *Snowflake) Close() { s.line.claims.close() }

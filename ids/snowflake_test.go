@@ -21,7 +21,8 @@ func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
 	return g
 }
 
-// Twitter's layout begins in 2010, and a bubble's time in 2000.
+// in2020 advances the synctest clock, which starts in 2000, past the 2010 epoch of Twitter's
+// layout.
 func in2020() { time.Sleep(time.Until(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))) }
 
 func TestASnowflakeHasItsTimeWorkerAndSequence(t *testing.T) {
@@ -96,7 +97,7 @@ func TestNumbersThatAreNoSnowflakes(t *testing.T) {
 	}
 }
 
-// step lets a test set a machine's clock.
+// clockOffset returns a variable whose value is added to c's wall-clock time.
 func step(c *clock) *atomic.Int64 {
 	by, read := new(atomic.Int64), c.read
 	c.read = func() (wall, elapsed int64) {
@@ -113,7 +114,8 @@ func TestAWorkerNumberIsOfOneMinute(t *testing.T) {
 		seen := newSeen()
 		var processes []*Snowflake
 		for range 10 {
-			// A new process is first, and has worker 0 of the minute as the one before it had.
+			// The newest generator goes first and gets worker 0, which another generator held in
+			// the previous minute.
 			processes = append([]*Snowflake{flakes(t, c, Twitter)}, processes...)
 			for _, g := range processes {
 				seen.add(t, must[int64](t)(g.Next(t.Context())))
@@ -128,7 +130,7 @@ func TestAClockSetBackRepeatsNothingAndKeepsTheOrder(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
-		for range 3 { // each a process that is started with the clock set back
+		for range 3 { // each iteration simulates a restart with the clock set back
 			g := flakes(t, c, Twitter)
 			by := step(g.line.clock)
 			last, begun := int64(0), time.Now()
@@ -166,7 +168,7 @@ func TestIDsAreMadeWhileTheClusterIsAwayForHalfAMinute(t *testing.T) {
 			c.set(errDown)
 			makeFor(30)
 			c.set(nil)
-			makeFor(30 + 60 - second) // so that the next one begins with a minute
+			makeFor(30 + 60 - second) // pad so that the next iteration starts on a minute boundary
 		}
 		c.set(errDown)
 		time.Sleep(time.Hour)
@@ -179,7 +181,8 @@ func TestIDsAreMadeWhileTheClusterIsAwayForHalfAMinute(t *testing.T) {
 	})
 }
 
-// Session ids have 16 workers a minute, so that each one counts.
+// A short-lived process must not prefetch a second worker number, because session IDs have only 16
+// per minute.
 func TestAProcessThatMakesOneIDTakesOneWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
@@ -234,7 +237,7 @@ func TestWorkersOutliveLostMachines(t *testing.T) {
 
 func TestAClockOutsideTheLayoutIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := flakes(t, newCluster(), Twitter) // in 2000
+		g := flakes(t, newCluster(), Twitter) // the clock is in 2000, before the layout's epoch
 		if id, err := g.Next(t.Context()); !errors.Is(err, ErrOutOfReach) || id != 0 {
 			t.Errorf("%d, %v", id, err)
 		}

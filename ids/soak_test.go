@@ -14,10 +14,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// maker is a process that makes one kind of ids. next gives an id as a dense number.
+// maker simulates a process that generates one kind of ID. next returns each ID as a dense number.
 type maker struct {
 	next  func(context.Context, *rand.Rand) (int64, error)
-	clock *atomic.Int64 // set by the test; nil if the kind has none
+	clock *atomic.Int64 // clock offset, or nil if the generator has no adjustable clock
 	close func()
 }
 
@@ -29,7 +29,7 @@ var makers = map[string]func(testing.TB, Counter) maker{
 	"session": func(t testing.TB, c Counter) maker {
 		g := sessions(t, c)
 		return maker{func(ctx context.Context, _ *rand.Rand) (int64, error) {
-			id, err := g.Next(ctx, 1, 1) // all of one conversation
+			id, err := g.Next(ctx, 1, 1) // all IDs use the same conversation
 			return int64(id.high()>>6<<12) | int64(id.spin()), err
 		}, step(g.line.clock), g.Close}
 	},
@@ -45,9 +45,9 @@ var makers = map[string]func(testing.TB, Counter) maker{
 			switch r.IntN(4) {
 			case 0:
 				message = hot
-			case 1: // yesterday
+			case 1: // a message from yesterday
 				message = message.Add(-24*time.Hour - time.Duration(r.Int64N(int64(10*time.Hour))))
-			case 2: // some minutes of the last days
+			case 2: // a message from the last eight days
 				message = message.Add(-time.Duration(r.Int64N(8*24)) * time.Hour).Add(time.Duration(r.Int64N(int64(time.Minute))))
 			}
 			id, err := g.Next(ctx, message)
@@ -59,9 +59,9 @@ var makers = map[string]func(testing.TB, Counter) maker{
 	},
 }
 
-// Four processes with one configuration make ids, each from several goroutines. They are
-// restarted, their clocks are set, and machines of the cluster are lost. With SEQ_LONG
-// there are 100 million ids of each kind.
+// Four processes with the same configuration generate IDs from several goroutines each, while they
+// are restarted, their clocks are changed and cluster machines are lost. With SEQ_LONG, the test
+// generates 100 million IDs of each kind.
 func TestNoIDComesTwice(t *testing.T) {
 	testenv.Slow(t)
 	total := 400_000
@@ -89,7 +89,7 @@ func TestNoIDComesTwice(t *testing.T) {
 									batch := make([]int64, 0, 1000)
 									for i := range life / 3 {
 										id, err := m.next(t.Context(), r)
-										if errors.Is(err, ErrUsedUp) { // there were too many starts in this minute
+										if errors.Is(err, ErrUsedUp) { // too many generators started in this minute
 											waits.Add(1)
 											time.Sleep(time.Minute)
 											continue

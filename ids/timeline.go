@@ -10,19 +10,19 @@ import (
 	"time"
 )
 
-// timeline gives out moments: a tick of time, a worker number that is this process's own
-// in the tick's minute, and a sequence number within the tick. No two processes get the
-// same moment, and in one process each comes after the last.
+// timeline issues moments. A moment is a time tick, a worker number that this process owns in the
+// tick's minute, and a sequence number within the tick. Moments are unique across processes, and
+// ascending within a process.
 type timeline struct {
 	clock *clock
 	// epoch is tick 0, in nanoseconds since 1970; unit is a tick's length, in nanoseconds.
 	epoch, unit int64
-	// ticks is how many there are.
+	// ticks is the number of ticks that the layout can represent.
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes is how many processes may share each worker; nil for one. A slice would
-	// make the exported generators incomparable.
+	// lanes holds the number of processes that may share each worker, or nil if workers are not
+	// shared. A slice would make the exported generator types incomparable.
 	lanes *[16]uint32
 	// scatter masks the random sequence number with which each tick starts.
 	scatter int64
@@ -31,20 +31,22 @@ type timeline struct {
 	claims *claims
 }
 
-// cursor is a timeline's position. After a clock correction a new one takes over, which
-// repeats nothing because it claims its own workers.
+// cursor is a timeline's current position. After a clock correction, a new cursor replaces it. The
+// new cursor claims its own worker numbers, so it cannot repeat an ID.
 type cursor struct {
-	// last is the last tick << sequenceBits | sequence that was given. It only grows.
+	// last is the last issued value of tick<<sequenceBits | sequence. It only increases.
 	last atomic.Int64
-	// minute is the one that ids are made in; nil before the first.
+	// minute is the minute in which IDs are being generated, or nil before the first claim.
 	minute atomic.Pointer[ownedMinute]
 }
 
-// ownedMinute is a minute of ticks [from, to) in which a worker number is ours, for good.
+// ownedMinute is a minute, covering the ticks [from, to), for which this process permanently owns a
+// worker number or a lane of one.
 type ownedMinute struct {
 	number, from, to int64
 	lane
-	// next is claimed once a tick has reached ahead, for which renewed is set.
+	// ahead is the tick at which the next minute is prefetched into next. renewed is set once that
+	// prefetch has started.
 	ahead   int64
 	renewed atomic.Bool
 	next    atomic.Pointer[ownedMinute]
@@ -91,7 +93,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 			}
 			continue
 		}
-		// Again if others were faster, and perhaps in a later minute already.
+		// Retry, because another goroutine may have advanced the cursor to a later minute.
 		if tick < m.from {
 			l.rewind(c, m.from)
 			continue
@@ -111,7 +113,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 	}
 }
 
-// rewindMin is further ahead of the clock than any burst can take a cursor.
+// rewindMin exceeds the distance by which any burst can move a cursor ahead of the clock.
 const rewindMin = 3 * time.Second
 
 // rewind replaces a cursor that a clock correction has left at a future tick.
@@ -123,7 +125,8 @@ func (l *timeline) rewind(c *cursor, tick int64) bool {
 	return true
 }
 
-// enter goes on from a minute to that of a tick, which it claims if that was not done ahead.
+// enter moves the cursor to the minute that contains tick, and claims that minute if it was not
+// prefetched.
 func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick int64) error {
 	if tick >= l.ticks {
 		return l.outOfReach(tick)
@@ -147,7 +150,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim gets a worker number for a minute and has it follow another minute, or be the first.
+// claim returns a function that claims a worker number for a minute. The minute becomes the
+// successor of from, or the cursor's first minute if from is nil.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
@@ -170,8 +174,9 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 			return err
 		}
 		m.lane = claimed
-		// Some time in the second quarter, so that processes do not all ask at once; but
-		// not in a process's first second, which may be its last one, too.
+		// Prefetch at a random time in the minute's second quarter, to spread the requests of
+		// different processes. Wait at least a second, because a short-lived process will not need
+		// the next minute.
 		m.ahead = max(m.from+l.perMinute()/4+rand.Int64N(l.perMinute()/4+1), l.now()+l.perMinute()/60)
 		follows.CompareAndSwap(old, m)
 		return nil
@@ -187,12 +192,12 @@ func (l *timeline) outOfReach(tick int64) error {
 		ErrOutOfReach, l.time(tick), l.time(0), l.time(l.ticks-1))
 }
 
-// now is the present tick.
+// now returns the current tick.
 func (l *timeline) now() int64 { return (l.clock.now() - l.epoch) / l.unit }
 
 func (l *timeline) perMinute() int64 { return int64(time.Minute) / l.unit }
 
-// time is when a tick begins.
+// time returns the start time of a tick.
 func (l *timeline) time(tick int64) time.Time { return timeOf(l.epoch, l.unit, tick) }
 
 func timeOf(epoch, unit, tick int64) time.Time {

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// A time-slot id is, after "Message numbers from timestamps"
+// A time-slot ID follows the formula in the article "Message numbers from timestamps"
 // (根据时间戳生成消息号算法设计):
 //
 //	(second + overflow) × 10 000 000 + node × 1 000 000 + n × 200 + 621355968000000000
 //
-// with the seconds of the message's time plus 8 hours. So each second has 5000 ids a node,
-// and they are far enough apart to differ as Redis scores, which are doubles.
+// second is the message's Unix time plus 8 hours. Each node has 5000 IDs per second, spaced widely
+// enough to remain distinct as Redis scores, which are doubles.
 const (
 	slotOffset    = 621355968000000000
 	slotSecond    = 10_000_000
@@ -28,16 +28,17 @@ func timeSlotID(second, node, n int64) int64 {
 	return second*slotSecond + node*slotNode + n*slotStep + slotOffset
 }
 
-// TimeSlotParts are what a time-slot id is made of.
+// TimeSlotParts holds the fields of a time-slot ID.
 type TimeSlotParts struct {
-	// Time is the second that the id is in: the message's, or a later one if that was full.
+	// Time is the ID's second. It is the message's second, or a later one if the message's second
+	// was full.
 	Time time.Time
 	Node int
-	// N is the id's place in its second.
+	// N is the ID's slot index within its second.
 	N int
 }
 
-// ParseTimeSlot takes an id of TimeSlots apart.
+// ParseTimeSlot splits an ID from TimeSlots into its fields.
 func ParseTimeSlot(id int64) (TimeSlotParts, error) {
 	rest := id - slotOffset
 	if rest < 0 || rest%slotNode%slotStep != 0 {

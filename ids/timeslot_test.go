@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// beijing is the zone whose wall time the ids count.
+// beijing is the time zone (UTC+8) in which time-slot IDs count seconds.
 var beijing = time.FixedZone("", 8*60*60)
 
 func slots(t testing.TB, c Counter, node int) *TimeSlots {
@@ -21,7 +21,8 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 	return g
 }
 
-// Section 3 of the article: B, B+200, B+400 … B+999800, and then the next second.
+// The expected IDs come from section 3 of "Message numbers from timestamps": B, B+200, …
+// B+999800, and then the next second.
 func TestTheArticlesExampleOfASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
@@ -36,15 +37,16 @@ func TestTheArticlesExampleOfASecond(t *testing.T) {
 		if id := must[int64](t)(g.Next(t.Context(), message)); id != base+10_000_000 {
 			t.Errorf("message 5001 has id B+%d, want the first of the next second", id-base)
 		}
-		// The next second's own messages share its ids with those that came over (3).
+		// A second's own messages share its slots with the overflow from the previous second.
 		if id := must[int64](t)(g.Next(t.Context(), message.Add(time.Second))); id != base+10_000_000+200 {
 			t.Errorf("the next second's first message has id B+%d, want the second place", id-base)
 		}
 	})
 }
 
-// Section 4: 10:00:03 is second 36003 of the day; node 2 and n 7 are 2 000 000 + 7 × 200; and a
-// jump from 10:00:00 goes straight to 10:00:03 once those between are full.
+// The examples come from section 4 of "Message numbers from timestamps". 10:00:03 is second 36003
+// of the day, node 2 with n = 7 adds 2,000,000 + 7 × 200, and 10:00:00 points directly to 10:00:03
+// once the seconds in between are full.
 func TestTheArticlesExamplesOfItsCode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
@@ -127,7 +129,7 @@ func TestMessagesOutOfReachAreRefused(t *testing.T) {
 	})
 }
 
-// The article's generator gave slots of another day's message ids that exist.
+// The reference algorithm issues duplicate IDs for messages from an earlier day.
 func TestMessagesOfYesterdayHaveSlotsOfTheirOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
@@ -200,7 +202,7 @@ func TestNodeNumbersAreCheckedAndDealt(t *testing.T) {
 	}
 }
 
-// What leaps is a minute's counter, not all that the minute has.
+// A machine loss wastes the slots of only one of the minute's counters.
 func TestTimeSlotsOutliveLostMachines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)

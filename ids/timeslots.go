@@ -8,15 +8,17 @@ import (
 	"time"
 )
 
-// TimeSlots makes message ids in the order of the messages' own times, also for messages
-// that are handled late. Each second has 5000 ids a node; what does not fit goes to
-// the seconds after it.
+// TimeSlots generates message IDs that sort by the message's own timestamp, even if the message is
+// processed late. Each node has 5000 IDs per second, and further IDs overflow into the following
+// seconds.
 type TimeSlots struct {
 	node int64
-	// places: those of the seconds of a minute. The minute's number is still to be added to its key.
+	// places is the template for each minute's pool of slot indexes. claim appends the minute's
+	// number to its key.
 	places pool
-	// slots has the state of each second, and minutes what is ours of each minute. Places
-	// are used again after reachDays, and only for later times.
+	// slots holds the state of each second, and minutes holds this process's claims for each
+	// minute. Both are ring buffers whose entries are reused after reachDays, and only for later
+	// times.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsMinute]atomic.Pointer[slotMinute]
 	claims  *claims
@@ -24,8 +26,8 @@ type TimeSlots struct {
 	lost atomic.Pointer[lostMinuteError]
 }
 
-// A slot is a second's state in 64 bits: its day (24 bits), the jump to a later second
-// with room once it is full (20 bits), and how many of its ids were taken (20 bits).
+// A slot packs a second's state into 64 bits: its day (24 bits), the distance to the next second to
+// try once this one is full (20 bits), and the number of IDs issued (20 bits).
 type slot uint64
 
 func newSlot(day int64) slot        { return slot(day << 40) }
@@ -35,23 +37,24 @@ func (s slot) taken() uint32        { return uint32(s & 0xFFFFF) }
 func (s slot) jumping(j int64) slot { return s&^(0xFFFFF<<20) | slot(j<<20) }
 
 const (
-	// AnyNode has the cluster deal a node number, in turn.
+	// AnyNode lets the cluster assign a node number round-robin.
 	AnyNode = -1
-	// MessageAgeMax is the age up to which messages surely get ids.
+	// MessageAgeMax is the maximum age at which a message is guaranteed to be accepted.
 	MessageAgeMax = 8 * 24 * time.Hour
 	// MessageAheadMax is how far ahead of the clock a message's time may be.
 	MessageAheadMax = 12 * time.Hour
-	// OverflowMax is how many seconds after its message's an id may be.
+	// OverflowMax is how far an ID's time may lie after its message's time.
 	OverflowMax = 24 * time.Hour
-	// reachDays is more than these three together, so that what is in reach never shares a slot.
+	// reachDays exceeds the sum of the three limits above, so that two valid times never share a
+	// slot.
 	reachDays    = 10
 	reachSeconds = reachDays * secondsADay
-	// claimAhead is the second of a minute from which on the next minute is claimed.
+	// claimAhead is the second within a minute from which the next minute is prefetched.
 	claimAhead = 30
 )
 
-// NewTimeSlots makes a generator for a node number from 0 to 9, or AnyNode. Several
-// processes may have the same one: they share its 5000 ids a second.
+// NewTimeSlots returns a time-slot ID generator for a node number from 0 to 9, or AnyNode.
+// Processes that use the same node number share its 5000 IDs per second.
 func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeSlots, error) {
 	key, err := counterKey(name, "timeslot")
 	if err != nil {
@@ -76,12 +79,13 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 	}, nil
 }
 
-// Node is the generator's node number.
+// Node returns the generator's node number.
 func (g *TimeSlots) Node() int { return int(g.node) }
 
-// Next makes an id for a message of the given time. The error is ErrOutOfReach for
-// messages that are too old, and ErrUsedUp if all seconds up to OverflowMax later are full.
-// After a restore of the cluster, the seconds up to the end of that minute count as full.
+// Next returns a new ID for a message with the given time. It returns ErrOutOfReach if the message
+// is too old or too far in the future, and ErrUsedUp if all seconds up to OverflowMax later are
+// full. After the cluster is restored, all seconds up to the end of the restore's minute count as
+// full.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
 	own := message.Unix() + slotZone
 	second, hops := own, 0
@@ -132,7 +136,8 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 
 func (g *TimeSlots) slot(second int64) *atomic.Uint64 { return &g.slots[uint64(second)%reachSeconds] }
 
-// shorten has a full second point to where there is room now, over all between them.
+// shorten points a full second directly at a later second that has free slots, so that later calls
+// skip the full seconds in between.
 func (g *TimeSlots) shorten(own, second int64) {
 	place := g.slot(own)
 	s := slot(place.Load())
@@ -141,7 +146,8 @@ func (g *TimeSlots) shorten(own, second int64) {
 	}
 }
 
-// open makes the slot of a second ready, if its time is in reach.
+// open initializes the slot of a second. It fails if the message's time is outside the accepted
+// range.
 func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	now := time.Now().Unix() + slotZone
 	if own < now-int64(MessageAgeMax/time.Second) || own > now+int64(MessageAheadMax/time.Second) {
@@ -152,7 +158,7 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	if err := g.openMinute(ctx, minute); err != nil {
 		return noSlot(second, err)
 	}
-	// The present minute's callers are not to wait when the next one begins.
+	// Prefetch the next minute, so that callers do not block when it begins.
 	if now/secondsMinute == minute && second%secondsMinute >= claimAhead {
 		m, next := g.minute(minute).Load(), g.minute(minute+1).Load()
 		if next == nil || next.number <= minute {
@@ -171,12 +177,13 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	}
 }
 
-// errSlotsReused: the clock was set back by days, and the slots are those of later days now.
+// errSlotsReused means that the clock was set back by days, so the slots already belong to later
+// days.
 var errSlotsReused = fmt.Errorf("%w: its slots went to a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {
 	return fmt.Errorf("no time-slot id for the second %s: %w", time.Unix(second-slotZone, 0).UTC().Format(time.RFC3339), err)
 }
 
-// Close ends what the generator does in the background.
+// Close stops the generator's background requests.
 func (g *TimeSlots) Close() { g.claims.close() }

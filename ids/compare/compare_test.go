@@ -1,5 +1,5 @@
-// Package compare measures ids against public libraries. It is a module of its own, so
-// that those are nobody else's dependencies:
+// Package compare benchmarks package ids against public libraries. It is a separate module, so that
+// the main module does not depend on them:
 //
 //	cd ids/compare && go test -bench .
 package compare
@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// memory stands for the cluster, which is asked some times a minute.
+// memory replaces the cluster, which the generators call only a few times a minute.
 type memory struct {
 	mu       sync.Mutex
 	counters map[string]uint64
@@ -74,7 +74,7 @@ func Benchmark(b *testing.B) {
 		})
 		b.Run(c.name+"/callers=16", func(b *testing.B) {
 			defer processorTime(b)()
-			b.SetParallelism(8) // on two processors
+			b.SetParallelism(8) // 16 goroutines on a two-core machine
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
 					c.next()
@@ -84,8 +84,8 @@ func Benchmark(b *testing.B) {
 	}
 }
 
-// processorTime reports what an id takes of a processor. Unlike the time of day it hardly
-// depends on what else a machine does, and does not count waiting for the next tick.
+// processorTime reports the CPU time per ID. Unlike wall-clock time, CPU time barely depends on the
+// machine's other load, and excludes waiting for the next tick.
 func processorTime(b *testing.B) func() {
 	used := func() time.Duration {
 		var u syscall.Rusage

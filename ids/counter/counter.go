@@ -1,4 +1,4 @@
-// Package counter lets package ids count in a cluster, through the SDK.
+// Package counter implements ids.Counter with a seqsvr cluster, through the Go SDK.
 package counter
 
 import (
@@ -9,8 +9,9 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// Of gives the counters of a space of names. They are named ids/…. A space of their own
-// with small steps is best (docs/operate/steps.md): then the loss of a machine costs least.
+// Of returns a Counter that keeps its keys, which start with ids/, in the given space of names. A
+// dedicated space with a small step is best, because it keeps gaps small after a machine loss (see
+// docs/operate/steps.md).
 func Of(c *client.Client, space string) ids.Counter { return counter{c, space} }
 
 type counter struct {
@@ -22,7 +23,8 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 	return c.alloc(ctx, key, n)
 }
 
-// sharedRequest must never change: all processes send it, and deduplication gives them one answer.
+// sharedRequest is the request ID that all processes send, so that deduplication gives them the
+// same number. It must never change.
 var sharedRequest = [16]byte([]byte("ids/shared-claim"))
 
 // AllocShared implements ids.SharingCounter.
@@ -30,7 +32,8 @@ func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
 	return c.alloc(ctx, key, 1, client.WithRequestID(sharedRequest))
 }
 
-// Advance implements ids.AdvancingCounter. It tries seeding first, which the allocate role may do.
+// Advance implements ids.AdvancingCounter. It first tries to seed the counter, which needs only the
+// allocate role.
 func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
 	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})
@@ -43,7 +46,7 @@ func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 func (c counter) alloc(ctx context.Context, key string, n uint32, opts ...client.CallOption) (uint64, error) {
 	for {
 		r, err := c.client.AllocN(ctx, client.Name(c.space, key), int64(n), opts...)
-		// Numbers whose answer was lost are nobody's, so others do as well.
+		// Retrying is safe, because the numbers of a lost response are never used.
 		if errors.Is(err, client.ErrUnknownResult) && ctx.Err() == nil {
 			continue
 		}

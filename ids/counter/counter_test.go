@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Two clients stand for two processes with one configuration, each started three times.
+// Two clients simulate two processes with the same configuration, each started three times.
 func TestProcessesOfARealClusterShareNoID(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{})

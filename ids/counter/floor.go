@@ -11,7 +11,8 @@ import (
 
 var _ ids.RestorableCounter = counter{}
 
-// Floor reads the key's first gap, which is fixed by its first allocation and moves with it.
+// Floor implements ids.RestorableCounter. It reads the key's first gap, which is fixed at the key's
+// first allocation and migrates with the key.
 func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
 	key := client.Name(c.space, name)
 	gaps, err := c.client.Gaps(ctx, key)
@@ -28,7 +29,8 @@ func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores
 			restores = append(restores, time.UnixMilli(ms))
 		}
 		if set.Name == route.Set && set.Restores.Floor < floor {
-			// The routes do not date this floor yet, so the restore may have just happened.
+			// The route table does not list the restore behind this floor yet, so assume that it
+			// just happened.
 			restores = append(restores, time.Now())
 		}
 	}
