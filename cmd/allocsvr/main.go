@@ -1,4 +1,4 @@
-// allocsvr is one node of a Set's serving tier.
+// allocsvr runs one AllocSvr, a node of a Set's serving tier.
 package main
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
-// stopMargin is what closing the ports may take beyond handing back.
+// stopMargin is the extra time allowed for closing the ports after the node has released its keys.
 const stopMargin = 5 * time.Second
 
 func main() {

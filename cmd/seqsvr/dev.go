@@ -39,7 +39,8 @@ type devFlags struct {
 const (
 	startTimeout = 30 * time.Second
 	stopTimeout  = 20 * time.Second
-	// devRaftTimeout is long enough for a busy laptop not to depose a leader, short enough to start at once.
+	// devRaftTimeout is long enough to avoid spurious elections on a busy laptop, and short enough
+	// for a fast start.
 	devRaftTimeout = 400 * time.Millisecond
 )
 
@@ -102,7 +103,7 @@ func (f *devFlags) check() error {
 	case f.raftTimeout < 20*time.Millisecond:
 		return cli.Usagef("--raft-timeout %v: want at least 20ms", f.raftTimeout)
 	}
-	// The keys of a configuration file are flags here.
+	// Report problems by flag name, because seqsvr dev has no configuration file.
 	flag := func(key, format string, a ...any) error {
 		return cli.Usagef("--%s %s", strings.ReplaceAll(key, "_", "-"), fmt.Sprintf(format, a...))
 	}
@@ -165,7 +166,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	if _, used, _ := disk.LoadIdentity(dir); used {
 		return fmt.Errorf("%s belongs to seqsvr run or storesvr: use that command, or choose another --data", dir)
 	}
-	// The counters of a temporary cluster go with its directory.
+	// A temporary cluster keeps its arenas in its directory, so that they are deleted with it.
 	var arenas func(string) string
 	if f.data != "" {
 		if m := newShm(shmDir, dir); m != nil {
@@ -222,8 +223,8 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 }
 
-// quietRaft drops what Raft and its transport say: each start, and
-// each stop of peers that are all in this process, would look like a failure.
+// quietRaft drops the log entries of Raft and its transport. With all peers in one process, every
+// start and stop would otherwise look like a failure.
 func quietRaft(c zapcore.Core) zapcore.Core { return quietCore{c} }
 
 type quietCore struct{ zapcore.Core }

@@ -116,8 +116,8 @@ func TestDevServesAndLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// wantSteps waits until the status, which comes with heartbeats, shows one raise of
-// the least adaptive step.
+// wantSteps waits until the status, which heartbeats update, shows one range reservation of the
+// minimum adaptive step.
 func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Admin(d.listen)

@@ -23,10 +23,11 @@ import (
 
 const maxInitNodes = 9
 
-// initPlan is what seqsvr init was asked to write.
+// initPlan holds the arguments of seqsvr init.
 type initPlan struct {
 	out, data, cluster string
-	// set is empty for the first Set. directory has the addresses of that Set's nodes.
+	// set is empty for the first Set. For any other Set, directory lists the nodes of the first
+	// Set.
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string
@@ -39,10 +40,11 @@ type plannedNode struct {
 	Addr nodeaddr.Addr
 }
 
-// RedisPort moves with the client port, so that nodes can share a host.
+// RedisPort returns the Redis port, at a fixed offset from the client port so that nodes can share
+// a host.
 func (n plannedNode) RedisPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.RedisPort }
 
-// HTTPPort moves with the client port too.
+// HTTPPort returns the HTTP port, at a fixed offset from the client port.
 func (n plannedNode) HTTPPort() int { return n.Addr.Port - nodeaddr.ClientPort + nodeaddr.HTTPPort }
 
 func initCommand() *cobra.Command {

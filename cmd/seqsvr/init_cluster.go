@@ -23,7 +23,8 @@ var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?
 
 func (p *initPlan) envPath() string { return filepath.Join(p.out, adminDir, "env") }
 
-// findDirectory reads where the nodes of a further Set reach the first one.
+// findDirectory reads the addresses of the first Set from admin/env when the nodes belong to
+// another Set.
 func (p *initPlan) findDirectory() error {
 	if p.set == firstSet && len(p.join) > 0 {
 		p.set = ""
@@ -62,7 +63,7 @@ func (p *initPlan) findDirectory() error {
 func (p *initPlan) addServers() error {
 	env, err := files.ReadSettings(p.envPath())
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // The administrator keeps it elsewhere.
+		return nil // The administrator has moved admin/env elsewhere.
 	}
 	if err != nil {
 		return err
@@ -78,7 +79,8 @@ func (p *initPlan) addServers() error {
 	}), 0o644)
 }
 
-// checkCurrent refuses to sign with a CA that was rotated away by hand.
+// checkCurrent refuses to sign with a CA that admin/ca.crt no longer trusts, as happens after a
+// manual CA rotation.
 func (p *initPlan) checkCurrent(ca *certs.Authority) error {
 	path := filepath.Join(p.out, adminDir, "ca.crt")
 	if trusted, err := certs.ReadAll(path); err == nil && !slices.ContainsFunc(trusted, ca.Certificate().Equal) {

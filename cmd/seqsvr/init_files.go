@@ -93,7 +93,7 @@ func (p *initPlan) stage(staging string) error {
 		if err != nil {
 			return err
 		}
-		options, _ := json.Marshal(sharedOptions{p.data, p.hosts}) // plain text cannot fail
+		options, _ := json.Marshal(sharedOptions{p.data, p.hosts}) // marshaling strings cannot fail
 		if err := (folder{"ca.crt": pem.Cert, "ca.key": pem.Key, optionsFile: options}).write(dir); err != nil {
 			return err
 		}
@@ -132,7 +132,7 @@ func (p *initPlan) stage(staging string) error {
 func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error) {
 	hosts := slices.Concat([]string{n.Addr.Host}, p.hosts, []string{"localhost", "127.0.0.1", "::1"})
 	for i, host := range hosts {
-		hosts[i] = strings.TrimSuffix(host, ".") // Certificates name hosts without the root label.
+		hosts[i] = strings.TrimSuffix(host, ".") // Certificates name hosts without the trailing dot.
 	}
 	pem, err := ca.Node(n.Name, hosts, time.Duration(p.days)*day)
 	if err != nil {
@@ -150,7 +150,8 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
 }
 
-// joinTargets includes the other new nodes, so that n does not depend on one machine later.
+// joinTargets returns the join setting of node n. It includes the other new nodes, so that n does
+// not depend on a single machine later.
 func (p *initPlan) joinTargets(n plannedNode) []string {
 	targets := slices.Clone(p.join)
 	for _, other := range p.nodes {

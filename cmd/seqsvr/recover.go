@@ -26,10 +26,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// salvageFile is the backup of the node's own data, in its data directory during a recovery.
+// salvageFile is a temporary backup of the node's own data, kept in its data directory during a
+// recovery.
 const salvageFile = "recovery.seqbackup"
 
-// recovery is the settings of seqsvr recover, and its work before the node starts.
+// recovery holds the settings of seqsvr recover, and rebuilds the data directory before the node
+// starts.
 type recovery struct {
 	*config.Combined
 	backup       string
@@ -102,7 +104,8 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		if err := plan.Build(empty); err != nil {
 			return err
 		}
-		// Before the commit, so that no number is issued that the journal does not cover.
+		// Write the journal before the new data is committed, so that the journal covers every
+		// number that the recovered Set issues.
 		journal.Put(restores.Entry{TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true})
 		if err := journal.Write(); err != nil {
 			fmt.Fprintf(out, "warning: the restore journal was not written, so restoring an earlier backup can repeat numbers and IDs: %v\n", err)
@@ -142,7 +145,8 @@ func (r *recovery) claimDirectory() error {
 	return err
 }
 
-// chooseSource returns the backup to recover from, which may be one of the node's own data.
+// chooseSource returns the backup to recover from: the --backup file, or else a backup made from
+// the node's own data.
 func (r *recovery) chooseSource() (path string, source *backup.Summary, err error) {
 	path = filepath.Join(r.Store.Data, salvageFile)
 	err = backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, r.Store.Data, r.Store.Data) })
@@ -183,7 +187,8 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// A recovered node that has not run yet has no log entry to date its data by.
+	// A recovered node that has not run yet has no log entry with a timestamp, so use the time of
+	// its last recovery.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}
@@ -202,7 +207,8 @@ func (r *recovery) assume(source *backup.Summary) (restores.Assumption, error) {
 	return restores.Estimate(source.PeakRate(), age), err
 }
 
-// journalled names a file in each directory whose backups this recovery outdates.
+// journalPaths returns a file path in each directory that holds backups older than this recovery.
+// The restore journals are kept in those directories.
 func (r *recovery) journalled() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
@@ -213,7 +219,9 @@ func (r *recovery) journalled() (paths []string) {
 	return paths
 }
 
-// newestBootstrapID prefers that of an earlier recovery in this directory, whatever the clock says.
+// newestBootstrapID returns the bootstrap ID that the recovered Set must supersede. The ID of an
+// earlier recovery in this directory takes precedence, so that the result does not depend on the
+// clock.
 func (r *recovery) newestBootstrapID(source *backup.Summary) string {
 	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
 	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {

@@ -20,7 +20,7 @@ import (
 const (
 	// askTimeout bounds the wait for stores that are presumed dead.
 	askTimeout = 2 * time.Second
-	// multiSetRemedy is for data whose ranges may be out of date.
+	// multiSetRemedy is the advice given when the data's key ranges may be out of date.
 	multiSetRemedy = `use newer data, or follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`
 )
 
@@ -73,7 +73,8 @@ func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *st
 	return nil
 }
 
-// checkRanges compares what another Set owns now with what the data says.
+// checkRanges compares the ranges that another Set owns now with those recorded in the data to
+// recover.
 func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, info sets.SetInfo) error {
 	replies := askAll(ctx, info.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
 		conn, err := dialer.Admin(addr)

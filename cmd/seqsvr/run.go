@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// storeStopTimeout is what the store gets after the AllocSvr has used all of stop_timeout.
+	// storeStopTimeout is the time left for the store to stop if the AllocSvr uses all of
+	// stop_timeout.
 	storeStopTimeout = 10 * time.Second
 	// configVariable is the default of --config, so that run and health find the same file.
 	configVariable = "SEQ_CONFIG"
@@ -52,7 +53,7 @@ func nodeCommand(name, short, example string, settings daemon.Settings, c *confi
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
 		if errors.Is(err, node.ErrRefused) {
-			return cli.Usage(err) // as for a refused configuration, which supervisors do not retry
+			return cli.Usage(err) // supervisors do not restart after a usage error
 		}
 		return err
 	}

@@ -14,16 +14,17 @@ import (
 const (
 	shmDir    = "/dev/shm"
 	shmPrefix = "seqsvr-dev-"
-	// noteSuffix is of the file that says which directory a cluster's arenas belong to.
+	// noteSuffix is the extension of the note file, which records the data directory that a
+	// cluster's arenas belong to.
 	noteSuffix = ".dir"
 )
 
-// shm is where the AllocSvrs of a cluster that is to last keep their counters:
-// in shared memory, under a name that follows from the cluster's directory.
+// shm locates the arenas of a persistent dev cluster in shared memory. Their names are derived from
+// the cluster's data directory.
 type shm struct{ folder, base, note string }
 
-// newShm answers nil if there is no shared memory here; the counters then go
-// into the cluster's directory.
+// newShm returns nil if the machine has no writable shared memory. The arenas are then kept in the
+// cluster's directory.
 func newShm(folder, dir string) *shm {
 	if unix.Access(folder, unix.W_OK) != nil {
 		return nil
@@ -35,8 +36,8 @@ func newShm(folder, dir string) *shm {
 
 func (s *shm) arena(node string) string { return fmt.Sprintf("%s-%s.arena", s.base, node) }
 
-// begin notes whose arenas these are, and removes those whose directory is
-// gone, or was emptied: a killed process cannot do it itself.
+// begin writes the note file for dir. It also removes arenas left by killed processes whose data
+// directory has since been deleted or emptied.
 func (s *shm) begin(dir string) error {
 	notes, err := filepath.Glob(filepath.Join(s.folder, shmPrefix+"*"+noteSuffix))
 	if err != nil {
@@ -45,20 +46,20 @@ func (s *shm) begin(dir string) error {
 	for _, note := range notes {
 		owner, err := os.ReadFile(note)
 		if err != nil || !filepath.IsAbs(string(owner)) {
-			continue // another user's, or half written
+			continue // the note is another user's, or partly written
 		}
 		if _, err := os.Stat(string(owner)); errors.Is(err, os.ErrNotExist) {
 			removeArenas(note)
 		}
 	}
 	if files, err := os.ReadDir(dir); err == nil && len(files) == 0 {
-		// A new cluster: what its directory's last one left is of no use to it.
+		// An empty directory means a new cluster, which must not use the previous cluster's arenas.
 		removeArenas(s.note)
 	}
 	return os.WriteFile(s.note, []byte(dir), 0o600)
 }
 
-// end removes the note if a clean stop has removed all arenas.
+// end removes the note file if a clean stop has removed all arenas.
 func (s *shm) end() {
 	if left, err := filepath.Glob(s.base + "-*.arena"); err == nil && len(left) == 0 {
 		_ = os.Remove(s.note)
@@ -67,7 +68,7 @@ func (s *shm) end() {
 
 func removeArenas(note string) {
 	base := note[:len(note)-len(noteSuffix)]
-	left, err := filepath.Glob(base + "-*.arena*") // also what was set aside
+	left, err := filepath.Glob(base + "-*.arena*") // also matches arenas that were renamed aside
 	if err != nil {
 		return
 	}

@@ -22,7 +22,7 @@ func TestArenasOfDirectoriesThatAreGoneAreRemoved(t *testing.T) {
 		if err := os.WriteFile(arenas[dir], nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s.end() // as after a stop that could not hand everything back: the arena, and so the note, stay
+		s.end() // the arena still exists, so the note file is kept
 	}
 	if err := os.Remove(gone); err != nil {
 		t.Fatal(err)

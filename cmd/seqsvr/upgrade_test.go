@@ -36,7 +36,7 @@ func TestDevServesReleasedData(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			dir := fixtures.Extract(t, name)
-			// The ports that it lists may belong to another test.
+			// The ports listed in cluster.json may be in use by another test.
 			noError(t, os.RemoveAll(filepath.Join(dir, "cluster.json")))
 			last := fixtures.Counters(t, dir)
 			for _, mayHaveGap := range []bool{strings.HasSuffix(name, "killed"), false} {

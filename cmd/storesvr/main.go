@@ -1,4 +1,4 @@
-// storesvr is one node of a Set's durable tier.
+// storesvr runs one StoreSvr, a node of a Set's durable tier.
 package main
 
 import (

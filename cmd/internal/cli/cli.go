@@ -1,5 +1,6 @@
-// Package cli has what all programs do alike: errors as `error: what: what to do`
-// on stderr, exit 0, 1 for a failed operation and 2 for wrong usage, and signals.
+// Package cli implements the conventions that all binaries share: signal handling, errors printed
+// to stderr as `error: problem: remedy`, and exit codes (0 for success, 1 for a failed operation, 2
+// for a usage error).
 package cli
 
 import (
@@ -24,13 +25,13 @@ const (
 	ExitUsage  = 2
 )
 
-// usageError is a mistake in how the program was called.
+// usageError reports invalid command-line arguments.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-// Usage marks an error as wrong usage.
+// Usage marks err as a usage error, which exits with ExitUsage.
 func Usage(err error) error {
 	if err == nil {
 		return nil
@@ -38,18 +39,18 @@ func Usage(err error) error {
 	return &usageError{err}
 }
 
-// Usagef makes an error of wrong usage.
+// Usagef formats a usage error.
 func Usagef(format string, a ...any) error { return Usage(fmt.Errorf(format, a...)) }
 
-// silentError has been told to the user already.
+// silentError carries the exit code of a failure that has already been reported to the user.
 type silentError struct{ code int }
 
 func (e *silentError) Error() string { return "" }
 
-// Silent is an error that ends the program with a code and prints nothing more.
+// Silent returns an error that makes the process exit with code without printing a message.
 func Silent(code int) error { return &silentError{code} }
 
-// ExitCode of an error.
+// ExitCode returns the process exit code for err.
 func ExitCode(err error) int {
 	var s *silentError
 	var u *usageError
@@ -64,19 +65,19 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
-// Print writes an error as programs do.
+// Print writes err to w, with each line prefixed by "error: ".
 func Print(w io.Writer, err error) {
 	if text := strings.TrimSpace(err.Error()); text != "" {
 		fmt.Fprintf(w, "error: %s\n", strings.ReplaceAll(text, "\n", "\nerror: "))
 	}
 }
 
-// Main runs a command and ends the program.
+// Main runs a command and exits the process.
 func Main(root *cobra.Command) {
 	os.Exit(Run(context.Background(), root, os.Args[1:], os.Stderr))
 }
 
-// Run runs a command and answers the exit code.
+// Run runs a command and returns the exit code.
 func Run(ctx context.Context, root *cobra.Command, args []string, stderr io.Writer) int {
 	root.SilenceErrors = true
 	root.SilenceUsage = true
@@ -95,8 +96,8 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stderr io.Writ
 	return ExitCode(err)
 }
 
-// prepare notes when a command begins to run, so that what fails before is wrong usage.
-// It also makes integer flags decimal.
+// prepare makes every command set *ran when it starts, so that Run can treat earlier failures as
+// usage errors. It also makes integer flags decimal.
 func prepare(c *cobra.Command, ran *bool) {
 	decimalflag.Apply(c.Flags())
 	decimalflag.Apply(c.PersistentFlags())
@@ -120,11 +121,12 @@ func prepare(c *cobra.Command, ran *bool) {
 	}
 }
 
-// ErrForced is the cause of the second context of Signals.
+// ErrForced is the cancellation cause of the second context that Signals returns.
 var ErrForced = errors.New("interrupted again")
 
-// Signals answers a context that ends with the first SIGINT or SIGTERM, or with
-// parent: stop in order; and one that ends with the second signal: stop at once.
+// Signals returns two contexts. The first requests a graceful stop and is canceled by the first
+// SIGINT or SIGTERM, or with parent. The second requests an immediate exit and is canceled by the
+// second signal.
 func Signals(parent context.Context) (first, second context.Context, release func()) {
 	c := make(chan os.Signal, 2)
 	signal.Notify(c, syscall.SIGINT, syscall.SIGTERM)

@@ -13,7 +13,8 @@ import (
 
 var errDeclined = errors.New("not confirmed: nothing was done")
 
-// Confirm asks the operator on a terminal. Elsewhere nobody can answer, so --yes is needed.
+// Confirm asks the operator for confirmation, unless yes is set. If in is not a terminal, Confirm
+// returns a usage error that asks for --yes.
 func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 	if yes {
 		return nil

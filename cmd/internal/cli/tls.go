@@ -9,17 +9,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// TLS is how a tool proves who it is, and whom it trusts. All three are files.
+// TLS holds the paths of a command-line tool's CA certificate, client certificate and key.
 type TLS struct{ CA, Cert, Key string }
 
-// Declare declares the flags; the environment has their defaults.
+// Declare registers the TLS flags, with defaults taken from the environment.
 func (t *TLS) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&t.CA, "ca", os.Getenv("SEQ_CA"), "CA certificate file of the cluster; empty for no TLS (also SEQ_CA)")
 	fs.StringVar(&t.Cert, "cert", os.Getenv("SEQ_CERT"), "client certificate file to log in with (also SEQ_CERT)")
 	fs.StringVar(&t.Key, "key", os.Getenv("SEQ_KEY"), "private key file for --cert (also SEQ_KEY)")
 }
 
-// Config is nil for no TLS.
+// Config returns the client TLS configuration, or nil if no TLS flag is set.
 func (t *TLS) Config() (*tls.Config, error) {
 	switch {
 	case *t == (TLS{}):

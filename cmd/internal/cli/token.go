@@ -9,11 +9,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// TokenVariable has the token to log in with, if no file is named.
+// TokenVariable is the environment variable that holds the login token if no token file is given.
 const TokenVariable = "SEQ_TOKEN"
 
-// Token is the token to log in with; "" for none. It comes from a file or the environment:
-// everybody on a machine can read its command lines.
+// Token returns the login token, or "" if there is none. The token comes from a file or the
+// environment, because command lines are visible to every user of the machine.
 func Token(file string) (string, error) {
 	if file == "" {
 		return access.TrimToken(os.Getenv(TokenVariable)), nil

@@ -1,2 +1,3 @@
-// Package restores has what seqctl restore and seqsvr recover share: the margin, and the journal of earlier restores.
+// Package restores implements what seqctl restore and seqsvr recover share: the restore margin and
+// the journal of earlier restores.
 package restores

@@ -71,7 +71,7 @@ func readEntries(path string) (entries []Entry, err error) {
 	return entries, err
 }
 
-// Put adds a restore, or raises its margin.
+// Put adds a restore, or increases the margin of one that is already recorded.
 func (j *Journal) Put(e Entry) {
 	for i := range j.entries {
 		if old := &j.entries[i]; old.TimeMS == e.TimeMS && old.TargetID == e.TargetID {

@@ -13,17 +13,18 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// clocksDiffer is the clock skew that the base margin absorbs.
+// maxClockSkew is the clock skew that the base margin absorbs.
 const clocksDiffer = 10 * time.Second
 
-// Assumption is a restore margin and what it rests on.
+// Assumption is a restore margin and an explanation of how it was estimated.
 type Assumption struct {
 	Margin int64
 	// Basis is empty for a margin that the operator gave.
 	Basis string
 }
 
-// Estimate is the default margin for data of an age, given the peak rate of its busiest key.
+// Estimate returns the default restore margin for data of the given age, given the peak rate of its
+// busiest key.
 func Estimate(peak uint64, age time.Duration) Assumption {
 	measured := fmt.Sprintf("measured peak: %d per second", peak)
 	if peak == 0 {
@@ -35,14 +36,15 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 	}
 }
 
-// Announce prints the assumption, also with --yes and with JSON output.
+// Announce prints the assumption. Callers print it even with --yes or JSON output.
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
 }
 
-// AgeOf is how old data is that was made then. Too much costs numbers and too little repeats
-// them, so it counts to the latest of the clocks. If all are behind nobody knows the age.
+// AgeOf returns the age of data created at made, according to the latest of the clocks. An
+// overestimate only skips numbers, whereas an underestimate repeats them. AgeOf fails if every
+// clock is well behind made.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -clocksDiffer {
@@ -52,7 +54,7 @@ func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	return max(age, 0), nil
 }
 
-// MarginFlag is a margin that the operator may give; 0: none is given.
+// MarginFlag is the value of the --margin flag. Zero means that the flag was not given.
 type MarginFlag int64
 
 func (m *MarginFlag) String() string { return strconv.FormatInt(int64(*m), 10) }

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Machines that come up for a recovery may have a wrong clock. An age that is too small repeats numbers.
+// Machines started for a recovery may have a wrong clock, and underestimating the backup's age
+// would repeat numbers.
 func TestTheAgeOfABackupCountsToTheLatestClock(t *testing.T) {
 	made := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	behind, right := made.Add(-5*time.Hour), made.Add(2*time.Hour)

@@ -1,4 +1,5 @@
-// Package tiers turns checked settings into the configuration of a tier, for storesvr, allocsvr and seqsvr run.
+// Package tiers converts validated settings into StoreSvr and AllocSvr configurations, for
+// storesvr, allocsvr and seqsvr run.
 package tiers
 
 import (
@@ -60,7 +61,8 @@ func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http
 	}
 }
 
-// orNever is how the configuration's 0 is said to package allocsvr.
+// negativeIfZero converts 0, which disables a setting in the configuration file, to -1, which
+// disables it in package allocsvr.
 func orNever[T ~int | ~int64](v T) T {
 	if v == 0 {
 		return -1

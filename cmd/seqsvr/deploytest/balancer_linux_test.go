@@ -32,7 +32,8 @@ func TestHAProxyIsTheOnlyReachableAddress(t *testing.T) {
 		steps := n.blocks("Bootstrap a cluster")
 		steps[0] = strings.TrimSpace(steps[0]) + " --hosts " + balancer
 		n.follow(steps)
-		// From here on, packets for the nodes vanish at the balancer's machine.
+		// Drop packets addressed directly to the nodes, so that only the load balancer is
+		// reachable.
 		n.run(`ip addr flush dev lan; ip link add wan type veth peer name wan netns 10.0.0.4
 			ip netns exec 10.0.0.4 sh -c 'echo 0 > /proc/sys/net/ipv4/ip_forward'
 			ip -n 10.0.0.4 addr add 10.0.1.1/24 dev wan; ip -n 10.0.0.4 link set wan up
@@ -65,7 +66,7 @@ func TestHAProxyIsTheOnlyReachableAddress(t *testing.T) {
 		l.stop()
 		n.lose(1)
 		n.eventually("! " + on("10.0.0.3", "seqsvr health --config cluster/n3/seqsvr.yaml"))
-		n.run("sleep 1.5") // for HAProxy's two failed checks
+		n.run("sleep 1.5") // wait for two failed HAProxy health checks
 		n.eventually(viaBalancer + "seqctl status 2>&1 | grep 'no quorum'")
 	})
 }

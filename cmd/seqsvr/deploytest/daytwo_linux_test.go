@@ -15,7 +15,8 @@ import (
 
 func TestDayTwoPagesUnderLoad(t *testing.T) {
 	isolated(t, func(n *network) {
-		// Six nodes share this machine, and a stall must not look like the loss of one.
+		// Six nodes share this machine, so use long timeouts: a stall must not look like a node
+		// failure.
 		n.prelude = `export SEQ_LEASE_TTL=8s SEQ_RAFT_TIMEOUT=1500ms; seqctl() { command seqctl --timeout 30s "$@"; }; `
 		for i := 5; i <= 9; i++ {
 			n.addMachine(i)
@@ -112,7 +113,7 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 		advances("interrupted recoveries")
 		n.run("ls 10.0.0.1/lib/data/before-recovery-*/raft.db; ! ls 10.0.0.1/lib/data/recovery.tmp")
 
-		// The old majority returns at once.
+		// The two old stores, a majority of the old Set, restart together and must be refused.
 		for _, p := range []*process{n.nodes[1].start(), n.nodes[2].start()} {
 			if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.HasPrefix(p.out.String(), "ready") {
 				t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
@@ -130,7 +131,8 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 			advances(fmt.Sprint("recovery ", life, " from the backup"))
 		}
 
-		// The others keep their files and their arenas.
+		// The other two nodes keep their backups and arenas, and rejoin with empty data
+		// directories.
 		n.run("rm -r 10.0.0.[23]/lib/data")
 		startAll(n.nodes[1:]...)
 		n.eventually(plainCtl + "status --check")

@@ -45,9 +45,9 @@ func (s *shell) awaitOwners(c *client.Client, n int) {
 	})
 }
 
-// awaitShares waits until each of three nodes owns at least a quarter of the sections, and
-// returns a key per section, by owner. Unlike awaitOwners, it holds under load too, when
-// the balancer passes over busy sections that have just moved.
+// awaitShares waits until each of three nodes owns at least a quarter of the sections, and returns
+// one key per section, grouped by owner. Unlike awaitOwners, it also succeeds under load, when the
+// balancer skips busy sections that have just moved.
 func (s *shell) awaitShares(c *client.Client) (keys map[string][]client.Key) {
 	s.Helper()
 	const sections = 1024
@@ -76,7 +76,8 @@ func (s *shell) allocate(c *client.Client, key client.Key) (number int64) {
 	return number
 }
 
-// load has one caller per key. Numbers must always increase and, unless lossy, be consecutive.
+// load runs one caller per key. It checks that numbers always increase and, unless lossy is set,
+// are consecutive.
 type load struct {
 	s      *shell
 	lossy  atomic.Bool
@@ -111,7 +112,8 @@ func (s *shell) startLoad(c *client.Client) *load {
 	return l
 }
 
-// awaitAll waits until every key has answered a call that began after now.
+// awaitAll waits until every key has served a call that started after awaitAll was called, and
+// returns the time taken.
 func (l *load) awaitAll() time.Duration {
 	l.s.Helper()
 	began := time.Now()

@@ -42,7 +42,8 @@ func (s *shell) mapPort(addr string) string {
 	return ln.Addr().String()
 }
 
-// The advertised loopback addresses answer here, but behind a real mapping they could be another cluster's.
+// The advertised loopback addresses are reachable in this test, but seqctl must still relay: behind
+// a real port mapping they could belong to another cluster.
 func TestPortMappingReachesAllSets(t *testing.T) {
 	testenv.Long(t)
 	s := newShell(t)

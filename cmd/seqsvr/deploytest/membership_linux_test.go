@@ -11,7 +11,7 @@ import (
 
 const plainPeers = "--peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3"
 
-// plain is the command line of a node without TLS on machine 10.0.0.host.
+// plain returns the command line of a node without TLS on machine 10.0.0.host.
 func plain(host int, name, flags string) string {
 	return on(fmt.Sprint("10.0.0.", host), fmt.Sprintf("seqsvr run --insecure --data /var/lib/data --node %s --advertise-host 10.0.0.%d %s", name, host, flags))
 }
@@ -23,7 +23,7 @@ func (n *network) startPlain(flags string) {
 	awaitReady(n.nodes...)
 }
 
-// refused expects a node to end by itself with status 2, without having registered.
+// refused checks that a node exits with status 2 without having registered.
 func (n *network) refused(line, want string) {
 	n.Helper()
 	if out := n.run("timeout 60 "+line+" || test $? = 2", "this node is refused", want); strings.Contains(out, "session attached") {
@@ -74,7 +74,7 @@ func TestOnlyMembersServe(t *testing.T) {
 			t.Errorf("a running node that is removed ends with %v", replacement.cmd.ProcessState)
 		}
 		n.run("rm -r 10.0.0.3/lib/data")
-		startAll(n.nodes[2]) // It has peers, not join.
+		startAll(n.nodes[2]) // This node is configured with peers instead of join.
 		k.next(c, "the return")
 		n.eventually(plainCtl + "status --check")
 	})

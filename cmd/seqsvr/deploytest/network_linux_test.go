@@ -22,7 +22,8 @@ type network struct {
 	nodes []*process
 }
 
-// isolated runs the test again in new namespaces, where it calls body. They end with it.
+// isolated re-executes the test in new network, mount and PID namespaces, and calls body there. The
+// namespaces are destroyed when the test ends.
 func isolated(t *testing.T, body func(*network)) {
 	testenv.Long(t)
 	s := newShell(t)
@@ -99,7 +100,8 @@ func (n *network) dialAsApp(servers string, opts ...client.Option) *client.Clien
 	return n.dial(servers, append(opts, client.WithTLS(n.tls()), client.WithToken(n.read("app.token")))...)
 }
 
-// lose cuts a machine off and erases its memory. It returns a function that brings it back.
+// lose disconnects a machine, kills its node and erases its shared memory. It returns a function
+// that restores the machine.
 func (n *network) lose(i int) (restore func()) {
 	host := fmt.Sprint("10.0.0.", i+1)
 	n.run("ip link set to-" + host + " down")

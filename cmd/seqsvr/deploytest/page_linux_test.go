@@ -26,7 +26,7 @@ func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
 		l := n.startLoad(c)
 		l.lossy.Store(true)
 		for i := range n.nodes {
-			// The node need not own any key of the load, so also follow one that it does own.
+			// The node may own none of the load's keys, so also check a key that it does own.
 			key := n.awaitShares(c)[fmt.Sprint("n", i+1)][0]
 			before := n.allocate(c, key)
 			role := strings.Fields(n.run(asAdmin + fmt.Sprintf("seqctl nodes | grep '^n%d .*store'", i+1)))[4]
@@ -52,7 +52,7 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 		n.follow(n.blocks("Add nodes"))
 		n.awaitShares(c)
 
-		// The others carry on alone, and take the first node back without its disk.
+		// The two new nodes keep serving without the first, which then rejoins with an empty disk.
 		n.fails(asAdmin+"seqctl status --check", "Set join to the other nodes")
 		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
 		stop(n.nodes[0])

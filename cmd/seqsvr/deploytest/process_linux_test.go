@@ -17,10 +17,11 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// binVariable passes the binaries to a test that runs again in its own namespaces.
+// binVariable passes the directory of the built binaries to a test that is re-executed in its own
+// namespaces.
 const binVariable = "DEPLOYTEST_BIN"
 
-// patience only keeps a broken run from hanging.
+// waitTimeout bounds every wait, only to keep a failing test from hanging.
 const patience = time.Minute
 
 var (
@@ -48,7 +49,7 @@ func TestMain(m *testing.M) {
 type shell struct {
 	*testing.T
 	dir string
-	// prelude comes before every script.
+	// prelude is shell code that is prepended to every script.
 	prelude string
 }
 
@@ -85,7 +86,7 @@ func (s *shell) try(script string) (string, error) {
 	return string(out), err
 }
 
-// run expects success, and each of want in the output.
+// run runs a script, and checks that it succeeds and that its output contains each string in want.
 func (s *shell) run(script string, want ...string) string {
 	s.Helper()
 	out, err := s.try(script)
@@ -183,7 +184,7 @@ func awaitReady(all ...*process) {
 	}
 }
 
-// stop sends SIGTERM to all at once, and expects exit status 0.
+// stop sends SIGTERM to all processes at once, and checks that each exits with status 0.
 func stop(all ...*process) {
 	for _, p := range all {
 		p.s.must(p.cmd.Process.Signal(syscall.SIGTERM))

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// counters checks that every key continues exactly where it was.
+// counters checks that every key continues at its next number, without a gap.
 type counters struct {
 	s    *shell
 	last int64
@@ -35,7 +35,8 @@ func startAll(all ...*process) {
 	awaitReady(all...)
 }
 
-// checkOrders stops the processes group by group, each group at once, and reboots all machines.
+// checkOrders checks that no numbers are skipped for each shutdown order. It stops the processes
+// one group at a time, simulates a reboot of all machines, and restarts them.
 func checkOrders(n *network, c *client.Client, all []*process, orders ...[][]int) {
 	k := counters{s: n.shell}
 	n.awaitOwners(c, 3)
@@ -78,7 +79,7 @@ func TestStoppingTiersInAnyOrderSkipsNothing(t *testing.T) {
 		c := n.dial(allNodes)
 		checkOrders(n, c, all, [][]int{{0, 1, 2, 3, 4, 5}}, [][]int{{3}, {0}, {4}, {1}, {5}, {2}}, [][]int{{0, 1, 2}, {3, 4, 5}})
 
-		// Sections return to the AllocSvrs that have their request IDs.
+		// Wait until the sections are back on the AllocSvrs that hold their request IDs.
 		n.eventually("seqctl --server " + allNodes + " status | grep '0 unowned, 0 moving'")
 		var requests []client.Request
 		for i := range keyCount {

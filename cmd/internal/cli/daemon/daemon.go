@@ -1,6 +1,6 @@
-// Package daemon has what the programs of servers do alike: configuration, the ready
-// line, and an orderly stop. It is apart from package cli so that tools for operators
-// need nothing of a server to be built.
+// Package daemon implements what the server binaries share: configuration loading, the ready line
+// and graceful shutdown. It is separate from package cli so that operator tools do not depend on
+// server code.
 package daemon
 
 import (
@@ -33,31 +33,33 @@ type Settings interface {
 	Preflight(*config.Keys) error
 }
 
-// Preparer is Settings with work to do after they were checked. It says whether the server is to start.
+// Preparer is implemented by Settings that have work to do between validation and startup. Prepare
+// reports whether the server should then start.
 type Preparer interface {
 	Prepare(*cobra.Command) (start bool, err error)
 }
 
 // Running is a started server.
 type Running struct {
-	// Ready is nil when the server serves, else why not.
+	// Ready returns nil if the server is serving, and otherwise the reason why it is not.
 	Ready func() error
-	// ReadyLine is printed once it does, after the word "ready".
+	// ReadyLine is printed after the word "ready" once the server is serving.
 	ReadyLine string
-	// Failed delivers why the server cannot go on; nil: never.
+	// Failed delivers the server's fatal error. It may be nil.
 	Failed <-chan error
-	// Stop gives up in order what the server holds, until ctx ends.
+	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
-	// Restarts has it go on as a new process, which gets the Listeners; nil: never. Yield ends
-	// this one's part, and leaves what it holds in memory.
+	// Restarts delivers requests to restart in place, and is nil if the server does not support
+	// that. For a restart, Yield stops the server but leaves its shared memory intact, and the new
+	// process inherits Listeners.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener
 }
 
-// Server makes the command of a server program: read the configuration, start,
-// say ready, wait for a signal, stop. The second signal ends it at once.
-// stopTimeout is read when the server stops.
+// Server returns the root command of a server binary. The command loads the configuration, starts
+// the server, prints the ready line, waits for a signal and stops. A second signal makes it exit
+// immediately. stopTimeout is read when the server stops.
 func Server(name, short, example string, s Settings, log *config.Log, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) *cobra.Command {
 	var file string
 	var checkOnly bool
@@ -114,20 +116,21 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 	return c
 }
 
-// readyPoll is how often readiness, which nobody announces, is looked at.
+// readyPoll is the interval at which Running.Ready is polled.
 const readyPoll = 5 * time.Millisecond
 
 // ballastBytes is allocated but never touched, so that a server with a small heap does not
 // collect garbage many times a second. It is omitted if the collector is configured.
 const ballastBytes = 32 << 20
 
-// fullPause is between two tries to start again when the disk was full.
+// diskFullRetryInterval is the wait between attempts to start while the disk is full.
 const fullPause = time.Second
 
 func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) error {
 	first, second, release := cli.Signals(c.Context())
 	defer release()
-	// It is no wish to stop: a terminal has closed, or somebody hopes for a new configuration.
+	// Ignore SIGHUP. It means that a terminal closed or that an operator expects a configuration
+	// reload, and neither should stop the server.
 	signal.Ignore(syscall.SIGHUP)
 	if os.Getenv("GOGC")+os.Getenv("GOMEMLIMIT") == "" {
 		defer runtime.KeepAlive(make([]byte, ballastBytes))
@@ -163,8 +166,9 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 }
 
-// startWhenThereIsRoom waits while the disk is full, as it is if full is an error: those of
-// all stores of a Set may be at once, and nobody should have to start them again.
+// startWhenDiskHasSpace starts the server, and retries while the disk is full. A non-nil full is
+// the error with which the previous run ended. The disks of all stores of a Set may fill up
+// together, and the Set should then recover without a manual restart.
 func startWhenThereIsRoom(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {
@@ -182,7 +186,7 @@ func startWhenThereIsRoom(ctx context.Context, log *zap.Logger, full error, star
 	}
 }
 
-// stopGrace is for what a stop still does after its time is up.
+// stopGrace is how long stop waits for cleanup after the stop timeout has expired.
 const stopGrace = 10 * time.Second
 
 func stop(second context.Context, r *Running, timeout time.Duration) error {
@@ -205,8 +209,8 @@ func stop(second context.Context, r *Running, timeout time.Duration) error {
 	}
 }
 
-// waitForEnd says ready once, and returns when told to stop, when another process is to
-// follow, or when the server failed.
+// waitForEnd calls ready once the server is serving. It returns when ctx ends, a restart in place
+// is requested, or the server fails.
 func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsBack bool, failure error) {
 	t := time.NewTicker(readyPoll)
 	defer t.Stop()
@@ -231,8 +235,8 @@ func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsB
 	}
 }
 
-// Listen opens the addresses that are not empty, all or none. It goes on with the sockets
-// that a process before this one has left.
+// Listen opens a listener for each non-empty address, and closes them all if one fails. After a
+// restart in place it reuses the sockets inherited from the previous process.
 func Listen(addrs ...string) ([]net.Listener, error) {
 	left := inherit()
 	defer left.close()
@@ -255,8 +259,8 @@ func Listen(addrs ...string) ([]net.Listener, error) {
 	return lns, nil
 }
 
-// Advertised is the address to give others: addr, with the real port of ln
-// where port 0 asked for any; "" without a listener.
+// Advertised returns the address to publish for ln: addr, with port 0 replaced by the actual port.
+// It returns "" if ln is nil.
 func Advertised(ln net.Listener, addr string) string {
 	if ln == nil {
 		return ""

@@ -22,7 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
-// settings are those of a server for tests.
 type settings struct{ Word string }
 
 func (*settings) Preflight(*config.Keys) error { return nil }
@@ -62,7 +61,7 @@ func runServer(ctx context.Context, f *fakeServer, ready io.Writer, args ...stri
 	return code, stderr.String()
 }
 
-// readyWriter tells when the ready line was written.
+// readyWriter sends each write to a channel, so that a test can wait for the ready line.
 type readyWriter struct{ c chan string }
 
 func (w readyWriter) Write(b []byte) (int, error) { w.c <- string(b); return len(b), nil }
@@ -86,7 +85,7 @@ func TestAHangUpDoesNotEndAServer(t *testing.T) {
 	w := readyWriter{make(chan string, 1)}
 	go func() {
 		<-w.c
-		_ = syscall.Kill(os.Getpid(), syscall.SIGHUP) // would end this process
+		_ = syscall.Kill(os.Getpid(), syscall.SIGHUP) // fatal unless the server ignores SIGHUP
 		time.Sleep(50 * time.Millisecond)
 		cancel()
 	}()
@@ -98,9 +97,11 @@ func TestAHangUpDoesNotEndAServer(t *testing.T) {
 func TestAServerWhoseDiskRunsFullStartsAgain(t *testing.T)     { runOnFullDisk(t, 1) }
 func TestAServerWhoseDiskIsFullStartsWhenItIsNot(t *testing.T) { runOnFullDisk(t, 0) }
 
-// runOnFullDisk has the disk run full in the first runs of a server, and be full for a minute.
+// runOnFullDisk simulates a disk that is full for a minute. The first runs starts of the server
+// succeed and then fail with ENOSPC.
 func runOnFullDisk(t *testing.T, runs int) {
-	// The first request for signals starts goroutines of the process, which may not be in the bubble.
+	// The first signal.Notify starts process-wide goroutines, which must be created outside the
+	// synctest bubble.
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGTERM)
 	signal.Stop(c)

@@ -23,28 +23,31 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A server restarts in place: it has the program that is on the disk now say whether it
-// can go on, ends its ports in order, and becomes that program (exec). Process id, output
-// and supervisor stay, and so do the listening sockets, at which callers wait meanwhile.
+// To restart in place, a server runs the installed binary to check that it can take over, stops
+// serving, and then execs that binary. The process ID, output and supervisor are unchanged. The
+// listening sockets stay open, so new connections queue during the restart.
 
 const (
 	checkFlag = "check-restart"
 	// versionFlag is unknown to releases that support only cluster version 1, so they fail the check too.
 	versionFlag = "check-cluster-version"
-	// exitEmpty: the program can start, but not go on from what the running one has in memory.
+	// exitIncompatible is the exit code of a binary that can start but cannot resume the running
+	// process's shared memory.
 	exitEmpty = 3
-	// checkPatience is for a machine that has much to do.
+	// checkTimeout bounds the check of the new binary. It allows for a heavily loaded machine.
 	checkPatience = 15 * time.Second
-	// socketsVariable has the sockets for the next process, as FD=ADDRESS.
+	// socketsVariable passes the listening sockets to the next process, as FD=ADDRESS pairs.
 	socketsVariable = "SEQSVR_SOCKETS"
-	// stopVariable: the wish to stop came when there was nothing to stop any more.
+	// stopVariable tells the next process to stop, because a stop signal arrived during the
+	// restart.
 	stopVariable = "SEQSVR_STOP"
-	// self is the program that runs, whatever has become of its file.
+	// self is the path of the running binary, valid even if its file was replaced or deleted.
 	self = "/proc/self/exe"
 )
 
-// Restartable adds to a server's command what the running one asks the next of. heritage
-// names what a process with this configuration goes on from; an error: it would not start.
+// Restartable adds the flags with which a running server checks a new binary before a restart in
+// place. heritage returns a string that identifies the shared memory that this binary and
+// configuration can resume, or an error if the server would not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -75,16 +78,18 @@ func errTooOld(version uint32) error {
 	return fmt.Errorf("this binary is too old for cluster version %d: install a newer one", version)
 }
 
-// Restarts has a server go on as a new process.
+// Restarts validates and queues requests to restart a server in place.
 type Restarts struct {
 	heritage string
-	// wishes has room for one. True: what is held is handed back before.
+	// requests holds at most one pending restart. A true value means that the server must release
+	// its keys first.
 	wishes      chan bool
 	mustRelease atomic.Pointer[func() bool]
 	version     atomic.Pointer[func() uint32]
 }
 
-// NewRestarts is for a server that has heritage in memory: see Restartable.
+// NewRestarts returns the Restarts of a server whose shared memory is identified by heritage. See
+// Restartable.
 func NewRestarts(heritage string) *Restarts {
 	return &Restarts{heritage: heritage, wishes: make(chan bool, 1)}
 }
@@ -95,7 +100,8 @@ func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condi
 // RequireVersion makes Ask refuse a binary that does not support the current cluster version.
 func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&current) }
 
-// Ask has the next program checked, and if it is fit, this process followed by it soon after.
+// Ask checks the installed binary and, if the check passes, schedules a restart in place. It
+// reports whether the server will release its keys first.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkPatience)
 	defer cancel()
@@ -127,16 +133,17 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	}
 	select {
 	case r.wishes <- handsBack:
-	default: // another one has asked
+	default: // a restart is already pending
 	}
 	return handsBack, nil
 }
 
-// nextProgram is what a supervisor would start now. It goes by the name that this process was
-// started with: where that is a link, it may lead elsewhere by now.
+// nextBinary returns the binary that a supervisor would start now. It resolves the name with which
+// this process was started, because a symbolic link may point to a new release.
 func nextProgram() (string, error) { return exec.LookPath(os.Args[0]) }
 
-// succeed gives up what this process has, and becomes the next one. It returns only if it does not.
+// restartInPlace stops the server and execs the next binary. It returns only if the restart fails
+// or is abandoned.
 func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBack bool, timeout time.Duration) error {
 	log.Info("restarting in place", zap.Bool("hands_back", handsBack))
 	env := handOver(r.Listeners, log)
@@ -144,7 +151,7 @@ func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBa
 	if !handsBack {
 		r.Yield()
 	} else if failure := stop(second, r, timeout); failure != nil {
-		// Only the old program can read what is left in memory.
+		// Only the old binary can read the keys that remain in shared memory.
 		next, err = self, failure
 	}
 	if second.Err() != nil || handsBack && err == nil && first.Err() != nil {
@@ -156,18 +163,19 @@ func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBa
 	if err == nil {
 		err = syscall.Exec(next, os.Args, env)
 	}
-	// It was fit a moment ago.
+	// The new binary passed its check but could not be started, so exec the old binary again.
 	log.Error("the new binary cannot take over: the old one keeps running", zap.Error(err))
 	return errors.Join(err, syscall.Exec(self, os.Args, env))
 }
 
-// listener can be handed to the next process, which knows it by the address that was asked for.
+// listener is a socket that can be passed to the next process, which identifies the socket by its
+// configured address.
 type listener struct {
 	*net.TCPListener
 	asked string
 }
 
-// handOver lets the next process have the sockets, and answers its environment.
+// handOver makes the sockets inheritable, and returns the environment for the next process.
 func handOver(lns []net.Listener, log *zap.Logger) []string {
 	var passed []string
 	for _, ln := range lns {
@@ -185,7 +193,7 @@ func handOver(lns []net.Listener, log *zap.Logger) []string {
 	return append(os.Environ(), socketsVariable+"="+strings.Join(passed, " "))
 }
 
-// duplicate is the socket again, and is not closed by exec.
+// duplicate returns a copy of the socket's descriptor that stays open across exec.
 func (l *listener) duplicate() (fd int, err error) {
 	raw, err := l.SyscallConn()
 	if err != nil {
@@ -195,7 +203,7 @@ func (l *listener) duplicate() (fd int, err error) {
 	return fd, errors.Join(cerr, err)
 }
 
-// inherited are the sockets that the process before this one has left, by the address asked for.
+// inherited holds the sockets passed by the previous process, keyed by configured address.
 type inherited map[string][]*os.File
 
 func inherit() inherited {
@@ -206,7 +214,7 @@ func inherit() inherited {
 			in[asked] = append(in[asked], os.NewFile(uintptr(fd), asked))
 		}
 	}
-	_ = os.Unsetenv(socketsVariable) // its own successor gets others
+	_ = os.Unsetenv(socketsVariable) // the next restart sets a new value
 	return in
 }
 
@@ -216,7 +224,7 @@ func (in inherited) listen(addr string) (net.Listener, error) {
 	var err error
 	if left := in[addr]; len(left) > 0 {
 		ln, err = net.FileListener(left[0])
-		left[0].Close() // ln has a duplicate
+		left[0].Close() // FileListener duplicated the descriptor
 		in[addr] = left[1:]
 	} else {
 		ln, err = net.Listen("tcp", addr)
@@ -231,7 +239,7 @@ func (in inherited) listen(addr string) (net.Listener, error) {
 	return &listener{t, addr}, nil
 }
 
-// close drops those that the configuration does not speak of any more.
+// close closes the inherited sockets that the configuration no longer lists.
 func (in inherited) close() {
 	for _, left := range in {
 		for _, f := range left {

@@ -1,8 +1,8 @@
 // Package rebuild turns a backup into the data directory of a Set with one member.
 //
-// The Set keeps its cluster ID, ranges, users and gaps, and is closed and reopened with a
-// margin by the state machine's own commands. Its new bootstrap ID supersedes the old one,
-// so no store from before can vote in it.
+// The Set keeps its cluster ID, ranges, users and gaps. The state machine's own Close and Reopen
+// commands apply the restore margin. The Set's new bootstrap ID supersedes the old one, so that no
+// store from before the recovery can vote.
 package rebuild
 
 import (
@@ -31,11 +31,11 @@ type Plan struct {
 	Self   state.StoreNode
 	// Supersedes is the newest known bootstrap ID of the Set.
 	Supersedes string
-	// Reopens are the earlier restores that the backup missed, and then this one.
+	// Reopens lists the restores made since the backup, followed by this recovery.
 	Reopens []Reopen
 }
 
-// Reopen is one restore.
+// Reopen is the time and margin of one restore.
 type Reopen struct {
 	TimeMS int64
 	Margin terms.Seq
@@ -75,7 +75,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 	}
 	defer f.Close()
 	r := bufio.NewReader(f)
-	if _, err := r.ReadSlice('\n'); err != nil { // the heading
+	if _, err := r.ReadSlice('\n'); err != nil { // skip the backup's header line
 		return nil, err
 	}
 	sum, err := keys.Restore(r, nil)
@@ -109,7 +109,8 @@ func (p *Plan) advance(st *state.State) error {
 	return state.Check(&state.State{Meta: st.Meta})
 }
 
-// startRaft writes the snapshot that names the only member, and that fills those who join.
+// startRaft writes the initial Raft snapshot. It names the only member, and is later sent to stores
+// that join.
 func (p *Plan) startRaft(d *disk.Dir, st *state.State) error {
 	const term = 1
 	if err := d.Log.SetUint64([]byte("CurrentTerm"), term); err != nil {
