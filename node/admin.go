@@ -20,18 +20,19 @@ import (
 )
 
 const (
-	// adminTimeout bounds a call that brings no deadline of its own.
+	// adminTimeout bounds a call whose context has no deadline.
 	adminTimeout = 30 * time.Second
-	// restartTimeout is more than a leader waits for a node that restarts.
+	// restartTimeout is longer than the leader waits for a restarting node.
 	restartTimeout = 3 * time.Minute
-	// adminRetry is the pause before all stores are asked again: an election takes longer.
+	// adminRetry is the pause before the stores are tried again. It is shorter than an election.
 	adminRetry = 100 * time.Millisecond
-	// statusTimeout bounds one store's answer to a question that any store can answer.
+	// statusTimeout bounds each attempt of an idempotent call, so that an unresponsive store does
+	// not use up the caller's deadline.
 	statusTimeout = 2 * time.Second
 )
 
-// adminForwarder is an AllocSvr's services Admin and SetAdmin: it passes calls to its
-// Set's leader, and those that concern all Sets to the directory's.
+// adminForwarder implements an AllocSvr's Admin and SetAdmin services. It forwards calls to its
+// Set's leader, or to the directory's leader if they concern all Sets.
 type adminForwarder struct {
 	unaryCalls
 	node    string
@@ -126,7 +127,8 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
-// Restart sends who asks a node for its own restart to the leader: the node would not be there to answer.
+// Restart forwards the request, unless this node is the one to restart. It then redirects the
+// caller to the leader, because it could not deliver the reply.
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {
 	if q.Node == f.node {
 		return &seqpb.RestartReply{Refusal: &seqpb.Refusal{
@@ -138,13 +140,13 @@ func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (
 	return f.unaryCalls.Restart(ctx, q)
 }
 
-// Drain passes the leader's progress on. Asking again for a drain is harmless,
-// so it goes on with the next leader when one is lost before it began.
+// Drain streams the leader's progress to the caller. A drain is idempotent, so Drain retries with
+// the next leader if the leader is lost before the stream starts.
 func (f *adminForwarder) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer) error {
 	return passOn(stream.Context(), f, (*rpc.AdminConn).Drain, q, stream.Send)
 }
 
-// Backup passes the leader's on.
+// Backup streams the leader's backup to the caller.
 func (f *adminForwarder) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_BackupServer) error {
 	return passOn(stream.Context(), f, (*rpc.AdminConn).Backup, q, stream.Send)
 }

@@ -27,14 +27,15 @@ import (
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 )
 
-// AllocConfig of an Alloc.
+// AllocConfig configures an Alloc.
 type AllocConfig struct {
 	allocsvr.Config
-	// RPC is the port for clients, opened; Redis and HTTP are nil for none. Admin is for
-	// administration and other nodes; nil: any port of the same host. All are the
-	// Alloc's from the call on, also when it fails.
+	// RPC is the listener for clients. Redis and HTTP may be nil to disable those protocols. Admin
+	// serves administration and other nodes; if it is nil, a free port on the same host is used.
+	// StartAlloc takes ownership of all listeners, even if it fails.
 	RPC, Admin, Redis, HTTP net.Listener
-	// AdminAddr is how others reach Admin; empty: by the host by which they reach RPC.
+	// AdminAddr is the advertised address of Admin. If it is empty, callers use the host of the RPC
+	// address.
 	AdminAddr string
 	// AdminOnRPC makes the client port serve Admin and SetAdmin too, under the same roles.
 	// If nil, it does so when all listeners are on loopback.
@@ -42,18 +43,18 @@ type AllocConfig struct {
 	RedisPassword string
 	// RedisDatabases maps Redis database numbers to the names of their spaces.
 	RedisDatabases map[int][]string
-	// Certs secure all ports and connections; nil: they are plain.
+	// Certs secures all ports and outgoing connections. If it is nil, TLS is disabled.
 	Certs *certs.Own
-	// Neighbours are the AllocSvrs of this process; nil for none.
+	// Neighbours are the AllocSvrs that share this process. It may be nil.
 	Neighbours      *Neighbours
 	MaxMessageBytes int
 	Pprof           bool
 	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
 	HTTPAllowedHosts []string
-	// Faults lets the console lose AllocSvrs; nil, as everywhere but in `seqsvr dev`: it cannot.
+	// Faults lets the console simulate the loss of an AllocSvr. It is nil except in `seqsvr dev`.
 	Faults httpapi.Faults
 
-	// store is the StoreSvr in the same process; zero for none.
+	// store is the StoreSvr in the same process, or the zero value if there is none.
 	store localStore
 }
 
@@ -61,17 +62,17 @@ type AllocConfig struct {
 type Alloc struct {
 	*allocsvr.Server
 	rpc     *rpc.Server
-	inner   *rpc.Server // for administration and other nodes
+	inner   *rpc.Server // serves administration and other nodes
 	http    *httpd.Server
 	redis   *redis.Server
-	cutover *cutover // nil without redis
+	cutover *cutover // nil if the Redis port is disabled
 	forward *forward
 	ids     *idkinds.Service
 	admin   *adminForwarder
 	beside  *Neighbours
 }
 
-// StartAlloc starts and returns at once; see Server.Ready.
+// StartAlloc starts an AllocSvr without waiting for it to become ready; see Server.Ready.
 func StartAlloc(cfg AllocConfig) (*Alloc, error) {
 	return startAlloc(cfg, func() error { return nil }, nil)
 }
@@ -179,7 +180,8 @@ func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	return dispatch.New(p)
 }
 
-// openAdmin opens the port for administration where that is left open.
+// openAdmin opens the administration listener and sets its advertised address, if the configuration
+// leaves them unset.
 func (c *AllocConfig) openAdmin() (err error) {
 	if c.Admin == nil {
 		host, _, _ := net.SplitHostPort(c.RPC.Addr().String())
@@ -194,7 +196,7 @@ func (c *AllocConfig) openAdmin() (err error) {
 	return nil
 }
 
-// spaces of the cluster, none while they are not known.
+// spaces returns the cluster's spaces, or nil before the routes are known.
 func (a *Alloc) spaces() []terms.Space {
 	if t := a.Routes().Load(); t != nil {
 		return t.Spaces
@@ -202,7 +204,7 @@ func (a *Alloc) spaces() []terms.Space {
 	return nil
 }
 
-// redisNodes are all that serve Redis clients now.
+// redisNodes returns the nodes that currently serve Redis clients.
 func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	if t := a.Routes().Load(); t != nil {
 		for _, set := range t.Sets {
@@ -216,8 +218,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas is how many stores besides the leader a commit needs at least, in any Set.
-// Rounding down allows for a store that has joined and does not vote yet.
+// durableReplicas returns the minimum number of followers that store each commit, over all Sets.
+// Rounding down allows for a store that has joined but does not vote yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -230,7 +232,7 @@ func (a *Alloc) durableReplicas() int {
 	return max(0, stores-1) / 2
 }
 
-// closeClient ends what this node does as a client of the cluster.
+// closeClient closes the components that call the cluster as a client.
 func (a *Alloc) closeClient() {
 	a.ids.Close()
 	a.forward.close()
@@ -239,10 +241,10 @@ func (a *Alloc) closeClient() {
 	}
 }
 
-// ServeHTTP answers as the HTTP port does, which the Alloc must have.
+// ServeHTTP serves a request with the handler of the HTTP port, which must be enabled.
 func (a *Alloc) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.http.ServeHTTP(w, r) }
 
-// Stop hands everything back, sends callers on meanwhile, and closes the ports.
+// Stop releases all sections, redirects callers in the meantime, and then closes the ports.
 func (a *Alloc) Stop(ctx context.Context) error {
 	a.beside.remove(a.PipelineConfig().Local)
 	err := a.Server.Stop(ctx)
@@ -259,16 +261,17 @@ func (a *Alloc) Stop(ctx context.Context) error {
 	return err
 }
 
-// yieldPatience is for clients to take their last answers. Those who wait for a store get half of it.
+// yieldTimeout bounds how long Yield waits for clients to receive their last replies. Calls that
+// are waiting for a store get half of it.
 const yieldPatience = 250 * time.Millisecond
 
-// Yield ends this process's part for the next one on the same arena: whatever was read is
-// answered, and the ports are closed, so that clients come again and wait for that one.
+// Yield stops this process so that its successor can resume the same arena. It answers the requests
+// already read and closes the ports, so that clients reconnect and wait for the successor.
 func (a *Alloc) Yield() {
 	ctx, cancel := context.WithTimeout(context.Background(), yieldPatience)
 	defer cancel()
 	if a.http != nil {
-		// First: it asks the other ports, and its streams have no end.
+		// Stop HTTP first, because it calls the other ports and its streams never end on their own.
 		brief, cancel := context.WithTimeout(ctx, yieldPatience/5)
 		_ = a.http.Stop(brief)
 		cancel()
@@ -277,7 +280,7 @@ func (a *Alloc) Yield() {
 	if a.redis != nil {
 		stops = append(stops, a.redis.Stop)
 	}
-	// Whoever still waits then is told to come again.
+	// Calls that are still waiting after half the timeout fail with a retryable error.
 	defer time.AfterFunc(yieldPatience/2, a.Server.Kill).Stop()
 	var ports sync.WaitGroup
 	for _, stop := range stops {
@@ -287,7 +290,7 @@ func (a *Alloc) Yield() {
 	a.Server.Kill()
 }
 
-// Kill ends as a crash would; the arena stays.
+// Kill stops the node as a crash would, and leaves the arena in place.
 func (a *Alloc) Kill() {
 	a.beside.remove(a.PipelineConfig().Local)
 	stopNow(a.rpc.Stop)
@@ -304,7 +307,7 @@ func (a *Alloc) Kill() {
 	}
 }
 
-// The hot calls of an AllocSvr are carried out where they are read.
+// The hot-path calls of an AllocSvr must run inline, on the goroutine that reads the connection.
 var (
 	_ frames.InlineSeq      = (*dispatch.Seq)(nil)
 	_ frames.IncrementalSeq = (*dispatch.Seq)(nil)

@@ -37,8 +37,9 @@ type Combined struct {
 	wg     sync.WaitGroup
 }
 
-// StartCombined starts both tiers and returns at once. A new store adds itself to the Set
-// of alloc.Stores if that exists and lacks its name. It owns the listeners, also if it fails.
+// StartCombined starts both tiers without waiting for them to become ready. A new store joins the
+// Set of alloc.Stores if that Set exists and has no member with its name. StartCombined takes
+// ownership of the listeners, even if it fails.
 func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
 	n := &Combined{failed: make(chan error, 1)}
 	if store.Logger == nil {
@@ -81,7 +82,8 @@ func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 	return n, nil
 }
 
-// awaitMembership returns when the store is a full member, and asks for that if it is joining.
+// awaitMembership returns when the store is a voting member. If the store has yet to join,
+// awaitMembership asks the leader to add it.
 func (n *Combined) awaitMembership(ctx context.Context, cfg *StoreConfig) {
 	for notify.Pause(ctx, membershipPoll) {
 		var recorded bool

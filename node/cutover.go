@@ -20,10 +20,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// cutover is the Redis port's dispatch.Remote. While a cut-over is on it has its keys counted where
-// they count: docs/develop/decisions.md#redis-cutover.
+// cutover is the Redis port's dispatch.Remote. During a cutover it sends each matching key to the
+// side that currently allocates: the old Redis server or this cluster. See
+// docs/develop/decisions.md#redis-cutover.
 type cutover struct {
-	// Remote counts in this cluster.
+	// Remote runs operations in this cluster.
 	dispatch.Remote
 	guard *access.Guard
 	node  string
@@ -38,18 +39,19 @@ type cutover struct {
 	mu    sync.Mutex
 	at    *access.Cutover
 	marks *marks.Marks
-	// calls are those that ask marks.
+	// calls counts the calls in flight that use marks.
 	calls *sync.WaitGroup
 }
 
 const (
-	// oldServerConns is how many commands a node has under way at the old server.
+	// oldServerConns limits the commands that a node has in flight to the old Redis server.
 	oldServerConns = 64
-	// oldServerPatience is less than what a command has (redis.Config.CallTimeout), so that it is told why.
+	// oldServerTimeout is shorter than a command's own timeout (redis.Config.CallTimeout), so that
+	// the client receives the actual cause.
 	oldServerPatience = 4 * time.Second
-	// joinEvery: a server that has lost writes must learn of the node again.
+	// joinEvery is how often the node registers again, in case the old server has lost writes.
 	joinEvery = 500 * time.Millisecond
-	// startingPause is between attempts while the cutover is starting.
+	// startingPause is the retry interval while the cutover is starting.
 	startingPause = 20 * time.Millisecond
 	// deregisterTimeout limits the attempts to deregister from Redis after a cutover.
 	deregisterTimeout = 20 * time.Second
@@ -63,8 +65,8 @@ func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap
 	return c
 }
 
-// follow reports at the old server of each cut-over, which shows that this node knows of it
-// and reaches that server.
+// follow keeps this node registered in the old Redis server during each cutover. The registration
+// shows that the node knows of the cutover and can reach that server.
 func (c *cutover) follow() {
 	failing := false
 	for {
@@ -94,7 +96,8 @@ func (c *cutover) follow() {
 func (c *cutover) probe(m *marks.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerPatience)
 	defer cancel()
-	// A start is only overdue if it is still unfinished after this node has registered.
+	// Read the state before registering: a start counts as overdue only if it is still unfinished
+	// after this node has registered.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -106,12 +109,13 @@ func (c *cutover) probe(m *marks.Marks) string {
 	return strings.ToValidUTF8(err.Error(), "?")
 }
 
-// old is the old server of the cut-over that is on; nil for none. It is asked until done.
+// acquireOldServer returns the client for the old Redis server, or nil if no cutover is active. The
+// caller must call done when it has finished with the client.
 func (c *cutover) old() (m *marks.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
-	// A list that changed in other ways has a cut-over that is equal.
+	// Compare by value: any change to the user list yields a new pointer to an equal cutover.
 	if at != c.at && (at == nil || c.at == nil || *at != *c.at) {
 		if c.marks != nil {
 			m, calls, ended := c.marks, c.calls, at == nil
@@ -128,7 +132,8 @@ func (c *cutover) old() (m *marks.Marks, done func()) {
 	return c.marks, c.calls.Done
 }
 
-// leave reports that this node asks no more, once that is so.
+// leave closes m once its calls in flight have finished. If the cutover has ended, leave first
+// deregisters this node from the old server.
 func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
@@ -146,7 +151,7 @@ func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup, ended bool) {
 	}
 }
 
-// close comes when no commands are under way.
+// close must be called only when no commands are in flight.
 func (c *cutover) close() {
 	c.end()
 	c.wg.Wait()
@@ -158,7 +163,8 @@ func (c *cutover) close() {
 	}
 }
 
-// Alloc has each key counted by the old server, or allocates here and has the old server confirm.
+// Alloc allocates each matching key on the old server, or allocates it in this cluster and has the
+// old server confirm the result.
 func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
@@ -203,7 +209,7 @@ func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// Advance raises the counter on the side that allocates.
+// Advance increases the counter on the side that currently allocates.
 func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.old()
 	defer done()
@@ -216,7 +222,7 @@ func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// exchange leaves the results of marks.Exchange, and every failure, in the items.
+// exchange calls marks.Exchange, and stores each result or error in its item.
 func exchange(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op func(*dispatch.Item) (marks.Op, terms.Seq)) marks.Turn {
 	if len(items) == 0 {
 		return 0
@@ -268,7 +274,7 @@ func split(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op remot
 	return old
 }
 
-// runAll leaves every failure of op in the items.
+// runAll runs op. If op fails, runAll stores the error in every item.
 func runAll(ctx context.Context, items []*dispatch.Item, op remoteOp) {
 	if len(items) == 0 {
 		return

@@ -22,14 +22,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// counters stands for the cluster: it counts, and never goes back.
+// counters is a fake cluster whose counters never decrease.
 type counters struct {
 	dispatch.Remote
 	mu sync.Mutex
 	at map[string]terms.Seq
 }
 
-// dawdle has others come in between.
+// randomDelay sleeps briefly, so that concurrent calls interleave.
 func dawdle() { time.Sleep(rand.N(300 * time.Microsecond)) }
 
 func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
@@ -71,12 +71,14 @@ func allocOf(name string, n uint32) *dispatch.Item {
 	return &dispatch.Item{Space: conv, Key: key, Name: []byte(name), N: n}
 }
 
-// crowd is callers of two nodes and of the old server itself, each with its own counter of calls.
+// callerGroup records the numbers received by concurrent callers, which use either of two nodes or
+// the old Redis server directly.
 type crowd struct {
 	mu    sync.Mutex
 	got   map[string][]int64
 	calls []atomic.Int64
-	// refused are calls that the old server refused, as it counts no more.
+	// refused counts the direct calls that the old server rejected because it had stopped
+	// allocating.
 	refused atomic.Int64
 }
 
@@ -88,7 +90,7 @@ func (c *crowd) took(key string, last int64, n uint32) {
 	}
 }
 
-// onward waits until each caller has begun and ended a call.
+// awaitProgress waits until each caller has started and finished another call.
 func (c *crowd) onward(t *testing.T) {
 	for i := range c.calls {
 		for from := c.calls[i].Load(); c.calls[i].Load() < from+2; time.Sleep(time.Millisecond) {
@@ -136,7 +138,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		wg.Go(func() {
 			for !over.Load() {
 				key := fmt.Sprint("seq:", rand.IntN(keys))
-				if i%3 == 2 { // not switched yet
+				if i%3 == 2 { // a client that still uses the old server
 					if n, err := direct.Incr(ctx, key).Result(); err == nil {
 						c.took(key, n, 1)
 					} else {

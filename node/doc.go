@@ -1,7 +1,7 @@
-// Package node wires one StoreSvr or one AllocSvr: the tier's own server, its
-// RPC port, the admin HTTP server, the Redis door. The programs and
-// node/cluster start nodes through it, so that what is tested is what runs.
+// Package node assembles a running node: a StoreSvr, an AllocSvr or both, with their RPC, HTTP and
+// Redis ports. The binaries and package node/cluster both start nodes through it, so tests exercise
+// the production wiring.
 //
-// Stopping is in an order that loses nothing: a node first gives up what it
-// holds, while it still answers and sends callers on, and only then its ports.
+// A graceful stop loses nothing. The node first releases its sections or leadership while it still
+// answers and redirects callers, and only then closes its ports.
 package node

@@ -1,6 +1,6 @@
 package node
 
-// Forwards reports whether the Redis port ever had a key served over the network.
+// Forwards reports whether the node has ever forwarded a request over the network.
 func (a *Alloc) Forwards() bool {
 	a.forward.mu.Lock()
 	defer a.forward.mu.Unlock()

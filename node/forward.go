@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// forward holds the SDK client with which this node calls its own cluster. The client is
-// dialled at first use, and learns the routes from this node, or else from its stores.
+// forward holds the SDK client with which this node calls its own cluster. The client connects on
+// first use, and fetches the routes from this node or, failing that, from its stores.
 type forward struct {
 	as      rpc.Dialer
 	servers []string

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// surveyEvery is how soon a running node notices that it was removed or replaced.
+	// surveyEvery is how often a running node checks whether it was removed or replaced.
 	surveyEvery = 2 * time.Second
 	// surveyTimeout bounds the wait for a store that is down.
 	surveyTimeout = 300 * time.Millisecond
@@ -35,8 +35,9 @@ func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// admission compares a combined node with what the stores of its Set say. It keeps the
-// node's AllocSvr from registering until the leader's member list has a place for its store.
+// admission checks a combined node against the membership that the stores of its Set report. It
+// keeps the node's AllocSvr from registering until the leader's member list shows that the node's
+// store is a member or may join.
 type admission struct {
 	cfg    *StoreConfig
 	store  *Store
@@ -48,11 +49,12 @@ type admission struct {
 	refused  *notify.Failure
 	// admitted stays set, so that a node that is removed later can still release its sections.
 	admitted atomic.Bool
-	// mustJoin: the leader does not list this store as a voter at its current addresses.
+	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
 	mustJoin atomic.Bool
 }
 
-// checkPeers refuses to ignore a cluster's peers in favour of the data of a single node.
+// checkPeers refuses to start if the configuration lists several peers but the data directory
+// belongs to a single-node cluster.
 func checkPeers(cfg *StoreConfig, own storesvr.Standing) error {
 	if !cfg.Bootstrap || len(cfg.Peers) < 2 || !own.AlwaysAlone || status.Recovered(own.BootstrapID) {
 		return nil
@@ -61,14 +63,15 @@ func checkPeers(cfg *StoreConfig, own storesvr.Standing) error {
 		"let the other nodes join; to start a new cluster, move that directory and its backups aside", len(cfg.Peers), cfg.Dir)
 }
 
-// run surveys the stores until ctx ends or the node is refused.
+// run polls the stores until ctx ends or the node is refused.
 func (a *admission) run(ctx context.Context, leader func() string) {
 	first := sync.OnceFunc(func() { close(a.surveyed) })
 	defer first()
 	for {
 		own := a.store.Standing()
 		replies := a.survey(ctx, leader())
-		// A successor's word comes first: stores from before a recovery may have elected a leader.
+		// A reply from a recovered Set overrides all others, because stores from before the
+		// recovery may have elected their own leader.
 		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
 			replies = replies[i : i+1]
 		}
@@ -83,7 +86,8 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 	}
 }
 
-// survey asks the contacts and one more store at once. Those that do not answer are nil.
+// survey queries the contacts and the store at also concurrently. The reply of a store that does
+// not answer is nil.
 func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingReply {
 	addrs := a.contacts
 	if also != "" && !slices.Contains(addrs, also) {
@@ -113,8 +117,9 @@ func (a *admission) ask(ctx context.Context, addr string) *seqpb.FoundingReply {
 	return reply
 }
 
-// judge records and returns the refusal that follows from a store's reply, if any. own must
-// have been read before the question was asked: a store may be added and filled meanwhile.
+// checkReply records and returns the refusal that a store's reply implies, if any. own must have
+// been read before the request was sent, because this store may be added to the Set and receive its
+// data in the meantime.
 func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
@@ -122,11 +127,11 @@ func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seq
 	case status.Supersedes(reply.Founding, own.BootstrapID):
 		err = refusedf("its Set was recovered without it, so its data is out of date: move %s aside and start it again, and it joins as a new member", cfg.Dir)
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
-		// A store of another cluster or bootstrap has no say. The AllocSvr reports it.
+		// Ignore a store with a different bootstrap ID. The AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:
 		err = refusedf("it has set: %s, but peers or join name a node of Set %s: correct set, or create a new Set with seqsvr init --set", cfg.Set, reply.Set)
 	case reply.Node == "":
-		a.admitted.Store(true) // Releases up to 06685e6 do not list their members.
+		a.admitted.Store(true) // Releases up to 0.3.0 do not list their members.
 	case reply.Members != nil && reply.Members.Term >= own.Term:
 		if err = a.findPlace(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
 			a.warnAboutPeers(reply.Members.List)
@@ -138,7 +143,8 @@ func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seq
 	return err
 }
 
-// findPlace looks for this node in the leader's member list.
+// checkMemberList refuses this node if it conflicts with the leader's member list, and otherwise
+// sets mustJoin.
 func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
 	cfg := a.cfg
 	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
@@ -163,7 +169,8 @@ func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, member
 	return nil
 }
 
-// warnAboutPeers names the other peers that are not members, as after a replacement.
+// warnAboutPeers logs each configured peer that is not a member, as happens after a node is
+// replaced.
 func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 	for _, p := range a.cfg.Peers {
 		if p.ID != a.cfg.ID && !slices.ContainsFunc(members, func(m *seqpb.Member) bool { return m.Id == p.ID }) {
@@ -174,7 +181,8 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
-// gate wraps the AllocSvr's connections to the stores. A nil admission lets everything pass.
+// gate wraps the AllocSvr's store connections so that they check admission. A nil admission
+// performs no check.
 func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
@@ -193,8 +201,9 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session opens a stream unless the store's answer refuses this node. A follower gives
-// no such answer, but it only names the leader, which is then asked in turn.
+// Session opens a session stream unless the store's reply shows that this node must be refused. A
+// follower's reply has no member list, but a follower only redirects to the leader, whose reply is
+// then checked.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {
@@ -215,7 +224,8 @@ func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return c.storeConn.Session(ctx)
 }
 
-// untilLeaderless returns a context that ends once no store has led for a while.
+// untilLeaderless returns a context that is canceled once the Set has had no leader for
+// surveyEvery.
 func (a *admission) untilLeaderless(ctx context.Context, leader func() string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	leads := func(r *seqpb.FoundingReply) bool { return r.GetMembers() != nil }

@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// Neighbours are the AllocSvrs of one process. The Redis port of each serves what
-// another has ready, without a call over the network. Whoever owns a key issues its
-// numbers here as everywhere, under its own lease and epoch.
+// Neighbours are the AllocSvrs of one process. Each one's Redis port serves the warm keys of the
+// others without a network call. The key's owner still issues the numbers, under its own lease and
+// epoch.
 type Neighbours struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]dispatch.Local]
@@ -37,7 +37,7 @@ func (n *Neighbours) remove(s dispatch.Local) {
 	n.list.Store(&list)
 }
 
-// withNeighbours also tries the neighbours for requests that cannot wait.
+// withNeighbours also tries the other AllocSvrs of the process for non-blocking requests.
 type withNeighbours struct {
 	dispatch.Local
 	beside *Neighbours

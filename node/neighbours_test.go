@@ -14,13 +14,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr"
 )
 
-// What a neighbour has ready does not go over the network; the rest still does.
+// Warm keys of an AllocSvr in the same process are served without a network call. Cold keys are
+// still forwarded.
 func TestTheRedisPortServesItsNeighboursWarmKeys(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	// Until the sections are shared out, keys change hands, and then calls of them may be forwarded.
+	// Wait until the sections are balanced, because calls may be forwarded while keys change
+	// owners.
 	for was, since := -1, time.Now(); was < 0 || time.Since(since) < 500*time.Millisecond; {
 		a, b := c.Alloc(0).Stats().Serving, c.Alloc(1).Stats().Serving
 		switch {
@@ -43,7 +45,7 @@ func TestTheRedisPortServesItsNeighboursWarmKeys(t *testing.T) {
 	r := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, MaxRetries: -1, Protocol: 2})
 	defer r.Close()
 	const keys = 64
-	uid := func(i int) uint64 { return uint64(i*15) << 8 } // a section each, from all over, as nodes may have every second one
+	uid := func(i int) uint64 { return uint64(i*15) << 8 } // one section per key, spread over both nodes
 	var reqs []client.Request
 	for i := range keys {
 		reqs = append(reqs, client.Request{Key: client.UID(uid(i)), N: 1})

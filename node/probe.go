@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
-// prober checks advertised addresses for a leader.
+// prober lets the leader check that the nodes' advertised addresses are reachable.
 type prober struct{ rpc.Dialer }
 
 // probe opens a new connection, because a firewall or a DNS change may spare existing ones.

@@ -18,7 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// relayDialTimeout is shorter than the clients' own limit, so that they learn the reason.
+// relayDialTimeout is shorter than the clients' own timeout, so that they receive the cause of a
+// failure.
 const relayDialTimeout = 700 * time.Millisecond
 
 // relayGate decides which tunnels a client port opens: only to nodes of this cluster,

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 )
 
-// dialerOf connects to other nodes, with this one's certificate if there is one.
+// dialerOf returns a dialer for other nodes, which presents this node's certificate if it has one.
 func dialerOf(own *certs.Own) rpc.Dialer {
 	if own == nil {
 		return rpc.Dialer{}
@@ -15,7 +15,8 @@ func dialerOf(own *certs.Own) rpc.Dialer {
 	return rpc.Dialer{TLS: own.ToNodes()}
 }
 
-// portTLS is for a port that clients come to; nil without certificates.
+// portTLS returns the TLS configuration of a client-facing port, or nil if the node has no
+// certificates.
 func portTLS(own *certs.Own, protocols ...string) *tls.Config {
 	if own == nil {
 		return nil

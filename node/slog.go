@@ -8,10 +8,10 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// slogTo is a logger for the SDK that writes to a server's own.
+// slogTo returns an SDK logger that writes to a server's zap logger.
 func slogTo(l *zap.Logger) *slog.Logger { return slog.New(zapHandler{l}) }
 
-// zapHandler writes what slog is given to zap, one field an attribute.
+// zapHandler is a slog.Handler that writes to zap, with one field per attribute.
 type zapHandler struct{ l *zap.Logger }
 
 func (h zapHandler) Enabled(_ context.Context, level slog.Level) bool {

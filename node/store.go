@@ -20,23 +20,24 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// StoreConfig of a Store.
+// StoreConfig configures a Store.
 type StoreConfig struct {
 	storesvr.Config
-	// Dir has the state.
+	// Dir is the data directory.
 	Dir string
 	// RaftListen is the address to open for Raft.
 	RaftListen string
-	// RPC is the RPC port, opened; HTTP that of the admin server, nil for none.
-	// Both are the Store's from the call on, also when it fails.
+	// RPC and HTTP are open listeners; HTTP may be nil. StartStore takes ownership of both, even if
+	// it fails.
 	RPC, HTTP net.Listener
-	// OnRaft, if set, is told where Raft listens before it starts.
+	// OnRaft, if set, is called with the Raft listen address before Raft starts.
 	OnRaft          func(net.Addr)
 	MaxMessageBytes int
 	Pprof           bool
 	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
 	HTTPAllowedHosts []string
-	// LogDelay is for tests of slow disks: see raftnode.DelayWrites. Empty: none.
+	// LogDelay, if set, names a file that delays Raft log writes, for tests of slow disks. See
+	// durable.DelayWrites.
 	LogDelay string
 }
 
@@ -49,7 +50,7 @@ type Store struct {
 	log   *zap.Logger
 }
 
-// StartStore opens the directory and starts.
+// StartStore opens the data directory and starts a StoreSvr.
 func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	s := &Store{}
 	undo := newUndo()
@@ -125,13 +126,15 @@ func (i *storeIdentity) ClusterID() string {
 	return ""
 }
 
-// NodeName is not a valid name, so that a store never passes for the AllocSvr of its process.
+// NodeName returns an invalid node name, so that a store is never mistaken for the AllocSvr in the
+// same process.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion accepts any routes, because a store serves no numbers.
+// SetVersion returns the highest version, so that requests with any route version are accepted. A
+// store serves no numbers.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
-// Stop hands leadership on, ends, and closes the ports.
+// Stop transfers leadership, stops the store and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {
 	err := s.Node.Stop(ctx)
 	err = errors.Join(err, s.rpc.Stop(ctx))
@@ -142,7 +145,7 @@ func (s *Store) Stop(ctx context.Context) error {
 	return err
 }
 
-// Kill ends as a crash would.
+// Kill stops the store as a crash would.
 func (s *Store) Kill() {
 	stopNow(s.rpc.Stop)
 	s.Node.Kill()

@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 )
 
-// storeAdmin is a StoreSvr's Admin and SetAdmin services. A follower refuses a call and
-// names the leader, but clients of release 206b621 do not follow that redirect, so
-// storeAdmin follows it for the RPCs of that release.
+// storeAdmin implements a StoreSvr's Admin and SetAdmin services. A follower refuses a call and
+// names the leader, but clients of release 0.1.0 do not follow that redirect, so storeAdmin follows
+// it for the RPCs of that release.
 type storeAdmin struct {
 	unaryCalls
 	Service *admin.Service
@@ -71,7 +71,7 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 	return stream.Send(out.refused)
 }
 
-// drainRelay sends progress on, but holds back a refusal, which may be a redirect.
+// drainRelay forwards progress messages but holds back a refusal, which may be a redirect.
 type drainRelay struct {
 	seqpb.Admin_DrainServer
 	// refused is the latest refusal; nil once the drain is complete.

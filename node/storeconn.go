@@ -14,7 +14,7 @@ type localStore struct {
 	leader commitstream.Executor
 }
 
-// storeConn gives rpc.StoreConn the shape that package allocsvr asks for.
+// storeConn adapts rpc.StoreConn to allocsvr.StoreConn.
 type storeConn struct {
 	*rpc.StoreConn
 	// local is set if the store is in this process.

@@ -23,14 +23,15 @@ func (s *Store) Shutdown(ctx context.Context) error {
 	release := ctx
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10) // Stop needs the rest.
+		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10) // Leave a tenth of the time for Stop.
 		defer cancel()
 	}
 	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
 }
 
-// releaseIfNeeded announces the stop before it counts the others. So of several stores
-// that stop at once, those that leave without a release always leave a majority behind.
+// releaseIfNeeded has all sections released if the Set needs this store for its quorum. It marks
+// the store as stopping before it polls the others. As a result, when several stores stop at once,
+// those that skip the release always leave a majority running.
 func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	s.admin.stopping.Store(true)
 	if !s.neededForQuorum(ctx) {

@@ -5,7 +5,7 @@ import (
 	"net"
 )
 
-// undo takes back the steps of a start that failed, the last one first.
+// undo reverts the steps of a failed start in reverse order.
 type undo struct{ steps []func() }
 
 func newUndo() *undo { return &undo{} }
@@ -26,7 +26,7 @@ func closeAll(lns ...net.Listener) {
 	}
 }
 
-// stopNow stops without waiting for anybody.
+// stopNow calls stop with a canceled context, so that it does not wait.
 func stopNow(stop func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -1,6 +1,6 @@
 //go:build !race
 
-// The race detector makes sync.Pool drop items, so it would count allocations that are not there.
+// The race detector makes sync.Pool drop items, which would show up as heap allocations.
 
 package node_test
 
@@ -21,7 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The whole node serves here, over real sockets, with metrics and a user who has a scope and a rate.
+// This test measures a complete node over real sockets, with metrics enabled and a user who has a
+// scope and a rate limit.
 func TestWarmRequestsDoNotAllocate(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", LeaseTTL: 10 * time.Second})

@@ -1,5 +1,5 @@
-// Package answers has what programs read: seqctl --output json and the HTTP API say the
-// same. Fields may be added, and none changes.
+// Package answers defines the JSON documents that seqctl --output json and the HTTP API share.
+// Fields may be added, but existing fields never change.
 package answers
 
 import (
@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Allocated is what a key was given.
+// Allocated is the result of an allocation on one key.
 type Allocated struct {
 	Key           string `json:"key"`
 	First         int64  `json:"first"`
@@ -17,19 +17,19 @@ type Allocated struct {
 	Prev          int64  `json:"prev"`
 	Discontinuity bool   `json:"discontinuity"`
 	Replayed      bool   `json:"replayed"`
-	// Hole is what the discontinuity declares, bounds inclusive.
+	// Hole is the gap that precedes First, if Discontinuity is set.
 	Hole *Hole `json:"hole,omitempty"`
-	// WindowSince is since when the owner remembers request ids.
+	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole has inclusive bounds.
+// Hole is a gap, with inclusive bounds.
 type Hole struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 }
 
-// AllocatedOf is the answer for a result without an error.
+// AllocatedOf converts a successful allocation result.
 func AllocatedOf(r *client.Result) *Allocated {
 	a := &Allocated{Key: r.Key.Text(), First: r.First, Count: r.Count, Prev: r.Prev, Replayed: r.Replayed}
 	if h := r.Discontinuity; h != nil {
@@ -47,42 +47,43 @@ type Current struct {
 	Current int64  `json:"current"`
 }
 
-// CurrentOf is the answer for a reading without an error.
+// CurrentOf converts a successful reading.
 func CurrentOf(r *client.Reading) Current { return Current{r.Key.Text(), r.Current} }
 
-// Difference is what a reader lacks of a key.
+// Difference describes the numbers of a key that a reader has not seen yet.
 type Difference struct {
 	Key     string `json:"key"`
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles: see client.Difference.
+	// InHoles counts the missing numbers that lie in gaps, or is -1 if the stores could not be
+	// queried.
 	InHoles int64 `json:"in_holes"`
-	// Ahead is by how much the reader claims numbers that were never issued.
+	// Ahead is the amount by which the reader's last number exceeds the key's current value.
 	Ahead int64 `json:"ahead,omitempty"`
-	// Unused: see client.Difference.
+	// Unused is true if the key has no known use, although a restore has put Current above 0.
 	Unused bool `json:"unused,omitempty"`
 }
 
-// DifferenceOf is the answer for a difference without an error.
+// DifferenceOf converts a successful diff result.
 func DifferenceOf(d *client.Difference) Difference {
 	return Difference{d.Key.Text(), d.Last, d.Current, d.Missing, d.InHoles, d.Ahead, d.Unused()}
 }
 
-// Gaps are the declared holes of a key.
+// Gaps lists the recorded gaps of a key.
 type Gaps struct {
 	Key  string `json:"key"`
 	Gaps []Gap  `json:"gaps"`
 }
 
-// Gap has inclusive bounds.
+// Gap is a recorded gap, with inclusive bounds, and its cause.
 type Gap struct {
 	From  int64  `json:"from"`
 	To    int64  `json:"to"`
 	Cause string `json:"cause"`
 }
 
-// GapsOf is the answer for a key's gaps.
+// GapsOf converts a key's gaps.
 func GapsOf(key client.Key, gaps []client.Gap) Gaps {
 	a := Gaps{key.Text(), []Gap{}}
 	for _, g := range gaps {
@@ -91,68 +92,68 @@ func GapsOf(key client.Key, gaps []client.Gap) Gaps {
 	return a
 }
 
-// Owner is who serves a key.
+// Owner identifies the Set, section and AllocSvr that serve a key.
 type Owner struct {
 	Key     string `json:"key"`
 	Set     string `json:"set"`
 	Section uint32 `json:"section"`
 	Epoch   uint64 `json:"epoch"`
-	// Owner and Addr are empty while nobody serves the section.
+	// Owner and Addr are empty while the section is unowned.
 	Owner   string `json:"owner"`
 	Addr    string `json:"addr"`
 	Version uint64 `json:"version"`
 }
 
-// OwnerOf is the answer for a key's route.
+// OwnerOf converts a key's route.
 func OwnerOf(key client.Key, r client.Route) Owner {
 	return Owner{key.Text(), r.Set, r.Section, r.Epoch, r.Owner, r.Addr, r.Version}
 }
 
-// Drained is what came of a drain.
+// Drained is the result of a drain.
 type Drained struct {
 	Node  string `json:"node"`
 	Moved uint32 `json:"moved"`
 	MS    uint64 `json:"ms"`
-	// Lost counts the sections that ended without an exact hand-back.
+	// Lost counts the sections that were reassigned without a clean release.
 	Lost uint64 `json:"lost"`
 }
 
-// Undrained is the end of one.
+// Undrained is the result of an undrain.
 type Undrained struct {
 	Node     string `json:"node"`
 	Draining bool   `json:"draining"`
 }
 
-// Rebalanced is what came of a rebalancing.
+// Rebalanced is the result of a rebalance.
 type Rebalanced struct {
 	Moves  uint32 `json:"moves"`
 	DryRun bool   `json:"dry_run"`
-	// Moving sections were on the move already.
+	// Moving counts the sections that were already being moved.
 	Moving uint32 `json:"moving"`
-	// Plan has one line a move, for people.
+	// Plan has one human-readable line per section move.
 	Plan []string `json:"plan"`
 }
 
-// RebalancedOf is the answer for a leader's reply.
+// RebalancedOf converts the leader's rebalance reply.
 func RebalancedOf(rep *seqpb.RebalanceReply, dryRun bool) Rebalanced {
 	return Rebalanced{rep.Moves, dryRun, rep.Moving, append([]string{}, rep.Plan...)}
 }
 
-// Event is something that has happened in the cluster.
+// Event is an entry of the cluster's event log.
 type Event struct {
 	Number uint64 `json:"number"`
 	Time   string `json:"time"`
 	Event  string `json:"event"`
 	Set    string `json:"set"`
 	About  string `json:"about"`
-	// User and From are empty for what the cluster did by itself.
+	// User and From are empty for actions that the cluster took automatically.
 	User   string `json:"user,omitempty"`
 	From   string `json:"from,omitempty"`
 	Failed bool   `json:"failed"`
 	Detail string `json:"detail,omitempty"`
 }
 
-// EventOf is the answer for an event of the log.
+// EventOf converts an event log entry.
 func EventOf(e *seqpb.Event) Event {
 	at := time.UnixMilli(int64(e.TimeMs)).UTC().Format(time.RFC3339Nano)
 	return Event{e.Number, at, e.Kind, e.Set, e.About, e.User, e.From, e.Failed, e.Detail}

@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Console is what the HTTP API says of the cluster: of Status what the console shows, and
-// what it needs beside that.
+// Console is the cluster status that the HTTP API returns: the part of Status that the web console
+// shows, and a few fields that only the console needs.
 type Console struct {
 	Cluster      string        `json:"cluster"`
 	ClusterID    string        `json:"cluster_id"`
@@ -19,7 +19,7 @@ type Console struct {
 	MapVersion   uint64        `json:"map_version"`
 	RouteVersion uint64        `json:"route_version"`
 	Moves        []ConsoleMove `json:"moves"`
-	// Problems are for people; Advice says of each why it matters and what mends it.
+	// Problems are human-readable descriptions. Advice gives the impact and remedy of each.
 	Problems []string         `json:"problems"`
 	Advice   []health.Problem `json:"advice"`
 }
@@ -28,7 +28,7 @@ type Console struct {
 type ConsoleSet struct {
 	Name   string   `json:"name"`
 	Ranges []string `json:"ranges"`
-	// Served: every section has an owner whose lease lasts, as far as this node knows.
+	// Served is true if every section has an owner with a valid lease, as far as this node knows.
 	Served       bool           `json:"served"`
 	Stores       []ConsoleStore `json:"stores"`
 	Allocs       []ConsoleAlloc `json:"allocs"`
@@ -46,7 +46,7 @@ type ConsoleStore struct {
 	Role          string `json:"role"`
 	Applied       uint64 `json:"applied"`
 	LastContactMS uint64 `json:"last_contact_ms"`
-	// Silent: neither the leader nor this node hears of it.
+	// Silent is true if neither the leader nor this node can reach the store.
 	Silent bool `json:"silent"`
 }
 
@@ -61,11 +61,11 @@ type ConsoleAlloc struct {
 	LeaseMS  int64   `json:"lease_ms"`
 	HTTPAddr string  `json:"http_addr,omitempty"`
 	Version  string  `json:"version,omitempty"`
-	// StoreMS is how long the stores take to answer it; 0 if they were not asked.
+	// StoreMS is the latency of the AllocSvr's store requests, or 0 if it has made none.
 	StoreMS float64 `json:"store_ms"`
 }
 
-// ConsoleMove is a move of ranges between Sets.
+// ConsoleMove is a migration of key ranges between Sets.
 type ConsoleMove struct {
 	ID         string            `json:"id"`
 	From       string            `json:"from"`
@@ -79,7 +79,7 @@ type ConsoleMove struct {
 	Said       *seqpb.MoveStatus `json:"-"`
 }
 
-// ConsoleSetOf is the answer for what is known of a Set. Served is still to be said.
+// ConsoleSetOf converts a Set's status. The caller must fill in Served.
 func ConsoleSetOf(said health.Set) ConsoleSet {
 	s := ConsoleSet{
 		Name: said.Name, Ranges: append([]string{}, said.Ranges...), Stores: []ConsoleStore{}, Allocs: []ConsoleAlloc{},
@@ -96,10 +96,10 @@ func ConsoleSetOf(said health.Set) ConsoleSet {
 	return s
 }
 
-// byName has a2 before a10.
+// byName orders node names so that a2 comes before a10.
 func byName(x, y string) int { return cmp.Or(cmp.Compare(len(x), len(y)), strings.Compare(x, y)) }
 
-// ConsoleMoveOf is the answer for a move.
+// ConsoleMoveOf converts a migration's status.
 func ConsoleMoveOf(m *seqpb.MoveStatus) ConsoleMove {
 	return ConsoleMove{strconv.FormatUint(m.GetId(), 10), m.GetFrom(), m.GetTo(), append([]string{}, m.GetRanges()...), m.GetState(), m.GetReason(), m.GetKeys(), m.GetKeysTotal(), m.GetEtaSeconds(), m}
 }

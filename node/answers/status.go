@@ -8,16 +8,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Status is what seqctl says of the cluster.
+// Status is the cluster status that seqctl prints.
 type Status struct {
 	Cluster      string `json:"cluster"`
 	ClusterID    string `json:"cluster_id"`
 	Sets         []Set  `json:"sets"`
 	MapVersion   uint64 `json:"map_version"`
 	RouteVersion uint64 `json:"route_version"`
-	// Moves are those under way.
+	// Moves are the migrations in progress.
 	Moves []Move `json:"moves"`
-	// Problems are for people: what is wrong, the worst first.
+	// Problems are human-readable descriptions of what is wrong, most severe first.
 	Problems []string `json:"problems"`
 	// Advice has the same problems in structured form.
 	Advice []health.Problem `json:"advice"`
@@ -37,17 +37,17 @@ type Set struct {
 	ClusterVersion uint32 `json:"cluster_version"`
 	// Lost are AllocSvrs that have neither returned nor been removed.
 	Lost []LostAlloc `json:"lost,omitempty"`
-	// Closed is why the Set serves nobody; empty: it is open.
+	// Closed is the reason why the Set is closed, or empty if it is open.
 	Closed string `json:"closed,omitempty"`
-	// Differ says that its stores have different counters; empty: they do not.
+	// Differ describes a divergence between the stores' counters, or is empty if they agree.
 	Differ string `json:"differ,omitempty"`
-	// Backup is of those that the leader makes by itself; nil: it makes none.
+	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
 	Backup *Backup `json:"backup,omitempty"`
-	// Said is all that was said of it.
+	// Said is the complete status that the Set reported.
 	Said health.Set `json:"-"`
 }
 
-// Clock is the time by the clock of the Set's leader.
+// Clock returns the time according to the Set's leader.
 func (s *Set) Clock() time.Time { return time.UnixMilli(int64(s.Said.ClockMs)) }
 
 // Store is a StoreSvr.
@@ -82,9 +82,9 @@ type Alloc struct {
 	RedisAddr string  `json:"redis_addr,omitempty"`
 	HTTPAddr  string  `json:"http_addr,omitempty"`
 	Version   string  `json:"version,omitempty"`
-	// Steps are how far raises go, by space.
+	// Steps lists the size of range reservations for each space.
 	Steps []Steps `json:"steps"`
-	// StoreMS is how long the stores take to answer it; 0 if they were not asked.
+	// StoreMS is the latency of the AllocSvr's store requests, or 0 if it has made none.
 	StoreMS float64 `json:"store_ms"`
 }
 
@@ -115,7 +115,7 @@ func stepsOf(pbs []*seqpb.SpaceSteps) []Steps {
 	return all
 }
 
-// StatusOf is the answer for what the Sets said, and the moves under way.
+// StatusOf builds a Status from the Sets' reply and the migrations in progress.
 func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 	j := &Status{Cluster: rep.Cluster, ClusterID: rep.ClusterId, MapVersion: rep.MapVersion, Sets: []Set{}, Moves: append([]Move{}, moves...)}
 	for _, s := range rep.Sets {
@@ -145,7 +145,8 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 	return j
 }
 
-// problems are what an operator should look at; empty when all is well.
+// problems returns the problems that need an operator's attention, or none if the cluster is
+// healthy.
 func problems(sets []Set, moves []Move) []health.Problem {
 	known := make([]health.Set, len(sets))
 	for i := range sets {
@@ -158,9 +159,9 @@ func problems(sets []Set, moves []Move) []health.Problem {
 	return health.Problems(known, under, time.Now())
 }
 
-// Backup is what a leader says of the backups that it makes by itself.
+// Backup is the state of a leader's automatic backups.
 type Backup struct {
-	// Made is when the newest was made; empty: there is none yet.
+	// Made is the time of the newest backup, or empty if there is none yet.
 	Made    string `json:"made,omitempty"`
 	EveryMS uint64 `json:"every_ms"`
 	Failure string `json:"failure,omitempty"`
@@ -177,7 +178,7 @@ func backupOf(s *seqpb.SetStatus) *Backup {
 	return k
 }
 
-// Move is a move of ranges between Sets.
+// Move is a migration of key ranges between Sets.
 type Move struct {
 	ID     string   `json:"id"`
 	From   string   `json:"from"`
@@ -189,7 +190,7 @@ type Move struct {
 	// KeysTotal is an estimate; 0 when not known.
 	KeysTotal uint64 `json:"keys_total"`
 	Parts     uint32 `json:"parts"`
-	// FrozenMS is the longest that any part was frozen.
+	// FrozenMS is the longest time for which any chunk was frozen.
 	FrozenMS      float64           `json:"frozen_ms"`
 	FrozenP99MS   float64           `json:"frozen_p99_ms"`
 	KeysPerSecond float64           `json:"keys_per_second"`
@@ -200,7 +201,7 @@ type Move struct {
 	Said          *seqpb.MoveStatus `json:"-"`
 }
 
-// MoveOf is the answer for a move.
+// MoveOf converts a migration's status.
 func MoveOf(m *seqpb.MoveStatus) Move {
 	j := Move{
 		ID: strconv.FormatUint(m.Id, 10), From: m.From, To: m.To, Ranges: append([]string{}, m.Ranges...), State: m.State, Reason: m.Reason,
@@ -213,24 +214,24 @@ func MoveOf(m *seqpb.MoveStatus) Move {
 	return j
 }
 
-// Where a move ends, and where one does that is to end early.
+// Values of Move.State. MoveDone and MoveAborted are final.
 const (
 	MoveDone     = "done"
 	MoveAborted  = "aborted"
 	MoveAborting = "aborting"
 )
 
-// UnderWay: it has not ended.
+// UnderWay reports whether the migration is still in progress.
 func (m *Move) UnderWay() bool { return m.State != MoveDone && m.State != MoveAborted }
 
-// SetList is the Sets as their directory sees them.
+// SetList lists the Sets as the directory records them.
 type SetList struct {
 	MapVersion uint64       `json:"map_version"`
 	Sets       []SetSummary `json:"sets"`
 	Unassigned []string     `json:"unassigned"`
 }
 
-// SetSummary is one of them.
+// SetSummary is one Set in a SetList.
 type SetSummary struct {
 	Name      string   `json:"name"`
 	Directory bool     `json:"directory"`
@@ -241,11 +242,11 @@ type SetSummary struct {
 	AllocsUp  uint32   `json:"allocs_up"`
 	Keys      uint64   `json:"keys"`
 	Rate      float64  `json:"rate"`
-	// Moves under way from or to the Set.
+	// Moves has the IDs of the migrations in progress from or to the Set.
 	Moves []string `json:"moves"`
 }
 
-// SetListOf is the answer for a directory's reply.
+// SetListOf converts the directory's reply.
 func SetListOf(rep *seqpb.SetListReply) SetList {
 	j := SetList{MapVersion: rep.MapVersion, Sets: []SetSummary{}, Unassigned: append([]string{}, rep.Unassigned...)}
 	for _, s := range rep.Sets {

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// BenchmarkAnyNode asks one node of three for 100 warm keys at a time, of which two thirds
-// are others': by gRPC, which passes them on, and by the SDK, which goes to their owners.
+// BenchmarkAnyNode allocates on 100 warm keys per call in a three-node cluster. It compares gRPC,
+// where one node forwards two thirds of the keys, with the SDK, which calls each owner directly.
 func BenchmarkAnyNode(b *testing.B) {
 	const keys, callers = 100, 4
 	sdk, c := started(b, Options{Allocs: 3, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second})
@@ -23,7 +23,7 @@ func BenchmarkAnyNode(b *testing.B) {
 	defer conn.Close()
 	reqs, q := make([]client.Request, keys), &seqpb.AllocRequest{}
 	for i := range reqs {
-		uid := uint64(i) * 10 << 8 // a section each, from all over
+		uid := uint64(i) * 10 << 8 // one section per key, spread over all nodes
 		reqs[i] = client.Request{Key: client.UID(uid), N: 1}
 		q.Uids = append(q.Uids, uid)
 	}

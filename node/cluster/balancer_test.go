@@ -16,7 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The balancer of docs/reference/redis.md, as it stands there but for the addresses.
+// This test runs the HAProxy configuration from docs/reference/redis.md, with only the addresses
+// changed.
 func TestAPlainRedisClientGoesOnBehindTheBalancer(t *testing.T) {
 	testenv.Long(t)
 	program, err := exec.LookPath("haproxy")

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// warm starts a cluster with one AllocSvr, and dials it; the first uids have numbers.
+// warm starts a cluster with one AllocSvr, warms the first uids keys, and returns a client.
 func warm(b testing.TB, uids int) *client.Client {
 	sdk, _ := warmCluster(b, uids)
 	return sdk
@@ -33,7 +33,8 @@ func warmCluster(b testing.TB, uids int) (*client.Client, *Cluster) {
 	return sdk, c
 }
 
-// started is a cluster on a directory of its own, ready, and dialed.
+// started starts a cluster in a temporary directory, waits until it is ready, and connects a
+// client.
 func started(b testing.TB, o Options) (*client.Client, *Cluster) {
 	b.Helper()
 	c := StartFor(b, o)
@@ -83,8 +84,8 @@ func BenchmarkSDK(b *testing.B) {
 	}
 }
 
-// cpu is the processor time that this process has used: it says more than the
-// time that passes on a machine that others use.
+// cpu returns the CPU time that this process has used. On a shared machine it is more reliable than
+// elapsed time.
 func cpu() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {

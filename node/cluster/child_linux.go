@@ -2,8 +2,9 @@ package cluster
 
 import "syscall"
 
-// ChildAttr has the kernel end the child when the thread that made it ends. Go
-// keeps its threads, unless a goroutine that was locked to one ends.
+// ChildAttr returns process attributes that make the kernel kill the child when the thread that
+// started it exits. The Go runtime keeps its threads alive, unless a goroutine exits while locked
+// to one.
 func ChildAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }

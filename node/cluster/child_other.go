@@ -4,5 +4,6 @@ package cluster
 
 import "syscall"
 
-// ChildAttr cannot have the child end with this process here: one that is killed leaves its children.
+// ChildAttr returns the attributes for a child process. Outside Linux, children survive if their
+// parent is killed.
 func ChildAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -19,15 +19,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// application counts with INCR, at the address that it has at the time.
+// application is a Redis client that sends INCR in a loop to its current address.
 type application struct {
 	addr atomic.Pointer[string]
-	// others are the addresses that it turns to when one fails.
+	// others are the addresses to fail over to.
 	others []string
-	// given is how many numbers it got.
+	// given counts the numbers received.
 	given atomic.Int64
-	// calls is how many have ended, refused of them by the old server, as it does not count any
-	// more, and failed in other ways. Whether one of these has used a number up is not known.
+	// calls counts finished calls. refused counts those that the old server rejected because it had
+	// stopped allocating, and failed counts other errors. A failed call may or may not have
+	// consumed a number.
 	calls, refused, failed atomic.Int64
 	got                    map[string][]int64
 }
@@ -60,7 +61,8 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// applications run while do does, and all of them get on at its end.
+// withApplications runs the applications while do runs, and waits for all of them to make progress
+// before and after. It returns the number of failed calls.
 func applications(t *testing.T, apps []*application, do func()) (failed int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -92,7 +94,7 @@ func awaitMore(count *atomic.Int64, more int64) {
 	}
 }
 
-// numbersOf are those that all applications together got, by key.
+// numbersOf returns the numbers that all applications received, by key.
 func numbersOf(apps []*application) map[string][]int64 {
 	all := map[string][]int64{}
 	for _, a := range apps {
@@ -103,7 +105,8 @@ func numbersOf(apps []*application) map[string][]int64 {
 	return all
 }
 
-// holes fails the test if a number came twice, and answers how many are missing.
+// countMissing returns how many numbers were skipped, and fails the test if a number was issued
+// twice.
 func holes(t *testing.T, apps []*application) (missing int64) {
 	t.Helper()
 	for key, got := range numbersOf(apps) {
@@ -122,9 +125,10 @@ func holes(t *testing.T, apps []*application) (missing int64) {
 func TestACutoverUnderLoadThereAndBack(t *testing.T) {
 	testenv.Long(t)
 	old := redistest.Start(t, "--appendonly", "yes")
-	// A node that is killed is back before its keys are given to another one, which would cost numbers.
+	// Use a long lease, so that a killed node restarts before its keys are reassigned, which would
+	// leave a gap.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})
-	// The commands are those of the page.
+	// Each command must appear in the cutover guide.
 	page, err := os.ReadFile("../../docs/use/cutover.md")
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +176,7 @@ func TestACutoverUnderLoadThereAndBack(t *testing.T) {
 	failed = applications(t, apps, func() {
 		ctx := t.Context()
 		seqctl("here --yes")
-		if err := p.Allocs[1].Restart(ctx); err != nil { // by kill -9
+		if err := p.Allocs[1].Restart(ctx); err != nil { // kills with SIGKILL
 			t.Fatal(err)
 		}
 		getOn(apps)

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// info is what a cluster's directory says of the cluster, and the lock on it.
+// info holds the lock on a cluster's directory and the metadata saved in that directory.
 type info struct {
 	dir  string
 	lock *os.File
@@ -26,16 +26,16 @@ type info struct {
 
 type infoData struct {
 	Stores int `json:"stores"`
-	// Sets; 0, of a directory from before there were several, is 1.
+	// Sets is the number of Sets. Older directories omit the field, so 0 means 1.
 	Sets int `json:"sets,omitempty"`
-	// Addrs that the stores had last: they are taken again if they are free, so
-	// that what others remember stays right.
+	// Addrs are the addresses that the stores used last. They are reused if free, so that addresses
+	// cached by other nodes stay valid.
 	Addrs map[string]string `json:"addrs"`
 }
 
 const infoFile = "cluster.json"
 
-// InUseError: another process has the directory.
+// InUseError reports that another process has locked the cluster's directory.
 type InUseError struct{ Dir, PID string }
 
 func (e *InUseError) Error() string {
@@ -46,7 +46,7 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("%s is in use by another cluster%s: stop that one, or choose another directory", e.Dir, by)
 }
 
-// lockDir takes the directory for this process and reads what is known of it.
+// lockDir locks the directory for this process and reads its metadata.
 func lockDir(dir string, stores, sets int) (*info, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -100,7 +100,7 @@ func (i *info) read(stores, sets int) error {
 	return nil
 }
 
-// listen opens the address that name had last, or a free port.
+// listen opens the address last recorded under name, or else a free port.
 func (i *info) listen(name string) (net.Listener, error) {
 	ln, err := net.Listen("tcp", i.addr(name))
 	if err != nil {
@@ -110,7 +110,7 @@ func (i *info) listen(name string) (net.Listener, error) {
 	return ln, nil
 }
 
-// addr is one to listen on: the last one if it is free, else any port.
+// addr returns the address last recorded under name if it is free, and otherwise any free port.
 func (i *info) addr(name string) string {
 	i.mu.Lock()
 	last := i.data.Addrs[name]

@@ -1,8 +1,7 @@
-// Package cluster starts whole clusters: in this process, as `seqsvr dev` and
-// tests of the parts together do (Start), or as processes of the built programs,
-// as the tests that kill them do (StartProcesses). Both have real files and real
-// TCP on loopback; simulated clusters are in package chaos.
+// Package cluster starts complete clusters, either in the current process (Start), for `seqsvr dev`
+// and integration tests, or as separate processes (StartProcesses), for tests that kill nodes. Both
+// use real files and real TCP on loopback. Simulated clusters are in package chaos.
 //
-// Guarantees: a start that fails leaves nothing behind, neither a goroutine nor
-// a process; processes die with the one that started them.
+// A failed start leaves no goroutine or process behind. On Linux, child processes die with their
+// parent.
 package cluster

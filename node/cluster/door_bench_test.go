@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// BenchmarkRedisDoor is 50 connections that each write a pipeline and read the
-// replies; cpu-ns/op counts that client too.
+// BenchmarkRedisPort runs 50 connections that each write a pipeline and read the replies. cpu-ns/op
+// includes the clients' CPU time.
 func BenchmarkRedisDoor(b *testing.B) {
 	const uids, conns = 10_000, 50
 	_, c := warmCluster(b, uids)

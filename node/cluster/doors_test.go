@@ -28,7 +28,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// Redis clients know one address; the keys of the other node come through it.
+// A Redis client knows one address, so that node must forward the keys that the other node owns.
 func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
@@ -38,7 +38,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	cl := dial(t, c)
 	owners := map[string]bool{}
 	for i := range 40 {
-		uid := uint64(i*25) << 8 // a section each, from all over
+		uid := uint64(i*25) << 8 // one section per key, spread over both nodes
 		route, err := cl.Route(ctx, client.UID(uid))
 		if err != nil {
 			t.Fatal(err)
@@ -66,7 +66,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	}
 }
 
-// A gRPC client knows one address, and nothing of owners.
+// A gRPC client knows one address and does not route keys to their owners.
 func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, unhurried(3))
@@ -80,7 +80,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	const keys = 100
 	q := &seqpb.AllocRequest{}
 	for i := range uint64(keys) {
-		uid := i * 7 << 8 // a section each, from all over: nodes may have every second or third one
+		uid := i * 7 << 8 // one section per key, spread over all nodes
 		q.Uids, q.Counts = append(q.Uids, uid), append(q.Counts, uint32(i+1))
 		q.RequestIds = append(q.RequestIds, []byte{byte(i), 15: 1})
 	}
@@ -105,7 +105,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	}
 	to := make([]uint64, keys)
 	for i := range to {
-		to[i] = 50 // above half of them
+		to[i] = 50 // higher than half of the counters
 	}
 	raised, err := conn.Advance(ctx, &seqpb.AdvanceRequest{Uids: q.Uids, To: to})
 	if err != nil || len(raised.Failures) > 0 || len(raised.Raised) != 49 {
@@ -116,7 +116,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 		marks[i].Key = client.UID(uid)
 	}
 	var behind []client.Difference
-	unsure := func(d client.Difference) bool { return d.InHoles < 0 } // the machine may have stood still
+	unsure := func(d client.Difference) bool { return d.InHoles < 0 } // the gap lookup may time out on a busy machine
 	for behind == nil || slices.ContainsFunc(behind, unsure) && ctx.Err() == nil {
 		if behind, err = cl.Diff(ctx, marks); err != nil {
 			t.Fatal(err)
@@ -139,7 +139,8 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	watchAll(t, conn, q.Uids, read.Current)
 }
 
-// watchAll expects one value of each key, and then the next of the last one.
+// watchAll checks that a watch delivers the current value of each key, and then an update of the
+// last key.
 func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(within(t, 20*time.Second))
@@ -168,7 +169,7 @@ func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 	hear(func() bool { return got[last] == want[last]+1 })
 }
 
-// What a client of any language does about an error it knows from gRPC's own codes.
+// Clients in any language must be able to handle an error by its standard gRPC status code.
 func TestGRPCFailsACallForOneKeyWithAStatus(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, unhurried(1))
@@ -211,7 +212,7 @@ func TestAdminHTTP(t *testing.T) {
 	}
 }
 
-// An AllocSvr passes administration on to whoever leads, also when that changes.
+// An AllocSvr forwards admin calls to the current leader, also after a leader change.
 func TestAdministrationFollowsTheLeader(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{})
@@ -246,13 +247,13 @@ func TestAdministrationFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// unhurried is a cluster that keeps its leader and its leases on a machine that
-// its load keeps busy.
+// tolerantOptions returns options with long timeouts, so that the cluster keeps its leader and
+// leases on a busy machine.
 func unhurried(allocs int) Options {
 	return Options{Allocs: allocs, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second}
 }
 
-// Everything goes on while nodes are stopped in order, one after the other.
+// Allocations stay consecutive while nodes are drained one after the other.
 func TestADrainUnderLoadFailsNoCall(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, unhurried(3))
@@ -287,8 +288,8 @@ func TestADrainUnderLoadFailsNoCall(t *testing.T) {
 	t.Log(counts)
 }
 
-// A message's UUID as request id gets the same number again, also when its key
-// moved under load between the two calls.
+// Repeating a request ID returns the same number, even if the key moved to another owner under load
+// between the two calls.
 func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, unhurried(3))
@@ -357,15 +358,14 @@ func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 			t.Fatalf("%+v was answered again with %+v", q, r)
 		}
 	}
-	if forgot > 0 && unsent == 0 { // a machine that is too busy may miss the time that a move has
+	if forgot > 0 && unsent == 0 { // a busy machine may miss the deadline for transferring request IDs
 		t.Errorf("%d of %d requests are forgotten", forgot, len(asked))
 	}
 	t.Logf("%d requests, %d windows sent, %d not", len(asked), sent, unsent)
 }
 
-// drainOnce drains a node, lets it take sections again, and answers how many
-// sections were lost. On a busy machine the leader may change meanwhile: whoever
-// drains asks again then, as seqctl does.
+// drainOnce drains and then undrains a node, and returns the number of lost sections. Like seqctl,
+// it retries if the leader changes, which can happen on a busy machine.
 func drainOnce(t *testing.T, conn *rpc.AdminConn, node string) (lost uint64) {
 	t.Helper()
 	ctx := within(t, time.Minute)
@@ -393,7 +393,8 @@ func drainOnce(t *testing.T, conn *rpc.AdminConn, node string) (lost uint64) {
 	return lost
 }
 
-// again waits for the next try, or fails when the time is over.
+// pauseBeforeRetry waits before the next attempt unless done is set, and fails the test if ctx has
+// expired.
 func again(t *testing.T, ctx context.Context, done bool, what string, r *seqpb.Refusal, err error) {
 	t.Helper()
 	switch {

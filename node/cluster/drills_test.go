@@ -17,17 +17,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// drill runs the commands of a page of docs/operate/recovery.md against real processes.
+// drill runs the commands of a procedure in docs/operate/recovery.md against real processes.
 type drill struct {
 	t *testing.T
 	p *Processes
-	// work has the files that the commands name.
+	// work is the working directory of the commands.
 	work string
-	// closed: stores that start found their Set closed.
+	// closed makes stores start with found_closed, so that they bootstrap a closed Set.
 	closed bool
-	// steps are what the page tells a person to do, by its words.
+	// steps implements the procedure's manual steps, keyed by their text.
 	steps map[string]func()
-	// last is the highest number issued of each key.
+	// last is the highest number issued for each key.
 	last map[client.Key]int64
 }
 
@@ -51,7 +51,7 @@ var (
 	pageTitle = regexp.MustCompile("(?m)^##+ (.*)$")
 )
 
-// drilled are the pages that these tests run.
+// drilled lists the titles of the procedures that these tests run.
 var drilled = []string{
 	"Replace a store's disk", "Back up and restore", "Rebuild from a backup", "Rebuild from one store", "Stores were started from stale data",
 	"A Set is lost", "Rebuild a cluster of several Sets", "Replicas have diverged",
@@ -82,7 +82,7 @@ func TestEveryDrillOfTheGuideIsRun(t *testing.T) {
 	}
 }
 
-// run carries out a page from top to bottom.
+// run executes the procedure with the given title from top to bottom.
 func (d *drill) run(title string) {
 	d.t.Helper()
 	_, page, found := strings.Cut(guide(d.t), "\n### "+title+"\n")
@@ -128,7 +128,7 @@ func (d *drill) command(line string) {
 	}
 }
 
-// issue gives out numbers of some keys, and checks that none comes twice.
+// issue allocates numbers on several keys, and checks that no number is repeated.
 func (d *drill) issue(keys int, n int64) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
@@ -161,7 +161,7 @@ func (d *drill) stop(nodes []*Process) {
 	}
 }
 
-// wipe removes what nodes have on their disks and in shared memory.
+// wipe deletes the nodes' data directories and arenas.
 func (d *drill) wipe(nodes []*Process) {
 	for _, m := range nodes {
 		if err := errors.Join(m.RemoveData(), m.RemoveArena()); err != nil {
@@ -239,7 +239,7 @@ func TestDrillOfANewDisk(t *testing.T) {
 		}
 	}
 	d.run("Replace a store's disk")
-	// It counts: the other two are a majority only with it.
+	// Stop another store, so that a quorum depends on the replaced store's vote.
 	d.stop(d.p.Stores[:1])
 	d.issue(60, 30_000)
 }
@@ -269,7 +269,7 @@ func TestDrillOfOldCopies(t *testing.T) {
 	d.issue(70, 100)
 }
 
-// awaitClosed waits until somebody has noticed.
+// awaitClosed waits until the Set has detected the stale replicas and closed.
 func (d *drill) awaitClosed() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)

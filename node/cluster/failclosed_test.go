@@ -154,7 +154,7 @@ func probeRelay(ctx context.Context, at Endpoints, token string) answer {
 	defer c.Close()
 	c.LogIn(d.Token)
 	_, err = allocOverFrames(ctx, c, oneUID)
-	switch text := fmt.Sprint(err); { // A relay's refusal is only a text.
+	switch text := fmt.Sprint(err); { // A relay's refusal has no status code, so match its text.
 	case strings.Contains(text, "has not received the user list"):
 		return retryable
 	case strings.Contains(text, "needs a login"), strings.Contains(text, "match no user"):
@@ -174,7 +174,8 @@ var (
 // logins are the tokens that each phase is probed with.
 type logins struct{ revoked, valid string }
 
-// expect probes with each login, and accepts the listed answers for the invalid ones and the valid one.
+// expect runs every probe with no token, the revoked token and the valid token. The first two must
+// get one of the answers in invalid, and the last one of those in valid.
 func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, invalid, valid []answer) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -285,7 +286,7 @@ func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 	}
 }
 
-// A further Set must not serve before it has the directory's users.
+// An additional Set must not serve before it has received the user list from the directory.
 func TestANewSetStartsWithTheClustersUsers(t *testing.T) {
 	testenv.Slow(t)
 	o := unhurried(1)

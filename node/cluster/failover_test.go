@@ -14,12 +14,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// deaf is for how long those that are to know what was given out have heard nothing when the
-// machine that counts is lost: the replica of a Redis server, a majority of the stores here.
+// replicationStall is how long replication is blocked before the allocating machine is lost. It
+// applies to the Redis replica, and to a majority of seqsvr's stores.
 const deaf = 200 * time.Millisecond
 
-// The same clients use INCR, and lose the machine that counts, with redis-server and with this
-// cluster. docs/reference/performance.md has the outcome.
+// This test runs the same INCR clients against redis-server and against seqsvr, kills the
+// allocating machine, and counts duplicate numbers. The results are in
+// docs/reference/performance.md.
 func TestALostMachineBesideRedis(t *testing.T) {
 	testenv.Long(t)
 	twice, numbers := loseRedisMaster(t, false)
@@ -36,7 +37,8 @@ func TestALostMachineBesideRedis(t *testing.T) {
 	}
 }
 
-// countedBy are clients that use the first address, and the next one when that fails.
+// countDuplicates injects a fault under clients that use the first address and fail over to the
+// next. It returns the number of duplicates and the total number of allocations.
 func countedBy(t *testing.T, addrs []string, fault func(apps []*application)) (twice, numbers int) {
 	t.Helper()
 	apps := make([]*application, 16)
@@ -83,7 +85,8 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 	})
 }
 
-// loseAllocSvr also loses the memory of the machine, with all that was not in the stores.
+// loseAllocSvr kills an AllocSvr and deletes its arena, so that only the state in the stores
+// survives.
 func loseAllocSvr(t *testing.T) (twice, numbers int) {
 	t.Helper()
 	p := startProcesses(t, ProcessOptions{Redis: true})
@@ -104,7 +107,7 @@ func loseAllocSvr(t *testing.T) (twice, numbers int) {
 	})
 }
 
-// wire is a connection that can be cut: what is on it is lost.
+// wire is a TCP proxy that can be cut, which drops the data in transit.
 type wire struct {
 	ln net.Listener
 	mu sync.Mutex

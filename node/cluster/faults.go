@@ -17,27 +17,27 @@ import (
 )
 
 const (
-	// restartAfter is how long a supervisor waits before it starts a killed process again: long
-	// enough to be seen, and well within a lease.
+	// restartAfter is how long the simulated supervisor waits before it restarts a killed node. It
+	// is long enough to show in the console, and much shorter than a lease.
 	restartAfter = 500 * time.Millisecond
-	// offAfterLease is how long a machine stays off once its lease has run out.
+	// offAfterLease is how long an unplugged machine stays off after its lease has expired.
 	offAfterLease = 5 * time.Second
 )
 
-// faults end AllocSvrs of a running cluster for whoever looks at its console. It
-// serves Options.HTTP itself, through any AllocSvr that is there, since the page
-// has to outlive each of them.
+// faults kills the AllocSvrs of a running cluster at the console's request. It listens on
+// Options.HTTP itself and passes each request to a running AllocSvr, so that the console survives
+// the loss of any node.
 type faults struct {
 	cluster *Cluster
 	http    *httpd.Server
 	addr    string
-	ctx     context.Context // ends with the cluster
+	ctx     context.Context // canceled when the cluster stops
 	end     context.CancelFunc
 	busy    sync.WaitGroup
 
 	mu   sync.Mutex
-	up   []*member[*node.Alloc] // have an HTTP port that answers
-	open bool                   // between WaitReady and the cluster's end
+	up   []*member[*node.Alloc] // the running AllocSvrs
+	open bool                   // faults are allowed from WaitReady until the cluster stops
 }
 
 func (c *Cluster) serveFaults(addr string) error {
@@ -52,7 +52,7 @@ func (c *Cluster) serveFaults(addr string) error {
 	return nil
 }
 
-// ServeHTTP has the first AllocSvr that is there answer.
+// ServeHTTP passes the request to the first running AllocSvr.
 func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	var first http.Handler
@@ -67,14 +67,15 @@ func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	first.ServeHTTP(w, r)
 }
 
-// began notes an AllocSvr that was started.
+// markRunning records that an AllocSvr has started.
 func (f *faults) began(m *member[*node.Alloc]) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.up = append(f.up, m)
 }
 
-// take is the AllocSvr, which nobody else may end from now on.
+// take removes an AllocSvr from the running list and returns it, so that no other request can kill
+// it concurrently.
 func (f *faults) take(id string) (*member[*node.Alloc], error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +92,7 @@ func (f *faults) take(id string) (*member[*node.Alloc], error) {
 	return m, nil
 }
 
-// Kill implements httpapi.Faults. The next process goes on from the counters in the arena.
+// Kill implements httpapi.Faults. The restarted node resumes from the counters in its arena.
 func (f *faults) Kill(id string) (time.Duration, error) {
 	m, err := f.take(id)
 	if err != nil {
@@ -104,8 +105,8 @@ func (f *faults) Kill(id string) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// Unplug implements httpapi.Faults. Nobody says goodbye for the node, and its counters
-// are gone, so its Set waits until its lease has run out.
+// Unplug implements httpapi.Faults. The node's session is not closed and its arena is deleted, so
+// its Set must wait for the lease to expire.
 func (f *faults) Unplug(id string) (time.Duration, error) {
 	m, err := f.take(id)
 	if err != nil {
@@ -116,12 +117,12 @@ func (f *faults) Unplug(id string) (time.Duration, error) {
 	off := f.cluster.opts.LeaseTTL + offAfterLease
 	go func() {
 		defer f.busy.Done()
-		_ = f.startAfter(m, off) // said in the log
+		_ = f.startAfter(m, off) // startAfter logs failures
 	}()
 	return off, err
 }
 
-// startAfter starts a node again on its old addresses and awaits that it serves.
+// startAfter restarts a node on its old addresses after a pause, and waits until it is ready.
 func (f *faults) startAfter(m *member[*node.Alloc], pause time.Duration) error {
 	if !notify.Pause(f.ctx, pause) {
 		return f.ctx.Err()
@@ -144,14 +145,14 @@ func (f *faults) startAfter(m *member[*node.Alloc], pause time.Duration) error {
 	return nil
 }
 
-// allow lets nodes be ended, from when all of them have been ready.
+// allow enables fault injection. It is called once all nodes are ready.
 func (f *faults) allow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.open = true
 }
 
-// forbid returns when nothing starts or ends any more.
+// forbid disables fault injection, and waits for kills and restarts in progress to finish.
 func (f *faults) forbid() {
 	f.mu.Lock()
 	f.open = false

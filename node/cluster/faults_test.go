@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// lose asks the console's port to end a node.
+// lose asks the console's HTTP API to kill or unplug a node.
 func lose(t *testing.T, c *Cluster, how, node string) {
 	t.Helper()
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -39,7 +39,7 @@ func TestAKilledNodeLosesNoNumberAndALostMachineDeclaresItsHole(t *testing.T) {
 		}
 		return r.Owner
 	}
-	for want := int64(1); want <= 6; want++ { // each node is killed, and so the one that answers the request
+	for want := int64(1); want <= 6; want++ { // kills both nodes in turn, including the one that serves the request
 		if r := alloc(t, cl, 7); r.First != want || r.Discontinuity != nil {
 			t.Fatalf("got %+v, want %d", r, want)
 		}
@@ -74,7 +74,6 @@ func (f *faults) count() int {
 	return len(f.up)
 }
 
-// A cluster without Faults has nothing that could end a node.
 func TestOnlyAClusterToTryCanLoseNodesByRequest(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{HTTP: "127.0.0.1:0"})

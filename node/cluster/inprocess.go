@@ -23,32 +23,33 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Options of a cluster in this process. The zero value of a field is its default.
+// Options configures an in-process cluster. A zero field selects the default.
 type Options struct {
-	// Name of the cluster. Default "dev".
+	// Name is the cluster's name. The default is "dev".
 	Name string
-	// Dir has the state; it is created, and must not be in use by another cluster.
+	// Dir is the data directory. It is created if needed, and must not be in use by another
+	// cluster.
 	Dir string
-	// ArenaPath says where an AllocSvr keeps its counters in memory. Default: in Dir.
+	// ArenaPath returns the path of an AllocSvr's arena. By default, arenas are in Dir.
 	ArenaPath func(node string) string
-	// Sets is how many there are, and Stores and Allocs how many each has. Default
-	// 1, 3 and 2. The numbers of Sets and stores are fixed by the first start on a
-	// directory. The first Set has the Sets' directory and owns everything at first.
+	// Sets is the number of Sets; Stores and Allocs are the numbers of nodes per Set. The defaults
+	// are 1, 3 and 2. The first start in a directory fixes the numbers of Sets and stores. The
+	// first Set keeps the directory of Sets and initially owns all keys.
 	Sets, Stores, Allocs int
-	// Listen, Redis and HTTP are the addresses of the first AllocSvr, those of the
-	// others are on free ports of the same hosts. Default 127.0.0.1:0, and "" for
-	// Redis and HTTP, which then are not served.
+	// Listen, Redis and HTTP are the addresses of the first AllocSvr. The other AllocSvrs use free
+	// ports on the same hosts. Listen defaults to 127.0.0.1:0. An empty Redis or HTTP address
+	// disables that protocol.
 	Listen, Redis, HTTP string
-	// Faults lets the console at HTTP lose AllocSvrs. All of them then have free HTTP
-	// ports, and HTTP is served as long as any of them is there.
+	// Faults lets the console kill AllocSvrs. Each AllocSvr then gets a free HTTP port, and the
+	// HTTP address is served as long as any AllocSvr is running.
 	Faults bool
 
 	LeaseTTL, RaftTimeout time.Duration
 	Sections              uint32
 	Spaces                []terms.Space
-	// Steps and NameSteps are how many numbers raises ask for, as of an AllocSvr.
+	// Steps and NameSteps set the size of range reservations, as in allocsvr.Config.
 	Steps, NameSteps sections.Steps
-	// StopLinger of the AllocSvrs.
+	// StopLinger is passed to each AllocSvr's allocsvr.Config.
 	StopLinger time.Duration
 	// Store and Alloc may change a node's configuration before it starts.
 	Store  func(*node.StoreConfig)
@@ -56,16 +57,16 @@ type Options struct {
 	Logger *zap.Logger
 }
 
-// Cluster is running in this process. Its methods are for one goroutine at a time.
+// Cluster is a cluster that runs in this process. Its methods are not safe for concurrent use.
 type Cluster struct {
 	opts   Options
 	info   *info
 	book   *raftBook
 	stores []*member[*node.Store]
 	allocs []*member[*node.Alloc]
-	// neighbours are the AllocSvrs.
+	// neighbours links the AllocSvrs, so that they serve each other's warm keys directly.
 	neighbours *node.Neighbours
-	faults     *faults // nil for none
+	faults     *faults // nil unless fault injection is enabled
 }
 
 // member is a node that can be stopped and started again on the same address.
@@ -75,7 +76,7 @@ type member[N interface {
 }] struct {
 	id, set string
 	rpcAddr string
-	// redisAddr and httpAddr of an AllocSvr; "" for none.
+	// redisAddr and httpAddr are an AllocSvr's addresses, or "" if the protocol is disabled.
 	redisAddr, httpAddr string
 	node                N
 	running             bool
@@ -88,8 +89,8 @@ func (m *member[N]) kill() {
 	}
 }
 
-// raftBook has where the stores listen for Raft now. In the Raft configuration
-// they go by their names, since ports change from one start to the next.
+// raftBook maps store names to their current Raft addresses. The Raft configuration identifies
+// stores by name, because ports can change between starts.
 type raftBook struct {
 	mu    sync.Mutex
 	addrs map[string]string
@@ -134,7 +135,7 @@ func set[T comparable](v *T, def T) {
 	}
 }
 
-// Start starts all nodes and returns; see WaitReady.
+// Start starts all nodes without waiting for them to become ready; see WaitReady.
 func Start(o Options) (_ *Cluster, err error) {
 	o.defaults()
 	if o.Sets < 1 || o.Stores < 1 || o.Allocs < 1 {
@@ -167,7 +168,7 @@ func Start(o Options) (_ *Cluster, err error) {
 	return c, i.save()
 }
 
-// T is a test, or a benchmark.
+// T is the subset of testing.TB that StartFor uses.
 type T interface {
 	Helper()
 	Fatal(args ...any)
@@ -175,8 +176,8 @@ type T interface {
 	TempDir() string
 }
 
-// StartFor starts a cluster for a test, on a directory of the test's own unless it names
-// one. It is ready, and killed with the test.
+// StartFor starts a cluster for a test, waits until it is ready, and kills it when the test ends.
+// It uses a temporary directory unless o.Dir is set.
 func StartFor(t T, o Options) *Cluster {
 	t.Helper()
 	if o.Dir == "" {
@@ -198,7 +199,8 @@ func StartFor(t T, o Options) *Cluster {
 
 func setName(n int) string { return fmt.Sprintf("s%d", n+1) }
 
-// storeName: the stores of a single Set go by plain names, in processes of their own.
+// storeName returns the name of a Set's n-th store: s1, s2 and so on if there is one Set, and
+// otherwise SET-1, SET-2 and so on.
 func (o *Options) storeName(set string, n int) string {
 	if o.Sets == 1 {
 		return fmt.Sprintf("s%d", n+1)
@@ -206,8 +208,9 @@ func (o *Options) storeName(set string, n int) string {
 	return fmt.Sprintf("%s-%d", set, n+1)
 }
 
-// storeName: a store in this process is not called like its Set. A directory from before
-// that was so keeps its names, as a store with another name would be a new one.
+// storeName returns the name of a Set's n-th store. The stores of a single Set are named n1, n2 and
+// so on, to distinguish them from the Set s1. A directory that already has stores named s1, s2 and
+// so on keeps those names, because a renamed store would be a new member.
 func (c *Cluster) storeName(set string, n int) string {
 	old := c.opts.Sets > 1
 	for i := range c.opts.Stores {
@@ -288,8 +291,8 @@ func (c *Cluster) startStore(m *member[*node.Store], ln net.Listener, peers []st
 	return nil
 }
 
-// AddAlloc starts another AllocSvr of the first Set; it gets its share of the
-// sections by itself.
+// AddAlloc starts another AllocSvr in the first Set. The leader assigns it a share of the sections
+// automatically.
 func (c *Cluster) AddAlloc(id string) (*node.Alloc, error) { return c.addAlloc(id, setName(0)) }
 
 func (c *Cluster) addAlloc(id, set string) (*node.Alloc, error) {
@@ -357,10 +360,10 @@ func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) (err er
 	return nil
 }
 
-// Endpoints are where a node is reached; "" for what it does not serve.
+// Endpoints are a node's addresses. An address is empty if that protocol is disabled.
 type Endpoints struct{ RPC, Redis, HTTP string }
 
-// Endpoints of the first AllocSvr, the one that Options speak of.
+// Endpoints returns the addresses of the first AllocSvr, which Options configures.
 func (c *Cluster) Endpoints() Endpoints {
 	m := c.allocs[0]
 	e := Endpoints{RPC: m.rpcAddr, Redis: m.redisAddr, HTTP: m.httpAddr}
@@ -370,7 +373,7 @@ func (c *Cluster) Endpoints() Endpoints {
 	return e
 }
 
-// reachable is how others in this machine reach a listener; "" for none.
+// reachable returns an address at which local clients can reach ln, or "" if ln is nil.
 func reachable(ln net.Listener) string {
 	if ln == nil {
 		return ""
@@ -408,11 +411,12 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 	}
 }
 
-// readyPoll is how often readiness, which nobody announces, is looked at.
+// readyPoll is the interval at which the nodes' readiness is polled.
 const readyPoll = 5 * time.Millisecond
 
-// checkVersions waits for several new Sets to raise their cluster version, as a single one does
-// before it serves. Until then a seeded range would count as a gap. A stopped node postpones that.
+// checkVersions returns an error until all Sets of a multi-Set cluster have reached the current
+// cluster version, which a single Set does before it serves. Before that, a seeded range would be
+// recorded as a gap. The check is skipped if a node is stopped, because that postpones the upgrade.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil
@@ -473,11 +477,11 @@ func (c *Cluster) storeAddrs(set string) []string {
 	return addrs
 }
 
-// Store is the n-th store, from 0; Alloc the n-th AllocSvr.
+// Store returns the n-th store, counted from 0.
 func (c *Cluster) Store(n int) *node.Store { return c.stores[n].node }
 func (c *Cluster) Alloc(n int) *node.Alloc { return c.allocs[n].node }
 
-// Failed tells which store could not go on, and why.
+// Failed delivers the fatal error of each store that fails.
 func (c *Cluster) Failed(ctx context.Context) <-chan error {
 	out := make(chan error, len(c.stores))
 	for _, m := range c.stores {
@@ -492,8 +496,8 @@ func (c *Cluster) Failed(ctx context.Context) <-chan error {
 	return out
 }
 
-// Stop ends everything in order: the AllocSvrs hand all numbers back, then the
-// stores write what they have. It is over when all is closed.
+// Stop shuts the cluster down gracefully: the AllocSvrs release their keys, and then the stores
+// flush their state. It returns when everything is closed.
 func (c *Cluster) Stop(ctx context.Context) error {
 	if c.faults != nil {
 		c.faults.forbid()
@@ -526,7 +530,7 @@ func stopAll[N interface {
 	return errors.Join(errs...)
 }
 
-// Kill ends everything as a crash would.
+// Kill stops all nodes as a crash would.
 func (c *Cluster) Kill() {
 	if c.faults != nil {
 		c.faults.forbid()

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// runs says what carries out a program that is in FILE, by the mark of its language.
+// runs maps a code block's language tag to the command that runs the program in FILE.
 var runs = map[string]string{
 	"js":     "node FILE",
 	"ruby":   "ruby FILE",
@@ -21,7 +21,7 @@ var runs = map[string]string{
 	"csharp": "mcs -r:System.Net.Http.dll -out:FILE.exe FILE && mono FILE.exe",
 }
 
-// The programs of docs/use/languages.md, as they stand there but for the ports.
+// This test runs the examples in docs/use/languages.md, with only the ports changed.
 func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
 	testenv.Long(t)
 	page, err := os.ReadFile("../../docs/use/languages.md")

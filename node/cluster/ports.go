@@ -10,17 +10,16 @@ import (
 	"syscall"
 )
 
-// Nodes get ports from below the range from which the kernel gives outgoing connections
-// theirs, and each process takes them from a block of its own: so a node finds its port
-// free again when it is restarted.
+// Nodes use ports below the kernel's ephemeral range, and each process takes its ports from its own
+// block. A restarted node therefore finds its port still free.
 const (
 	portLow, portHigh = 20_000, 32_000
 	blockPorts        = 400
 )
 
-// block is a run of ports that one process has to itself for as long as it lives.
+// block is a range of ports that one process owns until it exits.
 type block struct {
-	// claim is the first port; it is held, and nobody calls there.
+	// claim listens on the block's first port, only to keep other processes from taking the block.
 	claim net.Listener
 	first int
 
@@ -28,7 +27,7 @@ type block struct {
 	used int
 }
 
-// ownBlock is this process's.
+// ownBlock returns this process's block of ports.
 var ownBlock = sync.OnceValues(claimBlock)
 
 func claimBlock() (*block, error) {
@@ -47,8 +46,8 @@ func claimBlock() (*block, error) {
 	return nil, fmt.Errorf("no free ports between %d and %d: end other clusters on this machine", portLow, portHigh)
 }
 
-// next is a port that was not given out lately, so that two nodes that are yet to start
-// do not get the same.
+// next returns the block's ports in rotation, so that two nodes that have not started yet never get
+// the same port.
 func (b *block) next() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,7 +55,7 @@ func (b *block) next() int {
 	return b.first + 1 + b.used%(blockPorts-1)
 }
 
-// listenLow opens a free port of loopback.
+// listenLow opens a free loopback port from this process's block.
 func listenLow() (net.Listener, error) {
 	b, err := ownBlock()
 	if err != nil {
@@ -74,7 +73,7 @@ func listenLow() (net.Listener, error) {
 	return nil, fmt.Errorf("no free port between %d and %d", b.first, b.first+blockPorts)
 }
 
-// freeAddrs finds free addresses; they are all held until the last is found.
+// freeAddrs returns n distinct free addresses. It keeps each port open until it has found them all.
 func freeAddrs(n int) ([]string, error) {
 	var addrs []string
 	for range n {

@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-// A node that is down would lose its port to another process that looks for one.
+// If processes shared a block, one could take the port of another's stopped node.
 func TestNoTwoProcessesTakePortsFromOneBlock(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {

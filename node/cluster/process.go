@@ -16,16 +16,17 @@ import (
 	"time"
 )
 
-// Process is one node as a process. Its methods may be called from any
-// goroutine, but starts and ends of one process come one at a time.
+// Process is a node that runs as a child process. Its methods may be called from any goroutine, but
+// calls that start or stop the same process must not overlap.
 type Process struct {
-	// ID of the node; Program it runs: storesvr or allocsvr; Set that it is of.
+	// ID is the node's name, Program its binary (storesvr or allocsvr), and Set the name of its
+	// Set.
 	ID, Program, Set string
-	// Where it is reached; "" for what it does not have.
+	// These are the node's addresses. An address is empty if the node has no such port.
 	RPCAddr, RaftAddr, RedisAddr, HTTPAddr string
-	// DataDir has its state, LogPath what it said in all its lives.
+	// DataDir is the data directory. LogPath is the log file, which is kept across restarts.
 	DataDir, LogPath string
-	// ArenaPath of an AllocSvr.
+	// ArenaPath is the arena file, if the node is an AllocSvr.
 	ArenaPath string
 
 	opts       *ProcessOptions
@@ -36,17 +37,17 @@ type Process struct {
 	life *life
 }
 
-// life is one run of the program.
+// execution is one run of the node's binary.
 type life struct {
 	cmd   *exec.Cmd
 	ready chan struct{}
 	ended chan struct{}
-	err   error // of Wait; valid once ended
+	err   error // result of cmd.Wait; valid once ended is closed
 }
 
 const termTimeout = 30 * time.Second
 
-// Start starts the process; it is an error if it runs.
+// Start starts the process. It fails if the process is already running.
 func (m *Process) Start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -79,7 +80,8 @@ func (m *Process) Start() error {
 	return nil
 }
 
-// watch copies the output to the log, notes the ready line, and collects the end.
+// watch copies the process's output to the log, detects the ready line, and records the exit
+// status.
 func (l *life) watch(out io.Reader, log *os.File) {
 	defer close(l.ended)
 	defer log.Close()
@@ -129,7 +131,7 @@ func (m *Process) writeConfig() error {
 	return os.WriteFile(m.configPath, []byte(b.String()), 0o644)
 }
 
-// Configure changes a key of the configuration file, for the next process that reads it.
+// Configure changes a key in the configuration file. The change takes effect at the next start.
 func (m *Process) Configure(key, value string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,13 +145,13 @@ func (m *Process) current() *life {
 	return m.life
 }
 
-// Running tells whether the process exists, paused or not.
+// Running reports whether the process exists, even if it is paused.
 func (m *Process) Running() bool {
 	l := m.current()
 	return l != nil && !l.over()
 }
 
-// PID of the process; 0 when it does not run.
+// PID returns the process ID, or 0 if the process is not running.
 func (m *Process) PID() int {
 	l := m.current()
 	if l == nil || l.over() {
@@ -176,7 +178,7 @@ func (m *Process) WaitReady(ctx context.Context) error {
 	}
 }
 
-// StartReady starts and waits until it is ready.
+// StartReady starts the process and waits until it is ready.
 func (m *Process) StartReady(ctx context.Context) error {
 	if err := m.Start(); err != nil {
 		return err
@@ -184,7 +186,7 @@ func (m *Process) StartReady(ctx context.Context) error {
 	return m.WaitReady(ctx)
 }
 
-// lastLine of the log, for errors.
+// lastLine returns the last line of the log, for use in error messages.
 func (m *Process) lastLine() string {
 	b, err := os.ReadFile(m.LogPath)
 	if err != nil {
@@ -211,7 +213,8 @@ func (m *Process) Kill() error {
 	return nil
 }
 
-// Term sends SIGTERM, waits for the end, and answers what the exit status says.
+// Term sends SIGTERM and waits for the process to exit. It returns an error for a non-zero exit
+// status.
 func (m *Process) Term(ctx context.Context) error {
 	if err := m.signal(syscall.SIGTERM); err != nil {
 		return err
@@ -228,11 +231,11 @@ func (m *Process) Term(ctx context.Context) error {
 	}
 }
 
-// Pause stops the process with SIGSTOP; Resume lets it go on.
+// Pause suspends the process with SIGSTOP, until Resume is called.
 func (m *Process) Pause() error  { return m.signal(syscall.SIGSTOP) }
 func (m *Process) Resume() error { return m.signal(syscall.SIGCONT) }
 
-// Wait waits for the process to end by itself and answers its exit status.
+// Wait waits for the process to exit on its own, and returns an error for a non-zero exit status.
 func (m *Process) Wait(ctx context.Context) error {
 	l := m.current()
 	if l == nil {
@@ -256,8 +259,8 @@ func (m *Process) Restart(ctx context.Context) error {
 	return m.StartReady(ctx)
 }
 
-// RemoveArena removes the shared memory of an AllocSvr that does not run, as
-// the loss of its machine would.
+// RemoveArena deletes the arena and data directory of a stopped AllocSvr, to simulate the loss of
+// its machine.
 func (m *Process) RemoveArena() error {
 	if m.Running() {
 		return fmt.Errorf("%s runs", m.ID)
@@ -265,7 +268,7 @@ func (m *Process) RemoveArena() error {
 	return errors.Join(os.RemoveAll(m.ArenaPath), os.RemoveAll(m.DataDir))
 }
 
-// RemoveData removes the state of a store that does not run, as the loss of its disk would.
+// RemoveData deletes the data directory of a stopped store, to simulate the loss of its disk.
 func (m *Process) RemoveData() error {
 	if m.Running() {
 		return fmt.Errorf("%s runs", m.ID)
@@ -273,7 +276,7 @@ func (m *Process) RemoveData() error {
 	return os.RemoveAll(m.DataDir)
 }
 
-// end stops the process in order if it can, else by force.
+// end stops the process gracefully, and kills it if that fails.
 func (m *Process) end() {
 	if !m.Running() {
 		return

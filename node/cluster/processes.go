@@ -17,18 +17,21 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// ProcessOptions of a cluster of processes. The zero value of a field is its default.
+// ProcessOptions configures a multi-process cluster. A zero field selects the default.
 type ProcessOptions struct {
-	// Bin has the programs storesvr and allocsvr; see BuildPrograms. Required.
+	// Bin is the directory with the storesvr and allocsvr binaries; see BuildPrograms. It is
+	// required.
 	Bin string
-	// Dir has data, configurations and logs; it is created. Required.
+	// Dir is the directory for data, configuration files and logs. It is required, and is created
+	// if needed.
 	Dir string
-	// Name of the cluster. Default: of the directory, so that two clusters never mix.
+	// Name is the cluster's name. The default is derived from Dir, so that nodes of two test
+	// clusters reject each other.
 	Name string
-	// Sets is how many there are, and Stores and Allocs how many each has. Default
-	// 1, 3 and 2. The first Set has the Sets' directory and owns everything at first.
+	// Sets is the number of Sets; Stores and Allocs are the numbers of nodes per Set. The defaults
+	// are 1, 3 and 2. The first Set keeps the directory of Sets and initially owns all keys.
 	Sets, Stores, Allocs int
-	// Redis serves the Redis protocol too.
+	// Redis enables the Redis port of each AllocSvr.
 	Redis bool
 
 	LeaseTTL, RaftTimeout time.Duration
@@ -36,7 +39,7 @@ type ProcessOptions struct {
 	LogLevel              string
 	// Settings adds or replaces keys of a node's configuration file.
 	Settings func(node string) map[string]string
-	// Wrap changes the command of a node, to run it in a network namespace, say.
+	// Wrap changes a node's command line, for example to run the node in a network namespace.
 	Wrap func(node string, argv []string) []string
 	// Host prepares the machine of a new node and returns its IPv4 address. Default: loopback.
 	Host func(*Process) (string, error)
@@ -45,7 +48,7 @@ type ProcessOptions struct {
 // readyTimeout bounds the start of a node.
 const readyTimeout = 30 * time.Second
 
-// Processes is a running cluster of processes.
+// Processes is a running cluster in which each node is a separate process.
 type Processes struct {
 	Stores []*Process
 	Allocs []*Process
@@ -78,7 +81,7 @@ func StartProcesses(ctx context.Context, o ProcessOptions) (_ *Processes, err er
 			return nil, err
 		}
 	}
-	// Also of those that have ended already: they say why.
+	// Wait for processes that have already exited too, so that their error is reported.
 	for _, m := range p.all() {
 		if err := m.WaitReady(ctx); err != nil {
 			return nil, err
@@ -125,7 +128,7 @@ func nameRune(r rune) rune {
 	return '-'
 }
 
-// arenaDir is a folder for arenas in shared memory, else in dir.
+// arenaDir creates a directory for arenas in shared memory or, failing that, in dir.
 func arenaDir(dir string) (string, error) {
 	if d, err := os.MkdirTemp("/dev/shm", "seqsvr-test-"); err == nil {
 		return d, nil
@@ -138,7 +141,7 @@ func (p *Processes) all() []*Process {
 	return append(append([]*Process{}, p.Stores...), p.Allocs...)
 }
 
-// addSet plans the founding members of a Set and its AllocSvrs.
+// addSet configures the initial stores and AllocSvrs of a Set, without starting them.
 func (p *Processes) addSet(set string) error {
 	var peers []string
 	names := Options{Sets: p.opts.Sets}
@@ -161,7 +164,7 @@ func (p *Processes) addSet(set string) error {
 	return nil
 }
 
-// StoresOf and AllocsOf are a Set's processes.
+// StoresOf returns the store processes of a Set.
 func (p *Processes) StoresOf(set string) []*Process { return ofSet(p.Stores, set) }
 func (p *Processes) AllocsOf(set string) []*Process { return ofSet(p.Allocs, set) }
 
@@ -255,8 +258,8 @@ func (p *Processes) AddAlloc(ctx context.Context) (*Process, error) {
 	return m, m.StartReady(ctx)
 }
 
-// AddStore starts a store with an empty directory that is no member yet: make
-// it one through administration.
+// AddStore starts a store with an empty directory. The caller must add it to the Set through the
+// admin API.
 func (p *Processes) AddStore() (*Process, error) {
 	m, err := p.newStore(fmt.Sprintf("s%d", len(p.Stores)+1), setName(0))
 	if err != nil {
@@ -311,7 +314,7 @@ func addrsOf(ms []*Process) (addrs []string) {
 	return addrs
 }
 
-// Status asks the running nodes in turn.
+// Status returns the cluster status from the first running node that answers.
 func (p *Processes) Status(ctx context.Context) (*seqpb.StatusReply, error) {
 	err := errors.New("no node is running")
 	for _, m := range p.all() {
@@ -346,10 +349,10 @@ func statusOf(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
 	return rep, nil
 }
 
-// Leader is the store that leads the first Set.
+// Leader returns the leader of the first Set.
 func (p *Processes) Leader(ctx context.Context) (*Process, error) { return p.LeaderOf(ctx, setName(0)) }
 
-// LeaderOf is the store that leads a Set, once there is one.
+// LeaderOf waits until a Set has a leader, and returns it.
 func (p *Processes) LeaderOf(ctx context.Context, set string) (*Process, error) {
 	for {
 		err := errors.New("no store is running")
@@ -384,8 +387,8 @@ func (p *Processes) leaderIn(rep *seqpb.StatusReply, set string) *Process {
 	return nil
 }
 
-// Stop ends all processes, those that do not stop in order by force, and
-// removes the arenas. Data and logs stay in Dir.
+// Stop stops all processes, killing any that do not exit gracefully, and removes the arenas. Data
+// and logs stay in Dir.
 func (p *Processes) Stop() {
 	for _, tier := range [][]*Process{p.Allocs, p.Stores} {
 		var wg sync.WaitGroup
@@ -399,7 +402,7 @@ func (p *Processes) Stop() {
 	}
 }
 
-// Logs writes the ends of all logs, for a test that failed.
+// Logs writes the last bytesEach bytes of each node's log to w, to diagnose a failed test.
 func (p *Processes) Logs(w io.Writer, bytesEach int64) {
 	for _, m := range p.all() {
 		fmt.Fprintf(w, "--- %s (%s)\n", m.ID, m.LogPath)
@@ -416,7 +419,7 @@ func (p *Processes) Logs(w io.Writer, bytesEach int64) {
 	}
 }
 
-// BuildPrograms builds the programs of this module that are named into dir.
+// BuildPrograms builds the named binaries of this module into dir.
 func BuildPrograms(ctx context.Context, dir string, programs ...string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err

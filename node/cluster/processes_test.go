@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// programs are built once for all tests of the package.
+// programs returns the directory of the binaries, which it builds once for all tests of the
+// package.
 var programs = buildOnce()
 
 func buildOnce() func(t *testing.T) string {

@@ -12,11 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// BenchmarkRaises has each key of a call raised durably, through the SDK, three
-// AllocSvrs and three StoreSvrs with real files, all in this process. An iteration is 1000 keys.
+// BenchmarkRangeReservations measures calls in which every key needs a durable range reservation.
+// It uses the SDK, three AllocSvrs and three StoreSvrs with real files, all in this process. One
+// iteration is 1000 keys.
 //
-// cold: each key is touched for the first time, in ascending order, as after a cold start.
-// random: a whole step of each, of ten million at random.
+//   - cold uses each key for the first time, in ascending order, as after a cold start.
+//   - random allocates a whole step on keys chosen at random from ten million.
 func BenchmarkRaises(b *testing.B) {
 	const batch, callers, step = 1000, 32, 10_000
 	shm, err := os.MkdirTemp("/dev/shm", "seqsvr-bench-")

@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Who is over the rate is so at every door, and with whatever costs the node something.
+// A user who has exceeded the rate limit is rejected on every protocol, for reads as well as
+// allocations.
 func TestARateCountsAtEveryDoor(t *testing.T) {
 	testenv.Slow(t)
 	o := unhurried(1)
@@ -32,7 +33,7 @@ func TestARateCountsAtEveryDoor(t *testing.T) {
 	defer conn.Close()
 	mine := access.WithToken(ctx, slow)
 	uids := []uint64{42}
-	// One call may go beyond the rate, and those after it wait for a minute.
+	// A single call may exceed the rate limit. Later calls are then rejected for a minute.
 	if _, err := conn.Alloc(mine, &seqpb.AllocRequest{Uids: uids, Counts: []uint32{1000}}); err != nil {
 		t.Fatal(err)
 	}

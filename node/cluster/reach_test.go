@@ -52,7 +52,8 @@ func (f *firewall) block(on bool) {
 	}
 }
 
-// leaderView is the leader's status of the first Set; empty while there is no leader.
+// leaderView returns the first Set's leader and its status. The status is empty if there is no
+// leader.
 func leaderView(t *testing.T, c *Cluster) (leader *member[*node.Store], set *seqpb.SetStatus) {
 	t.Helper()
 	for _, m := range c.stores {
@@ -121,7 +122,7 @@ func TestSectionsLeaveABlockedClientPortAndReturn(t *testing.T) {
 	eventually(t, "a1 has all sections", func() bool { return sectionsOf(t, c, "a1") == 16 })
 	countOnce(t, cl, 2)
 
-	// With no reachable node left, nothing is taken away.
+	// If no node is reachable, the sections stay with their owner.
 	walls["a1"].block(true)
 	if p := awaitProblem(t, c, health.AddressUnreachable, "a1"); !p.Bad {
 		t.Errorf("not critical: %v", p)
@@ -184,7 +185,7 @@ func TestALeaderThatNoAllocSvrReachesHandsOver(t *testing.T) {
 	}
 	c := start(t, o)
 	cl := dial(t, c)
-	for round := range int64(2) { // The second leaves one reachable store.
+	for round := range int64(2) { // After the second round, only one store is reachable.
 		countOnce(t, cl, round+1)
 		var blocked *member[*node.Store]
 		eventually(t, "there is a leader", func() bool { blocked, _ = leaderView(t, c); return blocked != nil })

@@ -23,10 +23,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// refusedWithin bounds every call, allowed or not. A timeout fails the test.
+// callTimeout bounds every call, allowed or not. A timeout fails the test.
 const refusedWithin = 20 * time.Second
 
-// logins are nobody, and a user of each role, with their tokens.
+// login is a role and its token. The role access.Open stands for a caller who has not logged in.
 type login struct {
 	role  access.Role
 	token string
@@ -39,10 +39,11 @@ func (l login) String() string {
 	return l.role.String()
 }
 
-// allowed is what the table says.
+// allowed reports whether the access rule permits this login.
 func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.role >= r.Role }
 
-// Every call, command and route against every role and nobody, on running processes.
+// This test tries every RPC, Redis command and HTTP route with every role and without a login,
+// against real processes.
 func TestEveryDoorKeepsTheRules(t *testing.T) {
 	testenv.Slow(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
@@ -64,7 +65,7 @@ func TestEveryDoorKeepsTheRules(t *testing.T) {
 	}
 }
 
-// tryCalls makes every call of the protocol with an empty request, at the nodes that serve it.
+// tryCalls sends an empty request for every RPC to each node that serves it.
 func (l login) tryCalls(t *testing.T, p *Processes) {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
@@ -91,7 +92,7 @@ func (l login) tryCalls(t *testing.T, p *Processes) {
 	}
 }
 
-// adminOf asks the port for clients where the node has its administration, as seqctl does.
+// adminOf asks a node's client port for the address of its admin port, as seqctl does.
 func adminOf(t *testing.T, addr string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -115,13 +116,15 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// requests are what is not harmless with nothing in it: this one is refused for its length.
+// requests has bodies for RPCs that would have side effects if sent empty. CloseSet gets an
+// oversized field, so that the server rejects it.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
-// packages are of the services that are not ours.
+// packages maps the standard gRPC services to their protobuf packages.
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
 
-// call reports whether the server refuses the caller. Any other answer means that it let the caller in.
+// call reports whether the server rejects the caller as unauthorized. Any other reply means that
+// the caller was authorized.
 func call(ctx context.Context, transport http.RoundTripper, addr, name, token string) (refused bool, err error) {
 	body := append([]byte{0, 0, 0, 0, 0}, requests[name]...)
 	binary.BigEndian.PutUint32(body[1:], uint32(len(body)-5))
@@ -141,7 +144,7 @@ func call(ctx context.Context, transport http.RoundTripper, addr, name, token st
 	}
 	defer rep.Body.Close()
 	if rep.Header.Get("Grpc-Status") == "" {
-		// The start of a message, or else the trailers.
+		// Read the first byte of a message, or else the trailers.
 		if _, err := rep.Body.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
@@ -190,17 +193,18 @@ func (l login) tryFrames(t *testing.T, addr string) {
 	}
 }
 
-// tryCommands sends every command, each on a connection of its own, with as many arguments as it needs.
+// tryCommands sends every Redis command on its own connection, with as many arguments as the
+// command needs.
 func (l login) tryCommands(t *testing.T, addr string) {
 	l.command(t, addr, "INCR", 1)
 	l.command(t, addr, "HINCRBY", 3)
 	for _, name := range access.Names(access.Redis) {
 		if name == "HELLO" && l.role == access.Open {
-			continue // it is how one logs in, and says so if one does not
+			continue // HELLO is a login command, with its own error for a missing login
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
-			rule = access.RaiseRule // the counter exists
+			rule = access.RaiseRule // the counter already exists, so the command advances it
 		}
 		var reply string
 		for args := range 4 {

@@ -77,7 +77,7 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 		t.Errorf("administration: %v %v", s, err)
 	}
 
-	// Strangers get nothing, though there are no users yet.
+	// Clients without a certificate are rejected, even though there are no users yet.
 	if sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(ca.Client())); err == nil {
 		sdk.Close()
 		t.Error("the sdk is served without a certificate")
@@ -88,7 +88,7 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 		t.Error("redis is served without a certificate")
 	}
 
-	// Without TLS nothing at all is to be had.
+	// Clients without TLS are rejected.
 	soon, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
 	if sdk, err := client.Dial(soon, c.Addrs()); err == nil {
@@ -108,8 +108,8 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 	}
 }
 
-// A new authority takes over: first it is trusted, then it signs, then the old one is not
-// trusted any more. Meanwhile numbers are asked for over connections old and new.
+// This test rotates the CA in three steps: trust the new CA, issue certificates from it, and stop
+// trusting the old CA. Clients allocate throughout, over both existing and new connections.
 func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 	testenv.Slow(t)
 	ca, next := certstest.New(t, "prod"), certstest.New(t, "prod")
@@ -139,7 +139,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 					t.Errorf("caller %d cannot connect: %v", i, err)
 					return
 				}
-				for range 1 + 2000*(i%2) { // every second one stays for long
+				for range 1 + 2000*(i%2) { // odd-numbered callers keep their connections for longer
 					r, err := sdk.Alloc(ctx, client.UID(i))
 					if err != nil || r.First != last+1 {
 						t.Errorf("caller %d, after %d: %+v %v", i, last, r, err)
@@ -173,7 +173,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 	} {
 		step()
 		select {
-		case <-time.After(1200 * time.Millisecond): // nodes look once a second
+		case <-time.After(1200 * time.Millisecond): // nodes check their certificate files once a second
 		case <-ctx.Done():
 		}
 	}
@@ -187,7 +187,8 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 	sdk.Close()
 }
 
-// With users, a certificate's name logs in as a token does; without a user of that name it is worth nothing.
+// Once users exist, a certificate logs in the user that it names. A certificate that names no user
+// is rejected.
 func TestACertificateLogsItsUserIn(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
@@ -225,7 +226,7 @@ func TestACertificateLogsItsUserIn(t *testing.T) {
 	}
 	for name, secure := range map[string]*tls.Config{"ann": ann, "eve": eve} {
 		r := redisClient(at.Redis, secure)
-		for _, key := range []string{"42", "25600", "51200"} { // also of the other node
+		for _, key := range []string{"42", "25600", "51200"} { // includes keys that the other node owns
 			if err := r.Incr(ctx, key).Err(); (err == nil) != (name == "ann") {
 				t.Errorf("redis, %s: %v", name, err)
 			}

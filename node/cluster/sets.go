@@ -13,10 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// createPause is between tries to make a Set known: its stores may have no leader yet.
+// createPause is the wait between attempts to register a Set, whose stores may not have a leader
+// yet.
 const createPause = 50 * time.Millisecond
 
-// createSets makes those of so many Sets that are beyond the first known to the directory.
+// createSets registers every Set except the first in the directory.
 func createSets(ctx context.Context, sets int, storesOf func(set string) []string) error {
 	for n := 1; n < sets; n++ {
 		if err := createSet(ctx, storesOf(setName(0)), setName(n), storesOf(setName(n))); err != nil {
@@ -26,7 +27,7 @@ func createSets(ctx context.Context, sets int, storesOf func(set string) []strin
 	return nil
 }
 
-// createSet asks the directory's leader until the Set is in the map.
+// createSet registers a Set with the directory's leader, and retries until the Set is listed.
 func createSet(ctx context.Context, directory []string, name string, addrs []string) error {
 	conns := stores.New(rpc.Dialer{}.Admin)
 	defer conns.Close()

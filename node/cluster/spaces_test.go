@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Clients and nodes that have run since before learn of the space while they run.
+// Clients and nodes that are already running learn of a new space without a restart.
 func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	testenv.Slow(t)
 	o := unhurried(2)
@@ -50,7 +50,7 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 			}
 		}
 	}
-	// What was held of it goes back exactly, too.
+	// A drain releases the new space's keys without a gap.
 	admin, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
 	if err != nil {
 		t.Fatal(err)

@@ -21,10 +21,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// strangersCost is how much memory a node may take for people who have not logged in.
+// unauthenticatedMemoryLimit is how much memory a node may use for clients that have not logged in.
 const strangersCost = 100 << 20
 
-// Whoever has no login begins much and ends nothing, at every port.
+// Unauthenticated clients send large requests that they never finish, on every port.
 func TestStrangersCostLittleMemory(t *testing.T) {
 	testenv.Long(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true})
@@ -52,7 +52,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 			before := c.at.memory(t)
 			var senders sync.WaitGroup
 			for i := range 400 {
-				// From several addresses, as from several machines.
+				// Use several source addresses, to simulate several machines.
 				d := net.Dialer{Timeout: refusedWithin, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i%50))}}
 				conn, err := d.Dial("tcp", c.addr)
 				if err != nil {
@@ -75,7 +75,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 	}
 }
 
-// memory is what the process has of the machine's.
+// memory returns the process's resident set size in bytes.
 func (m *Process) memory(t *testing.T) int {
 	t.Helper()
 	m.mu.Lock()
@@ -99,7 +99,8 @@ func longFrame(size int) []byte {
 	return append(b, make([]byte, size)...)
 }
 
-// unreadMessages follow the request of a call that is open to everybody, and that lasts.
+// unreadMessages returns HTTP/2 frames that open a long-lived stream that needs no login, followed
+// by data that the server never reads.
 func unreadMessages(frames, size int) []byte {
 	var b, header bytes.Buffer
 	b.WriteString(http2.ClientPreface)

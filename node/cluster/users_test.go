@@ -23,7 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// users changes who may do what, at an AllocSvr, as seqctl does.
+// users adds and removes users through an AllocSvr, as seqctl does.
 type users struct {
 	t     *testing.T
 	conn  *rpc.AdminConn
@@ -40,7 +40,7 @@ func usersOf(t *testing.T, addr string) *users {
 	return &users{t: t, conn: conn}
 }
 
-// add answers the new user's token.
+// add creates a user and returns its token.
 func (u *users) add(user *seqpb.User) string {
 	u.t.Helper()
 	token := ""
@@ -64,7 +64,7 @@ func (u *users) remove(name string) {
 	}
 }
 
-// patience is for what follows within a second, on a machine that may stand still for some.
+// waitTimeout bounds waits that normally take under a second, with room for a stalled machine.
 const patience = 10 * time.Second
 
 func eventually(t *testing.T, what string, done func() bool) {
@@ -77,7 +77,8 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// Whoever adds the first users in a row is served by a node that has not heard of them yet.
+// When the first users are added in quick succession, the node may not have received the user list
+// yet. It must still forward the caller's token to the leader.
 func TestANodeThatKnowsNoUsersYetPassesOnWhatItsCallerShows(t *testing.T) {
 	testenv.Slow(t)
 	o := unhurried(1)
@@ -97,10 +98,10 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 	o.Sets, o.Stores, o.Redis, o.HTTP = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
-	old := dial(t, c) // from before there were users
+	old := dial(t, c) // connected before any user exists
 	alloc(t, old, 1)
 
-	// The way to users without a gap.
+	// Enable authentication without an outage, by way of a temporary anonymous user.
 	u := usersOf(t, at.RPC)
 	u.add(&seqpb.User{Name: access.Anonymous, Role: "admin"})
 	boss := u.add(&seqpb.User{Name: "boss", Role: "admin"})
@@ -114,7 +115,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 	})
 	eventually(t, "the nodes of every Set know the users", func() bool {
 		for _, m := range c.allocs {
-			if m.node.Guard().Users().Version != 4 { // three came, one went
+			if m.node.Guard().Users().Version != 4 { // three users added, one removed
 				return false
 			}
 		}
@@ -130,7 +131,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
-		// They ride together, and one is not for this user.
+		// The keys share one batch, and only one of them is outside the user's scope.
 		rs, err := cl.AllocMany(ctx, []client.Request{{Key: client.Name("conv", "im:1"), N: 1}, {Key: client.Name("conv", "x"), N: 1}, {Key: client.Name("conv", "im:2"), N: 1}})
 		if len(rs) != 3 {
 			t.Fatal(err)
@@ -169,7 +170,8 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 		if rep, err := conn.Restart(access.WithToken(ctx, im), q); err == nil || !strings.Contains(err.Error(), "operate") {
 			t.Errorf("by a user who allocates: %v, %v", rep, err)
 		}
-		// The node itself says so: it was asked by one that it knows.
+		// This refusal comes from the target node, which proves that it accepted the forwarded
+		// call.
 		if rep, err := conn.Restart(access.WithToken(ctx, boss), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "shares its process") {
 			t.Errorf("of a node that is no process: %v, %v", rep, err)
 		}
@@ -181,7 +183,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 		} {
 			o.Addr, o.DB, o.MaxRetries = at.Redis, 1, -1
 			r := goredis.NewClient(&o)
-			for i := range 20 { // also of the other node
+			for i := range 20 { // includes keys that the other node owns
 				if err := r.Incr(ctx, fmt.Sprintf("im:%d", i)).Err(); err != nil {
 					t.Errorf("%s: im:%d: %v", name, i, err)
 				}
@@ -282,7 +284,8 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 	})
 }
 
-// A node that starts while no store answers shows its routes to its last known users only.
+// A node that starts while no store is reachable serves its routes only to the users in its cached
+// list.
 func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
@@ -315,7 +318,7 @@ func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
 	}
 }
 
-// What an operator does, and what happens to nodes, is in one log, whichever Set it is of.
+// Operator actions and node events of all Sets appear in one event log.
 func TestTheLogSaysWhoDidWhatAndWhatHappened(t *testing.T) {
 	testenv.Slow(t)
 	o := unhurried(1)
@@ -337,10 +340,10 @@ func TestTheLogSaysWhoDidWhatAndWhatHappened(t *testing.T) {
 	if rep, err := admin.Restart(ctx, &seqpb.RestartRequest{Node: "a9"}); err != nil || rep.Refusal == nil {
 		t.Fatalf("%v, %v: a node that is not there was restarted", rep, err)
 	}
-	c.allocs[1].running = false // of the second Set
+	c.allocs[1].running = false // an AllocSvr of the second Set
 	c.allocs[1].node.Kill()
 
-	// The first user was added by nobody in particular: there was none before.
+	// The "add user" event names no user, because none existed before it.
 	want := []seqpb.Event{
 		{Kind: "leader elected", Set: "s1"}, {Kind: "add user", Set: "s1"}, {Kind: "remove store", Set: "s1", User: "boss", Failed: true},
 		{Kind: "restart", Set: "s1", User: "boss", Failed: true}, {Kind: "node lost", Set: "s2"},

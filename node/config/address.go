@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// address checks HOST:PORT. An empty host listens everywhere.
+// address parses HOST:PORT. An empty host means all interfaces.
 func address(s string) (host string, port int, err error) {
 	host, p, err := net.SplitHostPort(s)
 	if err != nil {
@@ -30,7 +30,7 @@ func wildcard(host string) bool {
 	return err == nil && ip.IsUnspecified()
 }
 
-// advertised checks an address by which others are to reach this node.
+// advertised validates an address that other nodes and clients use to reach this node.
 func advertised(s string, portRequired bool) error {
 	host, port, err := address(s)
 	switch {
@@ -65,7 +65,7 @@ func parsePeer(s string) (Peer, error) {
 	return p, nil
 }
 
-// name checks what identifies a node, a Set or a cluster.
+// name validates the name of a node, a Set or a cluster.
 func name(s string) error {
 	if s == "" {
 		return errors.New("must be given")

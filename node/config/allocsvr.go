@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
-// arenaMinMB is the smallest arena that holds keys.
+// arenaMinMB is the size of the smallest arena that can hold keys.
 const arenaMinMB = 2
 
 // AllocSvr is the configuration of an allocsvr.
@@ -44,14 +44,14 @@ type AllocSvr struct {
 	// RedisDatabases is the setting redis_databases, parsed.
 	RedisDatabases map[int][]string
 	redisDatabases []string
-	// SpaceSettings is Spaces, read.
+	// SpaceSettings is the parsed form of Spaces.
 	SpaceSettings map[string]allocsvr.SpaceConfig
 	// AdminOnRPC is the setting admin_on_rpc; nil for auto.
 	AdminOnRPC *bool
 	adminOnRPC string
 }
 
-// Declare declares the keys.
+// Declare registers the settings as flags.
 func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Cluster, "cluster", "seqsvr", "name of the cluster")
 	fs.StringVar(&c.Node, "node", "", "name of this node, unique in the cluster")
@@ -99,7 +99,7 @@ func (c *AllocSvr) endpoints() []endpoint {
 	}
 }
 
-// Check validates, and fills what follows from other keys.
+// Check validates the settings and fills in derived values.
 func (c *AllocSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }

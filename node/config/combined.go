@@ -19,7 +19,7 @@ import (
 type Combined struct {
 	Store StoreSvr
 	Alloc AllocSvr
-	// Join has members of the existing Set that this node adds itself to.
+	// Join lists members of the existing Set that this node joins.
 	Join []string
 	// InitialAdmin is a user to create at bootstrap; empty for none.
 	InitialAdmin string
@@ -39,7 +39,7 @@ func isDerived(flag string) bool {
 	return slices.Contains(derivedKeys, flag) || strings.HasSuffix(flag, "-listen") || strings.HasSuffix(flag, "-advertise")
 }
 
-// Declare declares the keys: its own, and the tuning keys of both tiers.
+// Declare registers the node's own settings and the tuning settings of both tiers as flags.
 func (c *Combined) Declare(fs *pflag.FlagSet) {
 	allocFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.storeFlags = pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -63,7 +63,8 @@ func (c *Combined) Declare(fs *pflag.FlagSet) {
 	c.declareAddresses(fs)
 }
 
-// Locate resolves only the node's name, paths and addresses, which is enough to call it.
+// Locate resolves only the node's name, paths and addresses, which is all that a health check
+// needs.
 func (c *Combined) Locate(k *Keys) error {
 	a := &c.Alloc
 	if len(c.peers)+len(c.Join) == 0 {
@@ -98,7 +99,7 @@ func (c *Combined) Check(k *Keys) error {
 	if err := checkNotDev(s.Data); err != nil {
 		problems = append(problems, k.Problem("data", "%v", err))
 	}
-	// A key that both tiers have is reported once.
+	// Report a problem only once if both tiers have the setting.
 	for _, tier := range []error{a.Check(c.allocKeys(k)), s.Check(storeKeys(k)), errors.Join(c.checkInitialAdmin(k))} {
 		var joined interface{ Unwrap() []error }
 		if !errors.As(tier, &joined) {

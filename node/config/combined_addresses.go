@@ -25,7 +25,7 @@ func (c *Combined) declareAddresses(fs *pflag.FlagSet) {
 	fs.StringVar(&s.RaftListen, "raft-listen", "", "[HOST:]PORT for Raft (default: the client port + 20)")
 	fs.StringVar(&a.AdminListen, "admin-listen", "", "[HOST:]PORT for administration and other nodes (default: the client port + 30)")
 
-	// The client port alone must be enough for seqctl.
+	// Serve admin RPCs on the client port by default, so that seqctl needs only that port.
 	c.Alloc.adminOnRPC = "true"
 	fs.Lookup("admin-on-rpc").DefValue = "true"
 }
@@ -94,7 +94,8 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 type listener struct {
 	flag              string
 	listen, advertise *string
-	// offset from the client port gives the default of an internal port; 0 for the others.
+	// offset is added to the client port to get the default of an internal port. It is 0 for public
+	// ports.
 	offset int
 }
 

@@ -32,7 +32,7 @@ func (l *Log) check(k *Keys) (problems []error) {
 	return problems
 }
 
-// Logger makes a checked configuration's logger; it writes to stderr.
+// Logger returns a logger that writes to stderr. The settings must have been validated.
 func (l *Log) Logger() (*zap.Logger, error) {
 	level, err := zapcore.ParseLevel(l.Level)
 	if err != nil {
@@ -51,12 +51,12 @@ func (l *Log) Logger() (*zap.Logger, error) {
 	return c.Build()
 }
 
-// endpoint is an address to listen on and the one by which others reach it.
+// endpoint is a listen address and the corresponding advertised address.
 type endpoint struct {
-	flag              string // "rpc": --rpc-listen, --rpc-advertise
+	flag              string // flag prefix: "rpc" declares --rpc-listen and --rpc-advertise
 	listen, advertise *string
-	def, what         string // of the listen address
-	optional          bool   // an empty one switches it off
+	def, what         string // default and help text of the listen flag
+	optional          bool   // an empty listen address disables the port
 	fixedPort         bool
 }
 
@@ -65,7 +65,7 @@ func (e endpoint) declare(fs *pflag.FlagSet) {
 	fs.StringVar(e.advertise, e.flag+"-advertise", "", fmt.Sprintf("HOST:PORT by which others reach it (default: %s_listen)", e.flag))
 }
 
-// check also fills the advertised address that was left open.
+// check validates the endpoint, and defaults the advertised address to the listen address.
 func (e endpoint) check(k *Keys) (problems []error) {
 	flag := e.flag + "-listen"
 	if *e.listen == "" {

@@ -19,7 +19,8 @@ type checked interface {
 	Check(*Keys) error
 }
 
-// load reads as the programs do; file is the content of the configuration file.
+// load loads and validates settings as the binaries do. file is the content of the configuration
+// file.
 func load(t *testing.T, c checked, file string, env map[string]string, args ...string) (*Keys, string, error) {
 	t.Helper()
 	path := ""
@@ -70,7 +71,7 @@ func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
 		file string
 		env  map[string]string
 		args []string
-		want []string // all of them, FILE stands for the file's path
+		want []string // required substrings of the error; FILE stands for the file's path
 	}{
 		"unknown key":     {&AllocSvr{}, goodAlloc + "stpe: 5\n", nil, nil, []string{`FILE:3: unknown key "stpe": did you mean "step"?`}},
 		"key like a flag": {&AllocSvr{}, goodAlloc + "max-n: 5\n", nil, nil, []string{`FILE:3: unknown key "max-n"`, `"max_n"`}},

@@ -1,12 +1,11 @@
-// Package config reads what a server is to do: one file, environment, flags.
+// Package config loads a server's settings from a file, the environment and flags.
 //
-// A key is declared once, as a flag (pflag). From the flag --lease-ttl follow
-// the file's key lease_ttl and the environment's SEQ_LEASE_TTL. A flag beats
-// the environment, which beats the file, which beats the default.
+// Each key is declared once, as a pflag flag. The flag --lease-ttl defines the file key lease_ttl
+// and the environment variable SEQ_LEASE_TTL. A flag overrides the environment, which overrides the
+// file, which overrides the default.
 //
-// Guarantees: a key that is unknown or given twice, a value that cannot be read
-// and a setting that makes no sense are refused before anything is opened, all
-// of them at once, each naming where it was set, the key and the reason.
+// Unknown or duplicate keys, unparsable values and invalid settings are rejected before anything is
+// opened. All errors are reported together, each with the key, where it was set and the reason.
 //
 // Preflight also checks certificates, directories and ports on this machine.
 package config

@@ -18,20 +18,20 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// Keys are the declared settings of a program and where each value came from.
+// Keys holds a binary's declared settings and the source of each value.
 type Keys struct {
 	fs     *pflag.FlagSet
-	source map[string]string // by flag name; absent: the default
+	source map[string]string // keyed by flag name; no entry means the default value
 	file   string
-	// names maps a tier's flags to those of the program that embeds it.
+	// names maps a tier's flag names to those of the binary that embeds the tier.
 	names    map[string]string
 	warnings *[]error
 }
 
 const secretAnnotation = "secret"
 
-// NewKeys declares keys as flags on fs. Flags of fs that are no keys (--help,
-// --config) must be named in not.
+// NewKeys adds the settings that declare registers to fs. Other flags of fs, such as --help and
+// --config, are not settings.
 func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	declare(own)
@@ -40,10 +40,10 @@ func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	return &Keys{fs: own, source: map[string]string{}, warnings: new([]error)}
 }
 
-// Secret marks a key whose value is never shown, nor taken from a command line.
+// Secret marks a setting whose value is never printed and is not accepted on the command line.
 func Secret(fs *pflag.FlagSet, name string) {
 	if err := fs.SetAnnotation(name, secretAnnotation, []string{"true"}); err != nil {
-		panic(err) // not declared: a mistake of the program
+		panic(err) // programming error: the flag was not declared
 	}
 }
 
@@ -51,7 +51,7 @@ func isSecret(f *pflag.Flag) bool { return len(f.Annotations[secretAnnotation]) 
 
 func fileKey(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
 
-// flagOf is the flag of a file's key.
+// flagOf returns the flag name for a configuration file key.
 func flagOf(key string) string { return strings.ReplaceAll(key, "_", "-") }
 
 // EnvName is the environment variable of a key.
@@ -59,10 +59,11 @@ func EnvName(flag string) string {
 	return "SEQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// given tells whether a key was set, by whatever.
+// given reports whether a key was set by a flag, the environment or the file.
 func (k *Keys) given(flag string) bool { return k.source[flag] != "" }
 
-// Load fills what flags left open from the environment, then from the file ("" for none).
+// Load sets each key that has no flag from the environment or, failing that, from the file. file
+// may be "".
 func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 	var problems []error
 	k.fs.VisitAll(func(f *pflag.Flag) {
@@ -137,7 +138,7 @@ func (k *Keys) loadFile(file string) []error {
 			continue
 		}
 		if _, ok := k.source[f.Name]; ok {
-			continue // beaten by a flag or the environment
+			continue // overridden by a flag or the environment
 		}
 		k.source[f.Name] = at
 		if err := set(f, values); err != nil {
@@ -147,7 +148,8 @@ func (k *Keys) loadFile(file string) []error {
 	return problems
 }
 
-// pasteHint names what copying from a web page leaves in a file; the YAML parser does not.
+// pasteHint describes an artifact of copying from a web page, such as a Markdown fence, which the
+// YAML parser's error does not mention.
 func pasteHint(text []byte) string {
 	for i, line := range strings.Split(string(text), "\n") {
 		switch line, _, _ = strings.Cut(line, "#"); {
@@ -160,7 +162,7 @@ func pasteHint(text []byte) string {
 	return ""
 }
 
-// scalars are the texts of a value: one, or those of a list.
+// scalars returns the strings of a YAML scalar or list.
 func scalars(n *yaml.Node) ([]string, error) {
 	switch n.Kind {
 	case yaml.ScalarNode:
@@ -233,8 +235,9 @@ func (k *Keys) warn(flag, format string, a ...any) {
 	*k.warnings = append(*k.warnings, k.Problem(flag, format, a...))
 }
 
-// Warnings returns what the checks found doubtful, and the variables of environ that look like
-// misspelled keys. Other SEQ_ variables may be meant for seqctl, or be set by Kubernetes.
+// Warnings returns the warnings from validation, and one for each variable in environ that looks
+// like a misspelled key. Other SEQ_ variables are ignored, because they may be meant for seqctl or
+// be set by Kubernetes.
 func (k *Keys) Warnings(environ []string) []error {
 	warnings := slices.Clone(*k.warnings)
 	for _, entry := range environ {
@@ -279,7 +282,7 @@ func (k *Keys) absolutePaths(flags ...string) error {
 	return nil
 }
 
-// suggest finds a key that was probably meant.
+// suggest returns a "did you mean" hint for an unknown key, or "" if no key is similar.
 func (k *Keys) suggest(key string) string {
 	best, bestDistance := "", 3
 	k.fs.VisitAll(func(f *pflag.Flag) {
@@ -293,7 +296,7 @@ func (k *Keys) suggest(key string) string {
 	return fmt.Sprintf(": did you mean %q?", best)
 }
 
-// distance counts the edits between two short words.
+// distance returns the edit distance between two strings.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
@@ -314,8 +317,8 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// Effective is the configuration in force as a file would have it, secrets masked,
-// with a note of where each value came from.
+// Effective returns the effective configuration in file format, with secrets masked and the source
+// of each value in a comment.
 func (k *Keys) Effective() string {
 	var names []string
 	k.fs.VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })

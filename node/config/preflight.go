@@ -96,7 +96,7 @@ func checkWritable(k *Keys, flag, dir string) error {
 	case err == nil:
 		return errors.Join(f.Close(), os.Remove(f.Name()))
 	case existing != dir && errors.Is(err, fs.ErrPermission):
-		// A package or service manager usually creates it.
+		// A package or service manager usually creates the directory.
 		k.warn(flag, "%s does not exist and this user cannot create it: create it before the first start", dir)
 		return nil
 	}
@@ -118,7 +118,8 @@ func checkBindable(k *Keys, flag, addr string) error {
 	return k.Problem(flag, "%v", err)
 }
 
-// checkDistinct refuses two listeners on one port, and blames one that the user has set.
+// checkDistinct rejects two listeners on one port. It reports the error against a setting that the
+// user gave explicitly.
 func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 	for i, l := range listeners {
 		host, port, _ := address(*l.listen)
@@ -132,7 +133,7 @@ func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, other.describe(k)))
 			case k.given(other.flag):
 				problems = append(problems, k.Problem(other.flag, "port %d is also used by %s", port, l.describe(k)))
-			default: // Two defaults collide only if one follows the client port.
+			default: // Two defaults collide only if one is derived from the client port.
 				problems = append(problems, k.Problem("listen", "%s and %s would share port %d", l.describe(k), other.describe(k), port))
 			}
 		}
@@ -151,7 +152,7 @@ func (l listener) describe(k *Keys) string {
 	return fileKey(l.flag) + " (by default)"
 }
 
-// checkPorts tests the listeners of a separate tier.
+// checkPorts checks that the listeners of a standalone StoreSvr or AllocSvr use distinct ports.
 func checkPorts(k *Keys, endpoints []endpoint) error {
 	var listeners []listener
 	for _, e := range endpoints {

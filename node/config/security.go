@@ -9,12 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// Security are the keys that say how a node proves who it is.
+// Security holds a node's TLS settings.
 type Security struct {
 	Files certs.Files
-	// Insecure: strangers may do everything.
+	// Insecure allows listening beyond loopback without TLS, which gives any client full access.
 	Insecure bool
-	// open is an address at which they can; empty: there is none.
+	// open is a listen address that other machines can reach without TLS, or empty if there is
+	// none.
 	open string
 }
 
@@ -51,13 +52,13 @@ func (s *Security) check(k *Keys, endpoints []endpoint) (problems []error) {
 
 func (s *Security) secure() bool { return s.Files != certs.Files{} }
 
-// Loopback: only processes of this machine get there.
+// Loopback reports whether host is reachable only from this machine.
 func Loopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// Open reads the certificate of a node; nil without TLS.
+// Open loads a node's certificate. It returns nil if TLS is not configured.
 func (s *Security) Open(cluster, node string, log *zap.Logger) (*certs.Own, error) {
 	if !s.secure() {
 		if s.open != "" {

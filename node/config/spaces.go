@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// parseSpaces reads NAME:uid[:MAX_UID] and NAME:name. Their order gives the
-// ids, so it must not change once a cluster is founded.
+// parseSpaces parses NAME:uid[:MAX_UID] and NAME:name. The order determines the space IDs, so it
+// must not change after bootstrap.
 func parseSpaces(texts []string) ([]terms.Space, error) {
 	var spaces []terms.Space
 	seen := map[string]bool{}
@@ -42,7 +42,8 @@ func spaceTexts(spaces []terms.Space) []string {
 	return texts
 }
 
-// parseSpaceSettings reads NAME:KEY=VALUE[:KEY=VALUE…], each beside what holds for the node.
+// parseSpaceSettings parses NAME:KEY=VALUE[:KEY=VALUE…]. Keys that a space does not set keep the
+// node's values.
 func (c *AllocSvr) parseSpaceSettings() (map[string]allocsvr.SpaceConfig, error) {
 	all := map[string]allocsvr.SpaceConfig{}
 	for _, text := range c.Spaces {
@@ -65,13 +66,13 @@ func (c *AllocSvr) parseSpaceSettings() (map[string]allocsvr.SpaceConfig, error)
 	return all, nil
 }
 
-// spaceSettings is what holds for a space of these settings.
+// spaceSettings applies one space's KEY=VALUE overrides to the node's settings.
 func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, err error) {
 	steps, requests := c.Steps, c.Requests
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	steps, requests = c.Steps, c.Requests // declaring sets the defaults
+	steps, requests = c.Steps, c.Requests // Declare reset both to the defaults
 	changed := map[string]bool{}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
@@ -95,7 +96,8 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	}
 	adapts := changed["step_min"] || changed["step_max"] || changed["step_target"]
 	if steps.Policy == policyAuto {
-		// What is said of the space's steps says which they are; if nothing is, the node's hold.
+		// Infer the policy from the step keys that the space sets. If it sets none, the node's
+		// steps apply.
 		switch {
 		case changed["step"]:
 			steps.Policy = policyFixed

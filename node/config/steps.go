@@ -11,10 +11,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// ProblemOf makes the problem of a key, as a file has it.
+// ProblemOf builds the error for an invalid key, given the key's name in the configuration file.
 type ProblemOf func(key, format string, a ...any) error
 
-// Steps are the keys that say how far raises go.
+// Steps holds the settings for the size of range reservations.
 type Steps struct {
 	Policy         string
 	Step, Min, Max uint64
@@ -22,8 +22,9 @@ type Steps struct {
 }
 
 const (
-	// policyAuto: fixed for uids, adaptive for names. Conversations are many and most are
-	// slow: a lost machine is to cost each of them a few numbers, not a whole step.
+	// policyAuto uses fixed steps for uids and adaptive steps for names. There are many
+	// conversations and most are slow, so a machine loss should skip only a few numbers of each,
+	// not a whole step.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"
@@ -40,7 +41,7 @@ func (s *Steps) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&s.Target, "step-target", sections.DefaultTarget, "adaptive: how long one reservation should last")
 }
 
-// Check says what is wrong, with each problem made by the caller.
+// Check returns an error, built by problem, for each invalid setting.
 func (s *Steps) Check(problem ProblemOf) (problems []error) {
 	add := func(bad bool, key, format string, a ...any) {
 		if bad {
@@ -55,7 +56,7 @@ func (s *Steps) Check(problem ProblemOf) (problems []error) {
 	return problems
 }
 
-// Rules are the policies in force, for uids and for names.
+// Rules returns the effective step policies for uids and for names.
 func (s *Steps) Rules() (uids, names sections.Steps) {
 	fixed := sections.Fixed(terms.Seq(s.Step))
 	adaptive := sections.Steps{Adaptive: true, Min: terms.Seq(s.Min), Max: terms.Seq(s.Max), Target: s.Target}
@@ -68,7 +69,7 @@ func (s *Steps) Rules() (uids, names sections.Steps) {
 	return fixed, adaptive
 }
 
-// Requests are the keys that say which request ids are remembered.
+// Requests holds the settings of the deduplication cache.
 type Requests struct {
 	Window     time.Duration
 	EntriesMax int

@@ -39,7 +39,7 @@ type StoreSvr struct {
 	TestLogDelay                       string
 	Security                           Security
 	Log                                Log
-	// PeerList and SpaceList are Peers and Spaces, read.
+	// PeerList and SpaceList are the parsed forms of Peers and Spaces.
 	PeerList  []Peer
 	SpaceList []terms.Space
 }
@@ -47,12 +47,13 @@ type StoreSvr struct {
 const (
 	// raftTimeoutMin is what the minimum lease_ttl allows.
 	raftTimeoutMin = 20 * time.Millisecond
-	// trailingLogsMin is twice what a leader has under way to a follower: see storesvr.Config.
+	// trailingLogsMin is twice the number of entries that a leader can have in flight to a
+	// follower. See storesvr.Config.
 	trailingLogsMin = 512
 	backupEveryMin  = time.Second
 )
 
-// Declare declares the keys.
+// Declare registers the settings as flags.
 func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Cluster, "cluster", "seqsvr", "name of the cluster")
 	fs.StringVar(&c.Set, "set", "s1", "name of the Set that this node belongs to")
@@ -99,7 +100,7 @@ func (c *StoreSvr) endpoints() []endpoint {
 	}
 }
 
-// Check validates, and fills what follows from other keys.
+// Check validates the settings and fills in derived values.
 func (c *StoreSvr) Check(k *Keys) error {
 	var problems []error
 	add := func(errs ...error) { problems = append(problems, errs...) }

@@ -75,7 +75,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	in.checkData()
 	in.checkFiles()
 	in.checkQuorum()
-	if s.Leader() != nil { // Only a leader has the facts for these.
+	if s.Leader() != nil { // Only a leader reports the data that these checks need.
 		in.checkReplication()
 		in.checkBootstrap()
 		in.checkBackups()
@@ -189,7 +189,7 @@ func (s *inspection) checkBackups() {
 	for _, n := range s.Stores {
 		r := n.Report
 		every, age, failure := time.Duration(r.GetBackupEveryMs())*time.Millisecond, time.Duration(r.GetBackupAgeMs())*time.Millisecond, r.GetBackupFailure()
-		if every == 0 && n == s.Leader() { // Releases up to 06685e6 report only the leader's backups.
+		if every == 0 && n == s.Leader() { // Releases up to 0.3.0 report only the leader's backups.
 			every, failure = time.Duration(s.BackupEveryMs)*time.Millisecond, s.BackupFailure
 			if s.BackupMs > 0 {
 				age = s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
@@ -220,7 +220,7 @@ func (s *inspection) checkFiles() {
 	}
 }
 
-// checkBackupCoverage is satisfied by a backup on any store.
+// checkBackupCoverage reports a problem if the backups are outdated and no store has a current one.
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// SilentAfter is without a word from a store long after it should have been heard of.
+	// SilentAfter is how long a store may go without contact before it counts as unreachable.
 	SilentAfter = 2 * time.Second
 	// LagMax is how many entries a store may be behind under load.
 	LagMax = 10_000
 )
 
-// States of an AllocSvr that is in trouble.
+// These are the states of an unhealthy AllocSvr.
 const (
 	Silent  = "silent"
 	Expired = "expired"
@@ -29,14 +29,14 @@ const (
 	Unknown = "unknown"
 )
 
-// Problem is something for an operator to look at.
+// Problem is a condition that needs an operator's attention.
 type Problem struct {
-	// Bad: keys are not served, or soon may not be.
+	// Bad marks a critical problem: keys are not served, or soon may not be.
 	Bad  bool   `json:"bad"`
 	What string `json:"what"`
-	// Why it matters, and what happens by itself.
+	// Why explains the impact, and any automatic recovery.
 	Why string `json:"why"`
-	// Command is what mends it, or shows more.
+	// Command is a command that fixes the problem or shows more detail.
 	Command string `json:"command"`
 	Set     string `json:"set"`
 	Kind    Kind   `json:"kind"`
@@ -44,20 +44,21 @@ type Problem struct {
 	Node string `json:"node,omitempty"`
 }
 
-// String is for a terminal.
+// String formats the problem for a terminal.
 func (p Problem) String() string { return fmt.Sprintf("%s. %s (%s)", p.What, p.Why, p.Command) }
 
-// Set is what is known of a Set, as its leader says it, or a store while none leads.
+// Set is a Set's status as reported by its leader or, if it has none, by another store.
 type Set struct {
 	*seqpb.SetStatus
-	// Silent stores, by id, where whoever asks knows it; nil: as the leader says.
+	// Silent marks the stores, by ID, that the caller could not reach. If it is nil, the leader's
+	// report is used.
 	Silent map[string]bool
 }
 
-// Unheard: nobody of the Set has said anything of it.
+// Unheard reports whether no store of the Set has returned a status.
 func (s *Set) Unheard() bool { return s.Sections == 0 && len(s.Stores) == 0 }
 
-// Leader of the Set; nil if there is none.
+// Leader returns the Set's leader, or nil if there is none.
 func (s *Set) Leader() *seqpb.StoreStatus {
 	for _, n := range s.Stores {
 		if n.Role == "leader" {
@@ -67,7 +68,7 @@ func (s *Set) Leader() *seqpb.StoreStatus {
 	return nil
 }
 
-// IsSilent tells of a store that nobody has heard of for long.
+// IsSilent reports whether a store is unreachable or has been out of contact for SilentAfter.
 func (s *Set) IsSilent(n *seqpb.StoreStatus) bool {
 	if s.Silent != nil {
 		return s.Silent[n.Id]
@@ -83,12 +84,13 @@ func (s *Set) Lag(n *seqpb.StoreStatus) uint64 {
 	return 0
 }
 
-// Expired: the lease of an AllocSvr has run out. Without a leader nobody knows.
+// Expired reports whether an AllocSvr's lease has expired. Only a leader knows the remaining lease
+// time.
 func (s *Set) Expired(n *seqpb.AllocStatus) bool {
 	return s.Leader() != nil && n.LeaseMs <= 0 || n.State == Expired
 }
 
-// State of an AllocSvr. Only a leader knows it.
+// State returns an AllocSvr's state, or Unknown if the Set has no leader.
 func (s *Set) State(n *seqpb.AllocStatus) string {
 	if s.Leader() == nil {
 		return Unknown
@@ -96,7 +98,7 @@ func (s *Set) State(n *seqpb.AllocStatus) string {
 	return n.State
 }
 
-// Problems of a cluster, the worst first.
+// Problems returns the problems of a cluster, critical ones first.
 func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 	found := []Problem{}
 	if len(sets) == 0 {
@@ -120,7 +122,7 @@ func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 	return found
 }
 
-// FromRoutes is the status of a Set none of whose stores answers.
+// FromRoutes builds a Set's status from the route table, for use when none of its stores answers.
 func FromRoutes(r *router.SetRoutes) *seqpb.SetStatus {
 	pb := &seqpb.SetStatus{Name: r.Name, RouteVersion: r.Version, Sections: uint32(len(r.Sections))}
 	for _, addr := range r.Stores {

@@ -28,8 +28,9 @@ func (s *Set) allocNames() (names []string) {
 	return names
 }
 
-// startCommand starts a missing process. program is the one that separate tiers use.
-// A node that stopped gracefully is not listed as an AllocSvr, so the other nodes decide.
+// startCommand returns the command that starts a missing process. program is the binary to use if
+// the tiers run separately. A node that stopped gracefully is not listed as an AllocSvr, so the
+// deployment style is inferred from the other nodes.
 func (s *Set) startCommand(program string) string {
 	allocs := s.allocNames()
 	storesNamed := slices.ContainsFunc(s.Stores, func(n *seqpb.StoreStatus) bool { return n.Id != n.Addr })
@@ -44,7 +45,7 @@ func (s *Set) startCommand(program string) string {
 
 func startTier(program string) string { return fmt.Sprintf("%s --config %[1]s.yaml", program) }
 
-// restartCommand restarts an AllocSvr. seqsvr run cannot restart in place.
+// restartCommand returns the command that restarts an AllocSvr. seqsvr run cannot restart in place.
 func (s *Set) restartCommand(node string) string {
 	if s.combined(node) {
 		return restartNode + " # on " + node + ", or restart its container"

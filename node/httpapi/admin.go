@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// drainTimeout bounds how long a call follows a drain, which itself goes on.
+// drainTimeout bounds how long a request waits for a drain. The drain continues after the timeout.
 const drainTimeout = 45 * time.Second
 
 type nodeRequest struct {
@@ -108,7 +108,7 @@ func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
 }
 
 type rebalanceRequest struct {
-	// Set is this node's by default.
+	// Set defaults to this node's Set.
 	Set    string `json:"set"`
 	DryRun bool   `json:"dry_run"`
 }
@@ -128,9 +128,9 @@ func (a *API) rebalance(w http.ResponseWriter, r *http.Request) error {
 }
 
 type abortRequest struct {
-	// ID of the move, as status has it.
+	// ID is the migration's ID, as shown in the status.
 	ID string `json:"id"`
-	// TargetLost gives the target up as lost for good.
+	// TargetLost declares the target Set permanently lost.
 	TargetLost bool `json:"target_lost"`
 }
 

@@ -23,45 +23,45 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Config of an API.
+// Config configures an API.
 type Config struct {
 	// Pipeline serves the operations on keys. If it is nil, all of them go through Client.
 	Pipeline *dispatch.Pipeline
-	// Guard says what callers may do; nil: everything.
+	// Guard authorizes callers. If it is nil, everything is allowed.
 	Guard *access.Guard
-	// Addr is the node's own port for clients, which also takes administration.
+	// Addr is the node's own client port, which is also used for admin calls.
 	Addr string
-	// Client gives the SDK's client of the cluster, and dials it at the first call.
+	// Client returns the SDK client for the cluster, and connects on first use.
 	Client func(context.Context) (*client.Client, error)
-	// Ids makes the ids that are no stream's numbers.
+	// Ids generates and parses IDs, such as snowflakes and UUIDs.
 	Ids seqpb.Ids
-	// HTTPAddr is the address that others are told to use; a name in it is one that
-	// browsers may call the node by.
+	// HTTPAddr is the advertised HTTP address. Its host name is accepted in the Host header.
 	HTTPAddr string
-	// AllowedHosts and the names in Certs, which may be nil, are accepted too.
+	// AllowedHosts and the names in Certs, which may be nil, are also accepted in the Host header.
 	AllowedHosts []string
 	Certs        *certs.Own
-	// Dialer reaches the nodes that administration asks.
+	// Dialer connects to other nodes for admin calls.
 	Dialer rpc.Dialer
-	// Faults lets the console lose nodes, and opens it with the view to try that in; nil: it cannot.
+	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.
 	Faults Faults
 }
 
-// API is the handler. Its watches end when the client is closed.
+// API is the HTTP handler. Its watch streams end when the SDK client is closed.
 type API struct {
 	cfg      Config
 	mux      *http.ServeMux
-	patterns []string      // of the mux
-	watches  chan struct{} // one token each
-	lists    chan struct{} // one token for each that is read
+	patterns []string      // the patterns registered with mux
+	watches  chan struct{} // semaphore for open watch streams
+	lists    chan struct{} // semaphore for large bodies being read
 	overview overview
 	traffic  trafficCache
 }
 
 const (
-	// callTimeout bounds what a call may take; the SDK repeats what can be repeated until then.
+	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// bodyMax bounds a request, and listMax one with a list of keys, of which listsMax are read at once.
+	// bodyMax limits the size of a request body, and listMax that of a body with a list of keys. At
+	// most listsMax large bodies are read concurrently.
 	bodyMax  = 4 << 10
 	listMax  = 256 << 10
 	listsMax = 64
@@ -104,7 +104,7 @@ func (a *API) routes() []route {
 	}
 }
 
-// New makes an API.
+// New returns an API with all routes registered.
 func New(cfg Config) *API {
 	if cfg.Pipeline == nil {
 		cfg.Pipeline = dispatch.New(dispatch.Config{Remote: remote.SDK(cfg.Client), Guard: cfg.Guard, MaxCount: math.MaxUint32, MaxWait: callTimeout})
@@ -133,7 +133,7 @@ func New(cfg Config) *API {
 	return a
 }
 
-// handle asks the guard before a route is served.
+// handle registers a route, with an authorization check before the handler.
 func (a *API) handle(pattern string, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, pattern)
 	op := dispatch.OperationOf(access.HTTP, pattern)
@@ -153,7 +153,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Security-Policy", pagePolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
 	a.cfg.Guard.Await(r.Context())
-	// What is asked of nodes for this caller, this node asks.
+	// Calls to other nodes on the caller's behalf use this node's own credentials.
 	a.mux.ServeHTTP(w, r.WithContext(access.WithToken(r.Context(), a.cfg.Guard.Key())))
 }
 
@@ -163,11 +163,12 @@ func writeJSON(w http.ResponseWriter, v any) error {
 	return nil
 }
 
-// readJSON takes exactly one object of known fields: a misspelt request_id must not
-// go unnoticed.
+// readJSON decodes exactly one JSON object. It rejects unknown fields, so that a misspelled
+// request_id is not silently ignored.
 func readJSON(r *http.Request, v any) error { return readLong(r, v, bodyMax) }
 
-// readList is readJSON for what may be long. It waits for others that are read.
+// readList is like readJSON, but allows up to listMax bytes. It blocks while listsMax other large
+// bodies are being read.
 func (a *API) readList(r *http.Request, v any) error {
 	if r.ContentLength >= 0 && r.ContentLength <= bodyMax {
 		return readJSON(r, v)

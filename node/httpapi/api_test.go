@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
 
-// start is a real cluster in this process, and the address of its first HTTP port.
+// start starts an in-process cluster, and returns it with the URL of its first HTTP port.
 func start(t *testing.T) (*cluster.Cluster, string) {
 	t.Helper()
 	c := cluster.StartFor(t, cluster.Options{
@@ -28,7 +28,7 @@ func start(t *testing.T) (*cluster.Cluster, string) {
 	return c, "http://" + c.Endpoints().HTTP
 }
 
-// answer is what a call got, its JSON decoded.
+// answer is an HTTP response with its JSON body decoded.
 type answer struct {
 	status int
 	kind   string

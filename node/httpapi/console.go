@@ -7,20 +7,21 @@ import (
 	"strings"
 )
 
-// The console is plain files: nothing builds them, and they ask nobody but this node.
+// consoleFiles holds the console's static files. They need no build step, and contact only this
+// node.
 //
 //go:embed console
 var consoleFiles embed.FS
 
-// pagePolicy lets the page run its own files and call its own node, nothing else.
-// Attributes may have styles, since that is how figures become lengths.
+// pagePolicy is the Content-Security-Policy, which allows only the console's own files and requests
+// to its own node. Style attributes are allowed because the console sets element sizes from data.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; style-src-attr 'unsafe-inline'; img-src data:; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 func (a *API) serveConsole() {
 	files, err := fs.Sub(consoleFiles, "console")
 	if err != nil {
-		panic(err) // the name above is wrong
+		panic(err) // programming error: the embedded directory has another name
 	}
 	page, err := fs.ReadFile(files, "index.html")
 	if err != nil {

@@ -1,8 +1,10 @@
-// Package httpapi is a node's HTTP/JSON API and its console, the page at /.
+// Package httpapi implements a node's HTTP/JSON API and the web console at /. openapi.json
+// describes the API.
 //
-// It is a translation and decides nothing: numbers come through the SDK, and
-// administration through the node's own port, so that every node answers for every
-// key and what holds for other callers holds here. openapi.json describes it.
+// The package only translates requests. Key operations go through the shared request pipeline and
+// admin calls through the node's own RPC port, so every node serves every key under the same rules
+// as the other protocols.
 //
-// A browser must not lend its place in the network to strangers: see guard.go.
+// guard.go rejects cross-site and DNS rebinding requests, so that a foreign web page cannot use a
+// browser's network access.
 package httpapi

@@ -15,7 +15,7 @@ type eventList struct {
 	Events []answers.Event `json:"events"`
 }
 
-// events answers what has happened in the cluster: all that is kept, or what is new since ?after=N.
+// events serves the cluster's event log: all retained events, or those after ?after=N.
 func (a *API) events(w http.ResponseWriter, r *http.Request) error {
 	q := &seqpb.EventsRequest{}
 	for name, set := range map[string]func(uint64){"after": func(n uint64) { q.After = n }, "limit": func(n uint64) { q.Limit = uint32(n) }} {

@@ -1,6 +1,6 @@
 package httpapi
 
-// OpenAPI is the description as it is served.
+// OpenAPI is the embedded OpenAPI document.
 var OpenAPI = openAPI
 
 // Routes are the operations, as in "GET /v1/status".
@@ -11,7 +11,7 @@ func Routes() (all []string) {
 	return all
 }
 
-// ConsoleFiles are the paths of what the page consists of.
+// ConsoleFiles returns the URL paths of the console's assets.
 func ConsoleFiles() (paths []string) {
 	entries, _ := consoleFiles.ReadDir("console")
 	for _, e := range entries {
@@ -22,5 +22,5 @@ func ConsoleFiles() (paths []string) {
 	return paths
 }
 
-// Patterns are all that the API serves, as net/http has them.
+// Patterns returns all net/http patterns that the API registers.
 func Patterns() []string { return New(Config{}).patterns }

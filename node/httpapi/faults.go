@@ -7,24 +7,25 @@ import (
 	"github.com/seqsvr/seqsvr/internal/httpd"
 )
 
-// Faults end nodes on purpose, so that people can see what comes of it. Only a cluster
-// that runs in one process, to be tried, has them; see package cluster.
+// Faults kills nodes on request, to demonstrate failover. Only an in-process development cluster
+// implements it; see package cluster.
 type Faults interface {
-	// Kill ends a node as kill -9 does. It has been started again when Kill
-	// returns, after so long.
+	// Kill stops a node as kill -9 would. It returns once the node has restarted, with the length
+	// of the outage.
 	Kill(node string) (gone time.Duration, err error)
-	// Unplug ends a node together with its machine's memory. The machine is switched
-	// on again after so long.
+	// Unplug stops a node and erases its shared memory, as a power loss would. It returns the delay
+	// after which the node will start again.
 	Unplug(node string) (off time.Duration, err error)
 }
 
 type lostNode struct {
 	Node string `json:"node"`
-	// MS is for how long the node is gone.
+	// MS is the length of the outage in milliseconds.
 	MS int64 `json:"ms"`
 }
 
-// serveFaults adds the routes that no production node has. Who may drain a node may use them.
+// serveFaults adds the fault injection routes, which production nodes do not have. They require the
+// same role as a drain.
 func (a *API) serveFaults() {
 	for pattern, lose := range map[string]func(string) (time.Duration, error){
 		"POST /v1/dev/kill": a.cfg.Faults.Kill, "POST /v1/dev/unplug": a.cfg.Faults.Unplug,

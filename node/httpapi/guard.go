@@ -6,11 +6,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/httpd"
 )
 
-// sameSite refuses what a page of another site makes a browser send.
+// sameSite rejects cross-origin browser requests that could change state.
 var sameSite = http.NewCrossOriginProtection()
 
-// foreign is why a request is refused that a stranger's web page may be behind; nil
-// if none is. Such a page can send requests to whatever the browser reaches.
+// checkOrigin returns a problem if the request may come from a foreign web page, and nil otherwise.
+// Such a page can send requests to any host that the browser can reach.
 func foreign(r *http.Request, hosts httpd.Hosts) *problem {
 	if err := hosts.Check(r); err != nil {
 		return &problem{

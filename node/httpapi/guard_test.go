@@ -45,7 +45,7 @@ func TestStrangersWebPagesChangeNothing(t *testing.T) {
 	}
 }
 
-// Whoever has a page in a frame has people press its buttons without knowing.
+// Framing the console would allow clickjacking.
 func TestNoPageMayHaveTheConsoleInAFrame(t *testing.T) {
 	api := httpapi.New(httpapi.Config{})
 	for _, path := range append([]string{"/", "/console/", "/console/nothing", "/v1/nothing", "/openapi.json"}, httpapi.ConsoleFiles()...) {
@@ -68,7 +68,7 @@ func TestTheConsoleAsksNobodyElse(t *testing.T) {
 		if w.Code != http.StatusOK {
 			t.Errorf("%s: %d", path, w.Code)
 		}
-		text := strings.ReplaceAll(string(body), "http://www.w3.org/", "") // names of formats, which nobody asks for
+		text := strings.ReplaceAll(string(body), "http://www.w3.org/", "") // XML namespace names, which browsers never fetch
 		if strings.Contains(text, "http://") || strings.Contains(text, "https://") {
 			t.Errorf("%s names another server", path)
 		}

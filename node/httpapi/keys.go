@@ -24,7 +24,7 @@ type keyList struct {
 
 type allocRequest struct {
 	keyList
-	// N is how many numbers of each key, one by default.
+	// N is how many numbers to allocate per key. The default is 1.
 	N json.Number `json:"n"`
 	// RequestID is for all keys, and RequestIDs has one for each.
 	RequestID  idText   `json:"request_id"`
@@ -49,8 +49,8 @@ type failedKey struct {
 	Error *problem `json:"error"`
 }
 
-// results answers a request for several keys, in their order. Failed is how many of
-// them have an error in place of an answer.
+// results is the response to a request for several keys, in request order. Failed counts the
+// entries that are errors.
 type results struct {
 	Results []any `json:"results"`
 	Failed  int   `json:"failed"`
@@ -88,7 +88,8 @@ func (x *exchange) queryKey() (string, error) {
 	return keys[0], nil
 }
 
-// run runs the request. It returns the only key's result or error if single is set, and else results.
+// run executes the request. If single is set, it returns the only key's result or error; otherwise
+// it returns a results value.
 func (x *exchange) run(keys []string, single bool, result func(key string, it *dispatch.Item) any) (any, error) {
 	if err := x.Run(); err != nil {
 		return nil, err
@@ -166,7 +167,8 @@ func (a *API) advance(x *exchange) (any, error) {
 	})
 }
 
-// readKeys sets the keys of a read from the query of a GET, or from the body of a POST, which has list in it.
+// readKeys sets the keys of a read from the query string of a GET or the body of a POST. list must
+// point into body.
 func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
 	if x.r.Method != http.MethodPost {
 		keys, err = x.queryKeys()

@@ -14,11 +14,12 @@ type loginRequest struct {
 }
 
 type loggedIn struct {
-	// User is empty where there are no users.
+	// User is empty if the cluster has no users.
 	User string `json:"user"`
 }
 
-// login gives a browser a cookie for a token. The cookie is not the token, and no script can read it.
+// login exchanges a token for a session cookie. The cookie does not contain the token, and scripts
+// cannot read it.
 func (a *API) login(w http.ResponseWriter, r *http.Request) error {
 	var q loginRequest
 	if err := readJSON(r, &q); err != nil {

@@ -36,7 +36,8 @@ func dig(v map[string]any, path ...string) map[string]any {
 	return v
 }
 
-// check holds an answer against a schema, as far as openapi.json uses JSON Schema.
+// check validates a response against a schema. It supports the subset of JSON Schema that
+// openapi.json uses.
 func check(t *testing.T, name string, doc map[string]any, v any, schema map[string]any) {
 	t.Helper()
 	if why := mismatch(doc, v, schema); why != "" {

@@ -20,7 +20,7 @@ type exchange struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// quoted: the caller asked for sequence numbers as strings.
+	// quoted is set if the caller requested sequence numbers as strings.
 	quoted bool
 }
 
@@ -61,7 +61,7 @@ func (x *exchange) checkQuery(body any) error {
 		return nil
 	}
 	var fields map[string]json.RawMessage
-	encoded, _ := json.Marshal(body) // it was decoded from JSON
+	encoded, _ := json.Marshal(body) // cannot fail: body was decoded from JSON
 	_ = json.Unmarshal(encoded, &fields)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)

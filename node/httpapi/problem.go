@@ -18,11 +18,12 @@ import (
 type problem struct {
 	Title  string `json:"title"`
 	Status int    `json:"status"`
-	// Kind is for programs; Detail and Remedy are for people.
+	// Kind is machine-readable. Detail and Remedy are human-readable.
 	Kind   string `json:"kind"`
 	Detail string `json:"detail"`
 	Remedy string `json:"remedy"`
-	// MayHaveAllocated: numbers may have been given that this answer does not have.
+	// MayHaveAllocated is true if the request may have consumed numbers that this response does not
+	// contain.
 	MayHaveAllocated bool `json:"may_have_allocated"`
 }
 
@@ -47,7 +48,7 @@ func badRequest(format string, args ...any) *problem {
 	}
 }
 
-// notAllocated is the problem of a call that was not to allocate, or did not get so far.
+// notAllocated returns the problem for a call that cannot have allocated numbers.
 func notAllocated(err error) *problem {
 	p := *problemOf(err)
 	p.MayHaveAllocated = false
@@ -73,7 +74,7 @@ func problemOf(err error) *problem {
 	return p
 }
 
-// kindText is a kind as in client.ErrNotReady: not_ready.
+// kindText returns the JSON name of an error kind, such as not_ready.
 func kindText(k client.Kind) string {
 	return strings.ToLower(strings.TrimPrefix(seqpb.Code(k).String(), "CODE_"))
 }
@@ -94,7 +95,8 @@ func httpStatus(k client.Kind) int {
 	return http.StatusServiceUnavailable
 }
 
-// refusal is the problem of an administrative call that a leader said no to; nil if it did not.
+// refusal converts a leader's refusal of an admin call to a problem. It returns nil if the call was
+// not refused.
 func refusal(r *seqpb.Refusal) error {
 	p := &problem{Detail: r.GetMessage(), Remedy: "see /v1/status for valid names"}
 	kind := client.KindInvalidArgument

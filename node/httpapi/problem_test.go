@@ -42,7 +42,7 @@ func TestAnAnswerSaysWhatMayBeMissing(t *testing.T) {
 			if status != want.status || p["kind"] != want.kind || p["may_have_allocated"] != want.may {
 				t.Errorf("%v: %d %v", kind, status, p)
 			}
-			// One key that fails does not take the others' numbers along.
+			// A failure of one key must not discard the results of the other keys.
 			if status, all := post(`{"keys":["42","43"]}`); status != http.StatusOK || all["failed"] != 1.0 {
 				t.Errorf("%v with another key: %d %v", kind, status, all)
 			}

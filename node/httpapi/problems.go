@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// judge says what is served and what is wrong.
+// assessHealth fills in the status's problems, and whether each Set is served.
 func (o *overview) judge(s *answers.Console) {
 	if o.leases == nil {
 		o.leases = map[string]time.Time{}
@@ -30,7 +30,8 @@ func (o *overview) judge(s *answers.Console) {
 	}
 }
 
-// served: every section has an owner whose lease lasts. Without a leader none is renewed.
+// served reports whether every section has an owner with a valid lease. Without a leader no lease
+// is renewed, so the Set counts as served until the last known lease expires.
 func (o *overview) served(set *answers.ConsoleSet, now time.Time) bool {
 	if set.Said.Leader() == nil {
 		return now.Before(o.leases[set.Name])

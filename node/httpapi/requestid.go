@@ -22,13 +22,14 @@ func (t *idText) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, (*string)(t))
 }
 
-// structuredString is a string as RFC 8941 writes it in a header.
+// structuredString matches a quoted header string as defined by RFC 8941.
 var (
 	structuredString = regexp.MustCompile(`^"((?:[^"\\]|\\["\\])*)"$`)
 	unescapeString   = strings.NewReplacer(`\"`, `"`, `\\`, `\`)
 )
 
-// idempotencyKey returns the Idempotency-Key header, quoted as its IETF draft asks or not; "" without one.
+// idempotencyKey returns the value of the Idempotency-Key header, or "" if there is none. The value
+// may be bare, or quoted as the IETF draft specifies.
 func (x *exchange) idempotencyKey() (idText, error) {
 	values := x.r.Header.Values("Idempotency-Key")
 	if len(values) == 0 {

@@ -29,7 +29,7 @@ func TestEveryFormOfARequestIDIsTheSameRequest(t *testing.T) {
 	}
 	for _, q := range []struct {
 		fields, header string
-		first          float64 // 0: refused
+		first          float64 // 0 means that the request is rejected
 	}{
 		{`,"request_id":9007199254740993`, "", 1},
 		{`,"request_id":"9007199254740993"`, "", 1},

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 )
 
-// The routes beside the API's are those of every node's admin server.
+// The extra routes listed here are served by every node's HTTP server, outside this package.
 func TestEveryRouteHasARule(t *testing.T) {
 	served := append(httpapi.Patterns(), "GET /healthz", "GET /readyz", "GET /version", "GET /metrics",
 		"/debug/pprof/", "/debug/pprof/cmdline", "/debug/pprof/profile", "/debug/pprof/symbol", "/debug/pprof/trace")

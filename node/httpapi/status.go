@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// statusFresh is how long a status serves all who ask, so that many open
-	// consoles cost the cluster no more than one.
+	// statusCacheTTL is how long a status is cached, so that many open consoles put no more load on
+	// the cluster than one.
 	statusFresh = 500 * time.Millisecond
-	// storeTimeout bounds what one store may take, so that a dead one hides nothing.
+	// storeTimeout bounds the wait for one store, so that a dead store does not block the status.
 	storeTimeout = time.Second
 )
 
-// overview is the last status, and until when leases last that a leader told of.
+// overview caches the last status and, per Set, the latest lease expiry that a leader has reported.
 type overview struct {
 	mu     sync.Mutex
 	at     time.Time
@@ -44,8 +44,8 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 	return writeJSON(w, o.last)
 }
 
-// look asks every Set at once. It has an answer also where nobody leads: what the
-// stores that are left and the routes say.
+// collectStatus queries all Sets concurrently. For a Set without a leader it uses the remaining
+// stores' reports, or else the route table.
 func (a *API) look(ctx context.Context) (*answers.Console, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -69,7 +69,7 @@ func (a *API) look(ctx context.Context) (*answers.Console, error) {
 	return s, nil
 }
 
-// lookAt asks all stores of a Set, since each can be the only one that is left.
+// collectSetStatus queries all stores of a Set, because any of them may be the only one running.
 func (a *API) lookAt(ctx context.Context, routes *router.SetRoutes) answers.ConsoleSet {
 	type answer struct {
 		addr string
@@ -119,7 +119,8 @@ func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
 	return rep.Sets[0]
 }
 
-// leads: the store at addr says of itself that it leads. What others say may be old.
+// leads reports whether the store at addr claims to be the leader itself. Other stores' reports may
+// be stale.
 func leads(s *seqpb.SetStatus, addr string) bool {
 	for _, n := range s.Stores {
 		if n.Addr == addr {
@@ -131,8 +132,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf is the leader's view; or, with the addresses that were heard, that of a store
-// while nobody leads.
+// setOf converts a Set's status. heard is nil if the status is the leader's; otherwise it holds the
+// addresses of the stores that answered.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {
@@ -147,7 +148,8 @@ func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	return answers.ConsoleSetOf(said)
 }
 
-// moves under way; none where the directory does not answer, which is a problem of its Set.
+// moves returns the migrations in progress. It returns none if the directory does not answer, which
+// is reported as a problem of the directory's Set.
 func (a *API) moves(ctx context.Context) []answers.ConsoleMove {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

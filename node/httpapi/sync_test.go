@@ -36,7 +36,7 @@ func TestAThousandConversationsSyncInOneCall(t *testing.T) {
 		if want := fmt.Sprint(key, key, key, 500, 100, max(0, 500-i), max(0, i-500)); got != want {
 			t.Fatalf("got %s, want %s", got, want)
 		}
-		if in := d["in_holes"]; in != float64(max(0, 100-i)) && in != -1.0 { // -1 on an overloaded machine
+		if in := d["in_holes"]; in != float64(max(0, 100-i)) && in != -1.0 { // the gap lookup may time out on a busy machine
 			t.Fatalf("%s: in_holes is %v", key, in)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// watchWrite is how long a reader may take nothing before it is given up.
+// watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
 const watchWrite = 10 * time.Second
 
-// watch streams server-sent events: one for each key that has moved on, and one of
-// the type "problem" for a key that cannot be watched for now. An idle stream has a
-// heartbeat every second: a comment or, on request, an event, because EventSource hides comments.
+// watch streams server-sent events: one for each key whose counter has changed, and one of type
+// "problem" for a key that is temporarily unavailable. An idle stream sends a heartbeat every
+// second, as a comment or, on request, as an event, because EventSource hides comments.
 func (a *API) watch(x *exchange) (any, error) {
 	keys, err := x.queryKeys()
 	if err != nil {
@@ -39,7 +39,7 @@ func (a *API) watch(x *exchange) (any, error) {
 	if err := x.Watch(0, s.send); s.lastWrite.IsZero() {
 		return nil, err
 	}
-	return nil, nil // the status has been sent, so the stream can only end
+	return nil, nil // the HTTP status has been sent, so errors cannot be reported
 }
 
 var heartbeats = map[string]string{"": ":\n\n", "comment": ":\n\n", "event": "event: heartbeat\ndata: {}\n\n"}

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Callers choose the names, so a node keeps only the most recently used generators of each
-// kind. One for time slots takes 7 MB.
+// Callers choose the names, so a node keeps only the most recently used generators of each kind. A
+// time slot generator takes 7 MB.
 const (
 	namedMax          = 1024
 	namedTimeSlotsMax = 16
@@ -65,7 +65,7 @@ func (s *Service) generator(ctx context.Context, kind Kind, at place) (*Generato
 	if err != nil {
 		return nil, err
 	}
-	// Only spaces that there are: that bounds the generators.
+	// Accept only existing spaces, which bounds the number of generators.
 	if sp, ok := c.Routes().Space(at.space); !ok || sp.Kind != terms.KindName {
 		return nil, fmt.Errorf("%w space %.40q: the counters of ids need a space of names that the cluster has", ids.ErrInvalid, at.space)
 	}
@@ -85,7 +85,7 @@ func (s *Service) generator(ctx context.Context, kind Kind, at place) (*Generato
 	return g, nil
 }
 
-// started is nil if no generator is.
+// started returns the running generator for at, or nil if there is none.
 func (s *Service) started(at place) (*Generator, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

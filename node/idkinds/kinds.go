@@ -1,5 +1,5 @@
-// Package idkinds makes and reads ids of a kind by the kind's name, for seqctl and, as
-// a Service, for callers of a node. Package ids has what makes them.
+// Package idkinds generates and parses IDs by the name of their kind, such as "snowflake". seqctl
+// uses it directly, and nodes expose it as a Service. The generators themselves are in package ids.
 package idkinds
 
 import (
@@ -16,30 +16,31 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Kind is how ids of a kind are made and read.
+// Kind describes how to generate and parse one kind of ID.
 type Kind struct {
 	Name string
-	// Local: they need no cluster, and Start no counter.
+	// Local is true if the IDs need no cluster, in which case Start ignores its counter.
 	Local bool
-	// Start prepares to make ids. Those of one name do not repeat.
+	// Start creates a generator. Generators with the same name never produce the same ID.
 	Start func(ctx context.Context, c ids.Counter, name string) (*Generator, error)
 	parse func(text string) (*seqpb.Id, error)
 }
 
-// Generator makes ids until it is closed.
+// Generator generates IDs until it is closed.
 type Generator struct {
 	Next  func(context.Context, Message) (string, error)
 	Close func()
 }
 
-// Message is what an id is made for, of which some kinds tell something.
+// Message describes the message that an ID is generated for. Some kinds embed its time or
+// conversation in the ID.
 type Message struct {
 	time         time.Time
 	conversation uint32
 	above        int64
 }
 
-// Above asks for IDs greater than floor, which only segments support. 0 asks for nothing.
+// Above requests IDs greater than floor, which only segments support. A floor of 0 has no effect.
 func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	switch {
 	case floor > 0 && k.Name != "segment":
@@ -51,7 +52,8 @@ func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	return m, nil
 }
 
-// MessageOf reads a message's time, which is now if empty.
+// MessageOf builds a Message from an RFC 3339 time and a conversation name. An empty time means
+// now.
 func MessageOf(at, conversation string) (Message, error) {
 	m := Message{time: time.Now(), conversation: ids.ConversationOf(conversation)}
 	if at != "" {
@@ -72,7 +74,7 @@ var kinds = []Kind{
 	{Name: "uuid7", Local: true, Start: startUUID(uuid.NewV7), parse: func(text string) (*seqpb.Id, error) { return parseUUID(text, 7) }},
 }
 
-// Names of the kinds.
+// Names returns the names of all kinds.
 func Names() []string {
 	var names []string
 	for _, k := range kinds {
@@ -81,7 +83,7 @@ func Names() []string {
 	return names
 }
 
-// Of finds a kind. The error is ids.ErrInvalid.
+// Of returns the kind with the given name, or an error that wraps ids.ErrInvalid.
 func Of(name string) (Kind, error) {
 	i := slices.IndexFunc(kinds, func(k Kind) bool { return k.Name == name })
 	if i < 0 {
@@ -90,7 +92,7 @@ func Of(name string) (Kind, error) {
 	return kinds[i], nil
 }
 
-// Parse checks an id and takes it apart. The error is ids.ErrInvalid.
+// Parse validates an ID and returns its fields. Errors wrap ids.ErrInvalid.
 func (k Kind) Parse(text string) (*seqpb.Id, error) {
 	id, err := k.parse(text)
 	if err != nil {

@@ -16,37 +16,38 @@ import (
 )
 
 const (
-	// DefaultSpace is where the counters of ids are, unless a caller names another one.
+	// DefaultSpace holds the ID generators' counters, unless a caller names another space.
 	DefaultSpace = "conv"
-	// DefaultName is that of ids for which no other is given.
+	// DefaultName is the generator name used if a caller gives none.
 	DefaultName = "default"
-	// CountMax bounds the ids of one call to a Service.
+	// CountMax is the maximum number of IDs per call to a Service.
 	CountMax = 10_000
-	// callTimeout bounds a call, also one that brings no deadline.
+	// callTimeout bounds every call, even one without a deadline.
 	callTimeout = 5 * time.Second
 )
 
-// Service makes and reads ids for callers of a node. It has one generator for each
-// kind, space and name, from the first call for it on.
+// Service generates and parses IDs for a node's clients. It creates one generator per kind, space
+// and name, on first use.
 type Service struct {
 	client func(context.Context) (*client.Client, error)
-	// starting has a token while a generator is started: that may ask the cluster.
+	// starting is a lock held while a generator starts, which may involve calls to the cluster.
 	starting chan struct{}
 
 	mu sync.Mutex
-	// generators is nil once closed.
+	// generators is nil after Close.
 	generators map[place]*running
 	uses       uint64
 }
 
 var _ seqpb.Ids = (*Service)(nil)
 
-// NewService counts with the client that dial gives, which outlives the service.
+// NewService returns a Service that allocates through the client that dial returns. The client must
+// outlive the Service.
 func NewService(dial func(context.Context) (*client.Client, error)) *Service {
 	return &Service{client: dial, starting: make(chan struct{}, 1), generators: map[place]*running{}}
 }
 
-// Close ends what the generators do in the background.
+// Close stops the generators' background work.
 func (s *Service) Close() {
 	s.mu.Lock()
 	all := s.generators
@@ -104,8 +105,8 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	return reply, nil
 }
 
-// mayStartAbove applies the roles of Advance, since generators count with the node's own
-// rights: a caller that may not raise counters may only seed an unused one.
+// mayStartAbove applies the access rules of Advance, because generators use the node's own
+// credentials. A caller that may not advance counters may only seed an unused one.
 func (s *Service) mayStartAbove(ctx context.Context, at place, floor int64) error {
 	if floor == 0 {
 		return nil
@@ -145,7 +146,8 @@ func (s *Service) Parse(_ context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, 
 	return id, nil
 }
 
-// coded takes an unknown result of a counter for a failure: what was lost is nobody's id.
+// withStatusCode converts err to a status error. An allocation with an unknown result is reported
+// as unavailable, because numbers lost that way were never returned as IDs.
 func coded(err error) error {
 	code := seqpb.Code_CODE_UNAVAILABLE
 	var e *client.Error

@@ -27,7 +27,7 @@ type message interface {
 	Unmarshal([]byte) error
 }
 
-// call is a call over gRPC as any language makes it.
+// call makes a plain gRPC call, as a client in any language would.
 func call(h http.RoundTripper, addr, method string, q, reply message) error {
 	body, err := q.Marshal(make([]byte, 5))
 	if err != nil {

@@ -6,14 +6,14 @@ func TestSectionsAreSpreadFromThePage(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "served")
 	p.click(`#sets [data-rebalance="s1"]`)
-	p.sees("#ask", "rebalance") // the command
+	p.sees("#ask", "rebalance") // the dialog shows the equivalent seqctl command
 	p.click("#ask .main")
 	p.sees("#done", "sections")
 	p.sees("#events", ": rebalance")
 }
 
-// underWay has the page see a move between Sets that the cluster knows nothing of, since a
-// real one is over too soon to be stopped.
+// fakeMigration is a script that adds a fake migration to the page's status, because a real one
+// finishes too quickly to abort.
 const underWay = `{
 	const ask = fetch;
 	fetch = async (path, o) => {
@@ -31,7 +31,7 @@ func TestAMoveIsShownAndStoppedFromThePage(t *testing.T) {
 	p.click("#moves [data-abort]")
 	p.sees("#ask", "set abort 7")
 	p.click("#ask .main")
-	p.sees("#done", "there is no move 7") // says the cluster
+	p.sees("#done", "there is no move 7") // the cluster's reply, since the migration is fake
 }
 
 func TestAnActionWithoutAnAnswerIsNotCalledDone(t *testing.T) {

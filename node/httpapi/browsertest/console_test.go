@@ -1,5 +1,5 @@
-// Package browsertest uses the console as people do: in a browser, on a cluster
-// that `seqsvr dev` runs. It is skipped where there is no Chromium.
+// Package browsertest tests the web console in a real browser, against a cluster run by `seqsvr
+// dev`. The tests are skipped if Chromium is not installed.
 package browsertest
 
 import (
@@ -20,16 +20,17 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// patience is for a machine that is busy with other tests.
+// pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
 const patience = 60 * time.Second
 
-// bin has the programs. The cluster is that of all tests but those that end it.
+// bin is the directory of the built binaries. cluster is shared by all tests, except those that
+// need to stop their own.
 var (
 	bin     string
 	cluster *dev
 )
 
-// dev is a cluster that `seqsvr dev` runs, with the address of its page, and that for seqctl.
+// dev is a running `seqsvr dev` process, with its console URL and its address for seqctl.
 type dev struct {
 	process         *exec.Cmd
 	address, server string
@@ -61,7 +62,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if _, err := exec.LookPath("chromium"); err != nil {
-		return m.Run() // which skips
+		return m.Run() // every test skips itself
 	}
 	dir, err := os.MkdirTemp("", "seqsvr-browser-")
 	if err != nil {
@@ -79,13 +80,13 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// page is a view in a tab of its own. The test fails if a script does.
+// page is a console view in its own browser tab. An uncaught script exception fails the test.
 type page struct {
 	*testing.T
 	ctx context.Context
 }
 
-// open shows a view. The scripts run before the page's own.
+// open opens a console view. The given scripts run before the page's own scripts.
 func open(t *testing.T, view string, scripts ...string) page {
 	needsBrowser(t)
 	return cluster.open(t, view, scripts...)
@@ -102,7 +103,7 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("disable-background-networking", true))...)
 	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx, chromedp.WithErrorf(func(string, ...any) {})) // it complains of events that are newer than it
+	ctx, cancel = chromedp.NewContext(ctx, chromedp.WithErrorf(func(string, ...any) {})) // chromedp logs errors for event types that it does not know
 	t.Cleanup(cancel)
 	ctx, cancel = context.WithTimeout(ctx, patience)
 	t.Cleanup(cancel)
@@ -134,7 +135,7 @@ func (p page) click(selector string) {
 	p.do(chromedp.Click(selector, chromedp.ByQuery, chromedp.NodeEnabled))
 }
 
-// sees waits until an element has the text.
+// sees waits until the selected element contains the text.
 func (p page) sees(selector, text string) {
 	p.Helper()
 	var got string
@@ -148,7 +149,7 @@ func (p page) sees(selector, text string) {
 }
 
 func TestALostMessageIsFoundByTheNumbersAndFetched(t *testing.T) {
-	p := open(t, "") // what opens first
+	p := open(t, "") // the default view
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
 	p.sees("#phone1 .chat", "Dinner?")
@@ -166,7 +167,7 @@ func TestAKilledProcessLosesNothing(t *testing.T) {
 	p.click("#kill")
 	p.sees("#service", "killed")
 	p.sees("#say", "resumed at 2")
-	p.sees("#phone0 .chat", "Where?") // sent while nobody served
+	p.sees("#phone0 .chat", "Where?") // sent during the outage
 	p.do(chromedp.Navigate(cluster.address + "#overview"))
 	p.sees("#events", "restarted")
 }
@@ -202,7 +203,7 @@ func TestAPageGoesOnWhenItsServerIsBack(t *testing.T) {
 	p.sees("#pulse", "Live")
 }
 
-// TestPictures writes the README's pictures: PICTURES=1 go test -run Pictures .
+// TestWriteREADMEPictures writes the screenshots for the README: PICTURES=1 go test -run Pictures .
 func TestPictures(t *testing.T) {
 	if os.Getenv("PICTURES") == "" {
 		t.Skip("PICTURES=1 writes them")
@@ -226,7 +227,7 @@ func TestPictures(t *testing.T) {
 			picture, err = cdp.CaptureScreenshot().WithFormat(cdp.CaptureScreenshotFormatWebp).WithQuality(80).Do(ctx)
 			return err
 		}))
-		p.sees("#phone1 header", "missing 4") // still, so the picture shows it
+		p.sees("#phone1 header", "missing 4") // still shown, so the screenshot captured it
 		if err := os.WriteFile("../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -237,10 +238,10 @@ func TestANodeIsDrainedAndUndrainedFromThePage(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "Every key is served")
 	p.click(`[data-alloc="a2"] button`)
-	p.sees("#ask", "drain a2") // the command
+	p.sees("#ask", "drain a2") // the dialog shows the equivalent seqctl command
 	p.click("#ask .main")
 	p.sees("#done", "no number lost")
-	p.sees("#answer", " ms") // what was handed back went to the stores
+	p.sees("#answer", " ms") // the release produced a store latency sample
 	p.sees(`[data-alloc="a2"]`, "drained")
 	p.click(`[data-alloc="a2"] button`)
 	p.click("#ask .main")
@@ -251,7 +252,8 @@ func TestANodeIsDrainedAndUndrainedFromThePage(t *testing.T) {
 	p.sees("#events", ": undrain a2")
 }
 
-// withLog has the page see these events instead of the cluster's: [minutes ago, event, about].
+// withLog returns a script that replaces the cluster's event log with the given events, each
+// [minutes ago, event, about].
 func withLog(events string) string {
 	return `{
 		const ask = fetch, log = ` + events + `.map(([ago, event, about], i) => ({number: i + 1, time: new Date(Date.now() - ago * 6e4), event, about, set: "s1"}));
@@ -291,7 +293,7 @@ func TestAKeyIsShownLive(t *testing.T) {
 	p.sees("#hint", "abc")
 }
 
-// seqctl answers what it prints.
+// seqctl runs seqctl and returns its output.
 func seqctl(t *testing.T, token string, args ...string) string {
 	t.Helper()
 	c := exec.Command(filepath.Join(bin, "seqctl"), append([]string{"--server", cluster.server, "--timeout", "30s"}, args...)...)

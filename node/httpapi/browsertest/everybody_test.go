@@ -11,7 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// axe finds what stands in the way of people who hear, magnify or tab through a page.
+// axe is the axe-core accessibility checker.
 //
 //go:embed testdata/axe.min.js
 var axe string
@@ -19,7 +19,7 @@ var axe string
 const audit = `axe.run(document, {resultTypes: ["violations"]}).then(r => r.violations.filter(v => v.impact === "serious" || v.impact === "critical")
 	.map(v => v.id + ": " + v.nodes.map(n => n.target + " " + n.failureSummary).join("; ")).join("\n"))`
 
-// audited fails for what is serious.
+// checkAccessibility fails the test if axe-core finds a serious or critical violation.
 func (p page) audited(state string) {
 	p.Helper()
 	var found string
@@ -34,7 +34,8 @@ func (p page) run(script string) {
 	p.do(chromedp.Evaluate(script+";0", nil))
 }
 
-// noQuorum is a status in which one store is left and the leases have run out.
+// noQuorum is a script that fakes a status in which only one store is reachable and the leases have
+// expired.
 const noQuorum = `{
 	const ask = fetch;
 	fetch = async (path, o) => {
@@ -78,7 +79,7 @@ func TestNothingSeriousStandsInAnybodysWay(t *testing.T) {
 			p.click(`[data-alloc="a2"] button`)
 			p.sees("#ask", "drain a2")
 			p.audited("a question")
-			p.click("#ask .acts button") // Cancel
+			p.click("#ask .acts button") // the Cancel button
 			p.run(`fetch = () => Promise.reject(new Error("cut off"))`)
 			p.sees("#verdict", "No answer")
 			p.audited("stale")
@@ -96,12 +97,12 @@ func TestNothingSeriousStandsInAnybodysWay(t *testing.T) {
 	}
 }
 
-// Whoever has no mouse gets everywhere, and sees where they are.
+// Every control must be reachable without a mouse, and show a visible focus.
 func TestTheKeyboardReachesEverything(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees(`[data-alloc="a2"]`, "Drain")
-	// In one event, as a keyboard has it: chromedp.KeyEvent would also type the character that
-	// the page refuses, which lands in the field if that has the focus by then.
+	// Send the key and its text in one event, as a real keyboard does. chromedp.KeyEvent sends the
+	// character separately, so it could land in the search field once that has the focus.
 	p.do(input.DispatchKeyEvent(input.KeyDown).WithKey("/").WithText("/"), input.DispatchKeyEvent(input.KeyUp).WithKey("/"))
 	p.do(chromedp.WaitReady("#q:focus"), chromedp.KeyEvent("conv tabbed\r"))
 	p.sees("#record", "conv tabbed")

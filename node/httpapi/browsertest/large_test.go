@@ -10,7 +10,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// large has the page see 1000 nodes in 100 Sets that all change every second.
+// large is a script that fakes the status of 1000 nodes in 100 Sets, with values that change every
+// second.
 const large = `{
 	const ask = fetch;
 	let t = 0;
@@ -23,11 +24,11 @@ const large = `{
 	fetch = (path, o) => path.startsWith("v1/status") ? Promise.resolve(Response.json(status())) : ask(path, o);
 }`
 
-// looked is what a large cluster's page took of the processor: all Sets closed, and then all
-// open. Other programs make a page wait, but they do not make it compute more.
+// renderCost is the CPU time that a page used. Unlike elapsed time, it does not depend on other
+// load on the machine.
 type looked struct {
-	Paint   time.Duration // for the first thing that it showed
-	Longest time.Duration // for the longest task that kept it from answering
+	Paint   time.Duration // CPU time before the first contentful paint
+	Longest time.Duration // CPU time of the longest main-thread task
 }
 
 func TestAHundredSetsKeepNobodyWaiting(t *testing.T) {
@@ -47,8 +48,8 @@ func TestAHundredSetsKeepNobodyWaiting(t *testing.T) {
 	}
 }
 
-// TestWhatAConsoleCosts prints the processor time of a cluster with a page open and
-// without: FIGURES=1 go test -run Costs -v .
+// TestMeasureConsoleCPUCosts prints a cluster's CPU usage with and without an open console:
+// FIGURES=1 go test -run Costs -v .
 func TestWhatAConsoleCosts(t *testing.T) {
 	if os.Getenv("FIGURES") == "" {
 		t.Skip("FIGURES=1 measures for a minute")
@@ -67,7 +68,8 @@ func TestWhatAConsoleCosts(t *testing.T) {
 	t.Logf("idle %.2f %% of a core, with a console open %.2f %%: it costs %.2f %%", share(idle), share(watched), share(watched-idle))
 }
 
-// processorTime is what the cluster's process uses meanwhile.
+// processorTime sleeps for the given duration, and returns the CPU time that the cluster's process
+// used during it.
 func (d *dev) processorTime(t *testing.T, while time.Duration) time.Duration {
 	t.Helper()
 	used := func() time.Duration {

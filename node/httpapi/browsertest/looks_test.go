@@ -12,8 +12,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestLooks writes a picture of each view and state, for people to look at:
-// LOOKS=DIR go test -run Looks .
+// TestWriteScreenshotsOfAllViews saves a screenshot of each view and state for visual review:
+// LOOKS=DIR go test -run Screenshots .
 func TestLooks(t *testing.T) {
 	dir := os.Getenv("LOOKS")
 	if dir == "" {

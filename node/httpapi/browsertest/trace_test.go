@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// step is a line of the browser's own record of what it did, with times in microseconds.
+// step is one event of a Chromium performance trace. Times are in microseconds.
 type step struct {
 	Name      string  `json:"name"`
 	Phase     string  `json:"ph"`
@@ -20,7 +20,7 @@ type step struct {
 	Took      float64 `json:"dur"`
 }
 
-// traced tells what a page that is loaded meanwhile took of the processor.
+// traced runs do under a browser trace, and returns the CPU cost of the page that do loads.
 func (p page) traced(do func()) (l looked) {
 	p.Helper()
 	var steps []step

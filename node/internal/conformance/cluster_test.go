@@ -30,11 +30,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
 const (
 	nodes    = 4
 	sections = 8
-	// patience is far more than any call needs. Reaching it fails the test.
+	// waitTimeout is far longer than any call needs. Reaching it fails the test.
 	patience = 30 * time.Second
 )
 
-// place is where a key lives, as seen from the node that clients call.
+// place is the location of a key's owner, relative to the node that clients call.
 type place string
 
 const (
@@ -77,7 +77,7 @@ type fixture struct {
 	conn *rpc.AdminConn
 	sdk  *client.Client
 	web  *http.Client
-	used uint64 // candidates for keys so far
+	used uint64 // number of candidate keys generated so far
 }
 
 func must(t *testing.T, err error) {
@@ -190,7 +190,8 @@ func (f *fixture) keys(t *testing.T, space string, want place, n int) (keys []st
 	return keys, owner
 }
 
-// spent sums a user's quota over all nodes, so that a second charge at the owner would show.
+// spent sums the quota that a user has used on all nodes, so that a duplicate charge at the owner
+// is detected.
 func (f *fixture) spent(u user) (units uint64) {
 	for i := range nodes {
 		units += f.Alloc(i).Guard().Spent(u.name)

@@ -42,7 +42,7 @@ type operation struct {
 	arg  uint64
 	// after is the counter after the operation, which is also its result.
 	after func(before uint64) uint64
-	// costPerKey is 0 for one unit per request.
+	// costPerKey is the quota cost of each key. 0 means that the whole request costs one unit.
 	costPerKey uint64
 }
 
@@ -57,7 +57,7 @@ var operations = []operation{
 	{"watch", access.Read, 0, unchanged, 0},
 }
 
-// outcome has values only if its code is ok.
+// outcome is a call's result code, values and quota cost. values is set only if the code is ok.
 type outcome struct {
 	code   seqpb.Code
 	values []uint64
@@ -95,8 +95,8 @@ func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (
 	return values
 }
 
-// check makes a call on counters that stand at values, which it updates. It then reads the
-// counters back, so that a refused call is shown to have changed nothing.
+// check makes a call on counters whose current values are in values, and updates that slice. It
+// then reads the counters back, to verify that a refused call changed nothing.
 func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values []uint64) {
 	t.Helper()
 	c.op, c.arg = op.name, op.arg
@@ -176,7 +176,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 func (f *fixture) testMixedBatch(t *testing.T) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		if p.name == "frames" {
-			return // its clients split batches by owner
+			return // frames clients split batches by owner
 		}
 		var keys []string
 		for _, at := range slices.Repeat(places, 2) {

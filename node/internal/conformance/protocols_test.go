@@ -34,8 +34,9 @@ type call struct {
 	owner string
 }
 
-// protocol makes a call. It returns one number per key: the counter afterwards, or for gaps the
-// end of the last gap, or for diff how many numbers follow 0. Errors from the server carry their code; any other reads as unknown_result.
+// protocol makes calls over one wire protocol. do returns one number per key: the counter after the
+// call, or the end of the last gap (gaps), or the number of numbers after 0 (diff). Errors from the
+// server carry their code; all other errors count as unknown_result.
 type protocol struct {
 	name string
 	do   func(context.Context, *fixture, call) ([]uint64, error)

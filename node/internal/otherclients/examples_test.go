@@ -35,7 +35,8 @@ func examples(t *testing.T) map[string][]string {
 	}
 }
 
-// example is one example's allocating and watching process, on one conversation.
+// example is a pair of processes of one example client, which allocate on and watch the same
+// conversation.
 type example struct {
 	t                  *testing.T
 	name               string

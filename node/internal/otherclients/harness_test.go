@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// patience is for a machine that is busy with other tests.
+// waitTimeout allows for a machine that is busy with other tests.
 const patience = 90 * time.Second
 
 func must(t *testing.T, err error) {
@@ -63,7 +63,7 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
 }
 
-// faults each get clients of their own, which start on a node of their own.
+// faults are the node failures to test. Each uses new clients and a different node.
 var faults = []struct {
 	name         string
 	inject, heal func(*cluster.Process) error
@@ -91,7 +91,7 @@ func run(t *testing.T, env []string, printed func(line string), command ...strin
 	})
 	t.Cleanup(func() {
 		reading.Wait()
-		_ = cmd.Wait() // it was killed
+		_ = cmd.Wait() // fails, because the process was killed
 		if t.Failed() {
 			t.Logf("%q: %s", command, stderr.Bytes()[max(0, stderr.Len()-3000):])
 		}

@@ -105,8 +105,8 @@ func runGoRedis(t *testing.T, addr, token string, printed func(string)) {
 	}
 }
 
-// Clients get a password and no user name, and the settings of docs/reference/redis.md.
-// All but redis-py know only the node that fails.
+// The clients use a password without a user name, and the settings from docs/reference/redis.md.
+// All but redis-py are given only the address of the node that fails.
 func TestRedisClientsSurviveTheirNode(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -59,7 +59,7 @@ func TestRandomCommandsMatchRedis(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	shapes := []string{"%d000", "1380000%04d", "im:seq:%d", "\xac\xed\x00\x05%d", strings.Repeat("x", 1000) + "%d"}
 	for step := range 2000 {
-		round := 1 + step/20 // fresh keys, so that many commands find none
+		round := 1 + step/20 // switch to new keys often, so that many commands hit a missing key
 		order := rnd.Perm(len(shapes))
 		first, second := fmt.Sprintf(shapes[order[0]], round), fmt.Sprintf(shapes[order[1]], round)
 		values := map[string]any{

@@ -11,10 +11,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// SDK implements dispatch.Remote with the client that it returns.
+// SDK is a function that returns an SDK client. It implements dispatch.Remote with that client.
 type SDK func(context.Context) (*client.Client, error)
 
-// client reports a failure to dial as a refusal, since nothing was sent.
+// client returns the SDK client. It marks a dial failure as not sent, so that the caller knows that
+// nothing was allocated.
 func (dial SDK) client(ctx context.Context) (*client.Client, error) {
 	c, err := dial(ctx)
 	if err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT {

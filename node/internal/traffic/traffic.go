@@ -90,7 +90,8 @@ func total(all []dispatch.Series) (c counts) {
 	return c
 }
 
-// isError leaves out the redirects and retries that are routine for the SDK.
+// isError reports whether a result counts as an error. Redirects and retries that are routine for
+// the SDK do not.
 func isError(protocol string, code seqpb.Code) bool {
 	routine := code == seqpb.Code_CODE_NOT_OWNER || code == seqpb.Code_CODE_STALE_EPOCH || code == seqpb.Code_CODE_BUSY
 	return code != seqpb.Code_CODE_OK && (protocol != "frames" || !routine)

@@ -24,7 +24,7 @@ func TestHistoriesOfNodesAddUp(t *testing.T) {
 		}
 		a := record("frames", 0)
 		time.Sleep(time.Second)
-		b := record("http", 9) // 5 to 10 ms
+		b := record("http", 9) // the latency bucket from 5 to 10 ms
 		time.Sleep(2 * Window)
 		points := Merge(append(a.Samples(), b.Samples()...), time.Now())
 		if len(points) != 60 || len(a.Samples()) != 60 {
