@@ -77,7 +77,8 @@ func TestChartKeepsPortsOpenWhileEndpointsAreRemoved(t *testing.T) {
 	}
 }
 
-// startAPIServer returns a function that runs kubectl against it, and its kubeconfig file.
+// startAPIServer starts a Kubernetes API server. It returns a function that runs kubectl against
+// the server, and the path of its kubeconfig file.
 func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error, kubeconfig string) {
 	dir := t.TempDir()
 	etcd, peer, api := listen(t), listen(t), listen(t)
@@ -124,7 +125,8 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 	must(t, kubectl("", "create", "namespace", "chat"))
 	must(t, kubectl("", "label", "namespace", "chat", "pod-security.kubernetes.io/warn=restricted"))
 	var manifests string
-	// Applied in turn, so that a change of an immutable field fails too.
+	// Apply the manifests one after the other, so that changing an immutable field also fails the
+	// test.
 	for _, values := range []string{
 		"insecure=true",
 		"tls.secretName=s,replicas=5,antiAffinity.required=false,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
@@ -158,7 +160,8 @@ type probe struct {
 	Get struct{ Path, Scheme string } `yaml:"httpGet"`
 }
 
-// prepare does a kubelet's work. volumes has the files of the ConfigMap and the Secret.
+// prepare sets up a container's environment and volumes, as the kubelet would. volumes holds the
+// files of the ConfigMap and the Secret.
 func (p *podContainer) prepare(c *container, pod string, volumes map[string]map[string]string) {
 	for _, v := range p.Env {
 		c.env = append(c.env, v.Name+"="+strings.ReplaceAll(v.Value, "$(POD_NAME)", pod))

@@ -12,7 +12,8 @@ import (
 func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 	r := newRelease(t, 3)
 	operator := r.operator
-	// As with kubectl port-forward, localhost leads to one pod, and the pods' names lead nowhere.
+	// As with kubectl port-forward, localhost reaches one pod, and the pods' own names are
+	// unreachable.
 	write(t, operator.dir+"/etc/hosts", fmt.Sprintf("%s localhost\n%s %s\n", r.pods[0].ip, operator.ip, strings.Join(r.hosts, " ")))
 	seqctl := func(args string) string {
 		return output(t, operator.command(strings.Fields("seqctl --server localhost:7100 --timeout 60s "+args)...))

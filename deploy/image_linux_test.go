@@ -41,8 +41,8 @@ func unpackImage(t *testing.T) *image {
 	return im
 }
 
-// container stands in for a container engine: it runs plain processes in a copy of the image's
-// file system, as the image's user. A loopback address of its own replaces the container's network.
+// container simulates a container engine: it runs ordinary processes in a copy of the image's file
+// system, as the image's user. Each container has its own loopback address instead of a network.
 type container struct {
 	*image
 	t       *testing.T
