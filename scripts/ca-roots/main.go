@@ -12,7 +12,7 @@ import (
 
 func main() {
 	for root := range bundle.Roots() {
-		if root.Constraint != nil { // a PEM file cannot express it
+		if root.Constraint != nil { // PEM cannot express a root's constraint
 			continue
 		}
 		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {

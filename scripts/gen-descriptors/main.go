@@ -1,5 +1,5 @@
-// Command gen-descriptors writes what gRPC reflection tells of proto/*.proto, as
-// a Go file. scripts/generate runs it.
+// Command gen-descriptors writes a Go file with the descriptors of proto/*.proto, which gRPC
+// reflection serves. scripts/generate runs it.
 //
 //	go run ./scripts/gen-descriptors proto OUT.go
 package main

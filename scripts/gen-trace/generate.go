@@ -11,16 +11,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-// params of a trace; the defaults are what is committed.
+// params configures a trace. The defaults produce the committed trace.
 type params struct {
 	seed          uint64
 	conversations int
 	messages      int
-	// skew of Zipf's law: the conversation of rank r gets a share of 1/r^skew.
+	// skew is the Zipf exponent: the conversation of rank r gets a share proportional to 1/r^skew.
 	skew float64
 	// groups is the share of conversations with more than two members.
 	groups float64
-	// retried is the share of messages that are sent again, once to three times.
+	// retried is the share of messages that are resent, one to three times each.
 	retried float64
 	day     time.Duration
 }
@@ -29,7 +29,7 @@ func defaults() params {
 	return params{seed: 1, conversations: 2000, messages: 60_000, skew: 1.05, groups: 0.3, retried: 0.05, day: 24 * time.Hour}
 }
 
-// generate makes a trace; the same params make the same one.
+// generate builds a trace. It is deterministic for given params.
 func generate(p params) *testdata.Trace {
 	rng := rand.New(rand.NewPCG(p.seed, 0))
 	t := &testdata.Trace{Seed: p.seed, Conversations: conversations(p, rng)}
@@ -42,8 +42,8 @@ func generate(p params) *testdata.Trace {
 	return t
 }
 
-// conversations draws names in the manner of chat systems: si_A_B for two
-// people, sg_N for a group. Ranks are shuffled over both.
+// conversations generates names in the style of chat systems: si_A_B for two people and sg_N for a
+// group. Both kinds occur at every popularity rank.
 func conversations(p params, rng *rand.Rand) []testdata.Conversation {
 	var out []testdata.Conversation
 	seen := map[string]bool{}
@@ -65,7 +65,7 @@ func conversations(p params, rng *rand.Rand) []testdata.Conversation {
 	return out
 }
 
-// sizes shares the messages out by Zipf's law, at least one each.
+// sizes distributes the messages over the conversations by Zipf's law, with at least one each.
 func sizes(p params) []int {
 	weight, sum := make([]float64, p.conversations), 0.0
 	for i := range weight {
@@ -82,8 +82,8 @@ func sizes(p params) []int {
 	return out
 }
 
-// talk spreads n messages of a conversation over the day in bursts: people
-// answer each other within seconds, and then fall silent.
+// talk spreads n messages of a conversation over the day in bursts: people reply within seconds,
+// and then go quiet.
 func talk(p params, rng *rand.Rand, conversation, n, members int) []testdata.Send {
 	var out []testdata.Send
 	for n > 0 {
@@ -98,7 +98,8 @@ func talk(p params, rng *rand.Rand, conversation, n, members int) []testdata.Sen
 	return out
 }
 
-// start of a burst: twice as likely in the busiest hour as on average, rare at night.
+// start picks the start time of a burst. Bursts are twice as likely in the busiest hour as on
+// average, and rare at night.
 func start(p params, rng *rand.Rand) time.Duration {
 	for {
 		x := rng.Float64()
@@ -116,7 +117,7 @@ func sortByTime(s []testdata.Send) {
 	slices.SortStableFunc(s, func(a, b testdata.Send) int { return cmp.Compare(a.At, b.At) })
 }
 
-// number gives the messages their numbers, in the order of time.
+// number assigns message indexes in time order.
 func number(t *testdata.Trace) {
 	sortByTime(t.Sends)
 	for i := range t.Sends {
@@ -126,8 +127,8 @@ func number(t *testdata.Trace) {
 	t.Messages = len(t.Sends)
 }
 
-// retries of clients that saw no answer: some so soon that they race with the
-// original, some after a reconnection.
+// retries generates the resends of clients that saw no reply. Some come soon enough to race with
+// the original, and others after a reconnection.
 func retries(p params, rng *rand.Rand, sent []testdata.Send) []testdata.Send {
 	var out []testdata.Send
 	for _, s := range sent {

@@ -1,6 +1,6 @@
-// Command gen-trace writes internal/testdata/chat-trace.txt.gz: what the
-// clients of a chat service might send in a day. The same flags write the same
-// trace; its text is compared with the committed one by the test beside this file.
+// Command gen-trace writes internal/testdata/chat-trace.txt.gz, a synthetic day of chat traffic.
+// The output is deterministic for given flags, and a test checks that the committed trace matches
+// it.
 //
 //	go run ./scripts/gen-trace
 package main
