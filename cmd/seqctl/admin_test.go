@@ -92,7 +92,7 @@ func TestADrainIsFollowedThroughLeaders(t *testing.T) {
 		return &seqpb.DrainProgress{Node: "a1", Moved: moved, Remaining: remaining, Done: done, Ms: uint64(moved)}
 	}
 	s := scripted(t, replies{"Drain": {
-		[]*seqpb.DrainProgress{step(0, 512, false), step(200, 312, false)}, // ends too early
+		[]*seqpb.DrainProgress{step(0, 512, false), step(200, 312, false)}, // the stream ends before the drain is done
 		[]*seqpb.DrainProgress{step(10, 302, false), {Node: "a1", Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER, Message: "the leader is n2"}}},
 		[]*seqpb.DrainProgress{step(302, 0, true)},
 	}})
@@ -226,7 +226,7 @@ func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
 	}
 }
 
-// lines is a writer whose lines can be waited for.
+// lines is a writer that sends each write to a channel, so that a test can wait for output.
 type lines struct{ c chan string }
 
 func newLines() lines { return lines{make(chan string, 10)} }

@@ -48,5 +48,5 @@ func TestAdvanceAsksBeforeExhaustingAKey(t *testing.T) {
 		}
 		expectRun(t, server, "", fmt.Sprint("--output json current ", key), 0, `"current":`+c.want+"}")
 	}
-	expectRun(t, server, "", "advance 9 --to "+highest, 0, "raised") // scripts are not asked
+	expectRun(t, server, "", "advance 9 --to "+highest, 0, "raised") // no prompt without a terminal
 }

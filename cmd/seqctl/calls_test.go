@@ -13,13 +13,13 @@ import (
 
 const messageID = "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11"
 
-// golden runs command lines in turn against one server.
+// golden runs each command line against one server, and compares its output with the expected text.
 func golden(t *testing.T, server string, cases []struct{ args, want string }) {
 	t.Helper()
 	for _, c := range cases {
 		code, out, errs := ctl(server, strings.Fields(c.args)...)
 		for again := 0; again < 5 && (strings.Contains(out, `"in_holes":-1`) || strings.Contains(out, "could not say")); again++ {
-			code, out, errs = ctl(server, strings.Fields(c.args)...) // the machine stood still while the stores were asked
+			code, out, errs = ctl(server, strings.Fields(c.args)...) // the gap lookup timed out on a busy machine
 		}
 		if code != 0 || out != c.want || errs != "" {
 			t.Errorf("%s: exit %d, stderr %q\n got: %s\nwant: %s", c.args, code, errs, out, c.want)
@@ -74,11 +74,11 @@ func TestGoodKeysArePrintedThoughOthersFail(t *testing.T) {
 	}
 }
 
-// refusals are command lines that are wrong, with what must be said.
+// usageErrors lists invalid command lines, each with a required part of its error message.
 var refusals = []struct {
 	args []string
 	says string
-	// server: only a server can tell.
+	// server is set if only a server can detect the mistake.
 	server bool
 }{
 	{args: []string{"alloc", "-1"}, says: "a uid is never negative"},
@@ -153,7 +153,7 @@ func TestWhatNeedsNoServerIsRefusedWithoutOne(t *testing.T) {
 		if c.server {
 			want = 1
 		}
-		// The server comes first, so that a case's own --server counts.
+		// ctl puts --server first, so that a case's own --server overrides it.
 		if code, _, errs := ctl("127.0.0.1:1", c.args...); code != want {
 			t.Errorf("%q: exit %d, want %d: %s", c.args, code, want, errs)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// What the command makes is all that a cluster and its users need.
+// The files that seqctl certs generates must be enough to secure a cluster and its clients.
 func TestCertificatesMadeHereSecureACluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

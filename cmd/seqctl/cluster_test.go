@@ -52,7 +52,7 @@ func TestCommandsAgainstARealCluster(t *testing.T) {
 		for _, servers := range []string{"127.0.0.1:1," + server, server + ",127.0.0.1:1", mute(t) + "," + server} {
 			for _, args := range [][]string{{"alloc", "3"}, {"status"}, {"undrain", "a1"}} {
 				code, errs := 1, ""
-				for timeout := time.Second; code != 0 && timeout < 10*time.Second; timeout *= 2 { // a machine that stands still may use it up
+				for timeout := time.Second; code != 0 && timeout < 10*time.Second; timeout *= 2 { // a stalled machine may exceed a short timeout
 					code, _, errs = ctl(servers, append(args, "--timeout", timeout.String())...)
 				}
 				if code != 0 {

@@ -14,7 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// randomStep runs any cutover command, and interrupts one in three. Failures are expected.
+// randomStep runs one of the cutover commands at random, and interrupts a third of the runs.
+// Failures are expected.
 func (r *cutoverRig) randomStep(rnd *rand.Rand, steps ...string) {
 	step, limit := steps[rnd.IntN(len(steps))], time.Minute
 	if rnd.IntN(3) == 0 {
@@ -87,7 +88,7 @@ func TestRandomRedisRollbacksRepeatNoNumberOfSeqsvr(t *testing.T) {
 			r.randomStep(rnd, "start", "here", "here --lost", "back", "back", "end")
 		}
 		if r.old.HExists(t.Context(), "seqsvr:cutover", "starting").Val() {
-			continue // each call would wait for the start to be repeated
+			continue // INCR would block until start is run again
 		}
 		for _, key := range randomCutoverKeys {
 			n, err := r.port.Incr(t.Context(), key).Result()

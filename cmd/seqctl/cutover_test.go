@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// cutoverRig is a cluster beside a redis-server.
+// cutoverRig is a test cluster and the redis-server that it migrates from.
 type cutoverRig struct {
 	t         *testing.T
 	server    string
@@ -61,7 +61,8 @@ func (r *cutoverRig) fails(line, reason string) {
 	}
 }
 
-// replies checks a value exactly, and an error by a part of its text.
+// replies runs a Redis command and checks the reply. A value must equal want, and an error must
+// contain it.
 func (r *cutoverRig) replies(c *redis.Client, command, want string) {
 	r.t.Helper()
 	var args []any
@@ -88,7 +89,7 @@ func (r *cutoverRig) awaitServed(key string) {
 	r.await("the Redis port", func() bool { return r.port.Exists(r.t.Context(), key).Err() == nil })
 }
 
-// rollBack restarts Redis on its last SAVE.
+// rollBack kills Redis and restarts it from its last SAVE.
 func (r *cutoverRig) rollBack() {
 	r.redis.Kill()
 	r.redis.Again()

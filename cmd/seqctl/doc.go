@@ -1,12 +1,11 @@
 // Command seqctl makes one-off calls and administers a cluster.
 //
-// It holds to the command-line contract: data and nothing else on stdout, as a
-// table or, with --output json, as one object a line; errors on stderr, as
-// "error: what happened: what to do"; exit status 0 for done, 1 for failed and 2
-// for wrong usage. What can be refused without a server is refused before one is
-// asked, and a command with one malformed key asks for nothing at all.
+// Standard output carries only data, as a table or, with --output json, as one object per line.
+// Errors go to stderr as "error: problem: remedy". The exit status is 0 for success, 1 for a
+// failure and 2 for a usage error. Arguments are validated before any server is contacted, as far
+// as possible, and a command with one malformed key sends no request at all.
 //
-// It retries only what was surely not carried out, or does no harm twice.
+// seqctl retries only calls that are idempotent or were certainly not executed.
 //
-// Each group of commands has a folder; app is what they share.
+// Each group of commands has its own package. Package app holds the shared code.
 package main

@@ -97,7 +97,8 @@ func TestSwitchingASpaceUnderLoadSkipsAndFailsNothing(t *testing.T) {
 
 func TestExactRequestIDsSurviveRestartsMovesAndSwitches(t *testing.T) {
 	c := startExact(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
-	// More than a chunk of IDs, so that full and partial chunks are stored and moved.
+	// Use more request IDs than fit in one chunk, so that both full and partial chunks are stored
+	// and migrated.
 	requests := make([]client.Request, 1500)
 	for i := range requests {
 		requests[i] = client.Request{Key: client.Name("conv", fmt.Sprint(i)), N: 2, RequestID: [16]byte{1}}

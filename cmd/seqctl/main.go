@@ -13,8 +13,8 @@ import (
 
 func main() { os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr)) }
 
-// run is the whole program; it answers the exit status. The first signal ends
-// what it does in order; the second has the system's effect.
+// run runs seqctl and returns the exit status. The first signal cancels the command gracefully. A
+// second signal has its default effect.
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer release()

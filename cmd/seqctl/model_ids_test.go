@@ -17,8 +17,8 @@ type modelGenerator struct {
 	close func()
 }
 
-// replaceGenerators starts a new process's generators, and runs them next to the old
-// process's, which may hold claims that the cluster has lost.
+// replaceGenerators simulates a new application process: it starts new ID generators and runs them
+// alongside the old ones, which may hold claims that the cluster has lost.
 func (m *model) replaceGenerators() {
 	sdk, err := client.Dial(m.ctx, m.cluster.Addrs(), client.WithBudget(modelPatience), client.WithTokenSource(func() string { return *m.generatorToken.Load() }))
 	m.must(err)
@@ -38,7 +38,7 @@ func (m *model) replaceGenerators() {
 		{"session", func(ctx context.Context) (any, error) { return sessions.Next(ctx, 1, 1) }, sessions.Close},
 		{"timeslot", func(ctx context.Context) (any, error) { return slots.Next(ctx, m.began) }, func() { slots.Close(); _ = sdk.Close() }},
 	}
-	m.closeGenerators(old) // they make no new claims, but can use what they have
+	m.closeGenerators(old) // closed generators make no new claims, but can use existing ones
 	for range 5 {
 		m.checkIDs(m.generators, 1)
 		for _, g := range old {
@@ -55,7 +55,8 @@ func (m *model) closeGenerators(all []modelGenerator) {
 	}
 }
 
-// burstIDs leaves out time slots: a restore assumes that a second was at most half full.
+// burstIDs generates many IDs of one kind. It excludes time slots, because a restore assumes that
+// no second was more than half full.
 func (m *model) burstIDs() {
 	kind := rapid.IntRange(0, 2).Draw(m.t, "kind")
 	m.checkIDs(m.generators[kind:kind+1], 20_000)

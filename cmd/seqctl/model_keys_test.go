@@ -17,9 +17,11 @@ type modelKey struct {
 	space, name string
 	// high is the highest number that was issued or seeded.
 	high int64
-	// seeded numbers must count as unread; saved is its value in the newest backup.
+	// seeded is the number of seeded values, which must count as unread. saved is seeded as of the
+	// newest backup.
 	seeded, saved int64
-	// known: the counter stands at high, because no recovery has raised it since the last allocation.
+	// known is true if the counter equals high, because no recovery has advanced it since the last
+	// allocation.
 	known bool
 }
 
@@ -30,9 +32,10 @@ type modelRequest struct {
 	id     uuid.UUID
 	sent   time.Time
 	result client.Result
-	// earlier are the first numbers that it got before its window was cut short.
+	// earlier holds the results that this request got before it dropped out of the deduplication
+	// cache.
 	earlier []int64
-	// committed: its space has been exact ever since, and no data was lost.
+	// committed is true if the key's space has been exact since the request, and no data was lost.
 	committed bool
 }
 
@@ -66,7 +69,8 @@ func (m *model) allocateFrom(k *modelKey, count int64) {
 	m.request, k.known = q, true
 }
 
-// retry must replay the last allocation, unless the reply admits a shorter window.
+// retry repeats the last allocation. The result must be a replay, unless the reply shows that the
+// deduplication cache does not reach back far enough.
 func (m *model) retry() {
 	q := m.request
 	if q == nil {
@@ -133,7 +137,7 @@ func (m *model) switchSpace() {
 	}
 }
 
-// forgetPositions is called when a recovery may raise counters and lose request IDs.
+// forgetPositions is called when a recovery may have advanced counters and lost request IDs.
 func (m *model) forgetPositions() {
 	for _, k := range m.keys {
 		k.known = false

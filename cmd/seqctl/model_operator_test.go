@@ -24,7 +24,7 @@ func (m *model) setOf(k *modelKey) string {
 	return route.Set
 }
 
-// move gives the uid space, or everything that a Set has, to the other Set.
+// move migrates the uid space, or all keys of a Set, to the other Set.
 func (m *model) move() {
 	k := m.drawKey()
 	m.awaitOpen()
@@ -139,7 +139,8 @@ func (m *model) backup() {
 	}
 }
 
-// beginDisaster bounds the disasters of a run, because each one halves the ID generators' pools for two minutes.
+// beginDisaster limits a run to two disasters, because each one halves the ID generators' pools for
+// two minutes.
 func (m *model) beginDisaster() {
 	if m.disasters == 2 {
 		m.t.Skip("enough disasters")
@@ -147,7 +148,7 @@ func (m *model) beginDisaster() {
 	m.disasters++
 }
 
-// heedStatus is an operator who takes a backup only when status asks for one.
+// backUpIfAdvised acts as an operator who takes a backup only when the status recommends one.
 func (m *model) heedStatus() {
 	if m.backups == nil {
 		m.backup()
@@ -158,7 +159,7 @@ func (m *model) heedStatus() {
 	}
 }
 
-// traffic is what happens between a backup and a disaster.
+// traffic makes a few random calls, to run between a backup and a disaster.
 func (m *model) traffic() {
 	for range rapid.IntRange(1, 3).Draw(m.t, "calls") {
 		[]func(){m.allocate, m.advance, m.burstIDs}[rapid.IntRange(0, 2).Draw(m.t, "call")]()
@@ -171,7 +172,7 @@ func (m *model) runRestore(flags string) {
 	m.forgetPositions()
 }
 
-// restore loses every node and disk.
+// restore destroys every node and disk, and restores the cluster from the newest backup.
 func (m *model) restore() {
 	m.beginDisaster()
 	m.heedStatus()
@@ -200,7 +201,7 @@ func (m *model) restore() {
 func (m *model) restoreInPlace() {
 	m.heedStatus()
 	if rapid.Bool().Draw(m.t, "switch") {
-		m.switchSpace() // the restore must not undo it
+		m.switchSpace() // the restore must not undo the switch
 	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
 		m.runRestore("")
@@ -220,7 +221,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // needs a reservation, by which the rollback is detected
+	m.allocateFrom(k, 100_000) // forces a range reservation, which exposes the rollback
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

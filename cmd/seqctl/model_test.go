@@ -60,7 +60,7 @@ func TestModel(t *testing.T) {
 		} {
 			actions[name] = func(*rapid.T) { action(); ran[name]++ }
 		}
-		// Start with some features in use, so that early disasters meet them.
+		// Start with some features in use, so that early disasters exercise them too.
 		for _, name := range []string{"seed", "add space", "switch", "move", "user", "cutover", "cutover"} {
 			if rapid.Bool().Draw(rt, name) && (name != "cutover" || old != nil) {
 				actions[name](rt)
@@ -72,7 +72,7 @@ func TestModel(t *testing.T) {
 	t.Log("steps: ", ran)
 }
 
-// model is a cluster, and what its clients and its operator know about it.
+// model is a test cluster and the state that its clients and operator expect it to have.
 type model struct {
 	t   *rapid.T
 	ctx context.Context
@@ -86,23 +86,25 @@ type model struct {
 	port, old   *redis.Client
 
 	keys []*modelKey
-	// exact has the spaces that are exact now, and savedExact those of the newest backup.
+	// exact marks the spaces that are exact now, and savedExact those that were exact in the newest
+	// backup.
 	exact, savedExact map[string]bool
 	request           *modelRequest
 	generators        []modelGenerator
 	ids               map[string]bool
 	began             time.Time
-	// tokens are those of the users; the first is an administrator's.
+	// tokens are the users' tokens. The first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]
-	// migrating is the key of the latest cutover, and side where it counts: "redis", "here", or "" after the end.
+	// migrating is the key of the latest cutover. side is where that key is allocated: "redis",
+	// "here", or "" once the cutover has ended.
 	migrating *modelKey
 	side      string
 	backups   []string
 	disasters int
 }
 
-// modelPatience bounds every wait. Nothing is expected to take nearly as long.
+// modelTimeout bounds every wait. Nothing is expected to take nearly as long.
 const modelPatience = 30 * time.Second
 
 func newModel(t *rapid.T, dir string, old *redis.Client) *model {
@@ -184,7 +186,7 @@ func (m *model) must(err error) {
 	}
 }
 
-// eventually is for what the cluster may refuse while a change spreads.
+// eventually retries a call that the cluster may refuse while a change propagates.
 func (m *model) eventually(try func() error) {
 	m.t.Helper()
 	err := try()
@@ -245,7 +247,7 @@ func (m *model) awaitOpen() answers.Status {
 	return m.awaitStatus(func(s *answers.Set) bool { return s.Closed == "" && s.ClusterVersion >= state.MaxVersion })
 }
 
-// check runs after every step.
+// check verifies all invariants. It runs after every step.
 func (m *model) check() {
 	m.checkSpaces()
 	m.checkKeys()

@@ -41,7 +41,7 @@ func TestTheServerIsTakenFromTheEnvironmentToo(t *testing.T) {
 	}
 }
 
-// mute is a server that takes connections and says nothing.
+// silentServer returns the address of a listener that accepts connections but never replies.
 func mute(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

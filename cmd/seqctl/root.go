@@ -65,8 +65,8 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	return root
 }
 
-// flagError says what was meant: pflag takes the key -1 for a flag, and its
-// errors name Go's functions.
+// flagError rewrites pflag's errors for users. pflag mistakes a key such as -1 for a flag, and its
+// messages name Go functions.
 func flagError(c *cobra.Command, err error) error {
 	var unknown *pflag.NotExistError
 	if errors.As(err, &unknown) {

@@ -25,11 +25,12 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
 }
 
-// replies are what calls of a method get, one after the other; the last one stays. Without
-// any there is no answer. Drains get a []*seqpb.DrainProgress, with nil for a silence.
+// replies lists the scripted replies of each method, in order. The last reply repeats, and a method
+// without replies never answers. A reply to Drain is a []*seqpb.DrainProgress, in which nil makes
+// the stream hang.
 type replies map[string][]any
 
-// script is an administration that says what no real cluster can be brought to say.
+// script is a fake admin server, for replies that are hard to provoke from a real cluster.
 type script struct {
 	*adminCalls
 	*setAdminCalls
@@ -62,7 +63,7 @@ func scripted(t *testing.T, r replies) *script {
 	return s
 }
 
-// asked are the requests so far.
+// asked returns the requests received so far.
 func (s *script) asked() []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +82,7 @@ func (s *script) reply(method string, q any) any {
 	return r[0]
 }
 
-// Call is under all calls that have one reply.
+// Call handles all unary RPCs.
 func (s *script) Call(_ context.Context, method string, args, result any) error {
 	r := s.reply(method, args.(interface{ GetFirstArgument() any }).GetFirstArgument())
 	if r == nil {
@@ -106,13 +107,13 @@ func (s *script) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer) er
 
 func (s *script) Backup(*seqpb.BackupRequest, seqpb.Admin_BackupServer) error { return nil }
 
-// ctl runs seqctl against a server; "" is the default one.
+// ctl runs seqctl against a server, or against the default server if server is "".
 func ctl(server string, args ...string) (code int, stdout, stderr string) {
 	return ctlUntil(context.Background(), server, args...)
 }
 
-// timely runs a command with a timeout, and again where the machine stood still so
-// long meanwhile that the answer tells of the clock. The command may be repeated.
+// ctlWithTimeout runs a command with --timeout. It reruns the command if a stalled machine made it
+// overshoot the timeout, so the command must be idempotent.
 func timely(server string, timeout time.Duration, args ...string) (code int, stdout, stderr string) {
 	for range 5 {
 		began := time.Now()

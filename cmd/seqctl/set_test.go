@@ -24,7 +24,8 @@ func twoSets() *seqpb.SetListReply {
 	}, Unassigned: []string{"conv:0-10"}}
 }
 
-// moveAt is how a move of half of the keys stands.
+// moveAt returns the status of a 100-key migration in the given state, with the given number of
+// keys copied.
 func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 	m := &seqpb.MoveStatus{
 		Id: 3, From: "s1", To: "s2", Ranges: []string{"uid:0-1000"}, State: state, Keys: keys, KeysTotal: 100, Parts: 2,
@@ -36,7 +37,8 @@ func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 	return m
 }
 
-// moving is what is said of a move that has just begun, and then each time that it is looked at.
+// migrationReplies scripts a migration: SetMove returns began, and successive polls return the
+// statuses in then.
 func moving(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replies {
 	r := replies{"SetMove": {&seqpb.SetMoveReply{Move: began}}}
 	for _, m := range then {
@@ -138,7 +140,7 @@ func TestAnInterruptedMoveGoesOn(t *testing.T) {
 	}
 }
 
-// The Set that is asked is shown even when another one is dead.
+// The status of reachable Sets is shown even if another Set is down.
 func TestStatusShowsAllSets(t *testing.T) {
 	first, second, dead := healthy(), healthy(), "127.0.0.1:1"
 	first.MapVersion, second.Sets[0].Name = 5, "s2"
@@ -156,7 +158,8 @@ func TestStatusShowsAllSets(t *testing.T) {
 	}
 }
 
-// What moves is seen at a glance, and what keeps it from ending is said with what to do.
+// Migrations in progress appear in every Set overview, and a stalled one is shown with its cause
+// and remedy.
 func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -174,7 +177,7 @@ func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 		want   []string
 	}{
 		{"set list", moveAt("frozen", 40), []string{"3 to s2 frozen", "3 from s1 frozen"}},
-		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}}, // it has ended since
+		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}}, // the migration ended after the Sets were listed
 		{"status", moveAt("sealed", 40), []string{"move 3 from s1 to s2: sealed, 40 of about 100 keys, 50 keys/s, 2s left\n"}},
 		{"status", stuck, []string{"! Move 3 from s1 to s2 is stalled: no store took the call. It is retried automatically. (seqctl set status 3)\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
 		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to confirm the abort. Bring a majority of its stores back. Only if they are lost for good: (seqctl set abort 3 --target-lost)\n"}},
@@ -192,7 +195,7 @@ func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 	}
 }
 
-// An answer that was lost between two servers is no refusal of the first one.
+// A reply lost between two servers is an unknown result, not a refusal by the first server.
 func TestWhatWasLostBetweenServersIsAskedAgainIfThatDoesNoHarm(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
 	if !stores.Passing(nil, lost, true) || stores.Passing(nil, lost, false) {
@@ -204,7 +207,7 @@ func TestWhatWasLostBetweenServersIsAskedAgainIfThatDoesNoHarm(t *testing.T) {
 	}
 }
 
-// A directory without a leader is no server of another version.
+// A leaderless directory must not be reported as a version mismatch.
 func TestADirectoryWithoutALeaderIsSaidToBeOne(t *testing.T) {
 	err := app.Explain(&rpc.Error{Answered: true, Code: seqpb.Code_CODE_NOT_READY, Text: "no leader"}, app.AdminCall{})
 	if text := err.Error(); strings.Contains(text, "version") || !strings.Contains(text, "try again") {

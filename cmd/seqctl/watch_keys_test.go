@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// watching runs a watch-keys until the test interrupts it.
+// watching is a watch-keys command that runs until the test interrupts it.
 type watching struct {
 	t     *testing.T
 	out   lines
@@ -46,7 +46,7 @@ func (w *watching) next() string {
 	return ""
 }
 
-// interrupt is what Ctrl-C does.
+// interrupt stops the command as Ctrl-C would, and checks that it exits cleanly.
 func (w *watching) interrupt() {
 	w.t.Helper()
 	w.end()
@@ -72,7 +72,8 @@ func (w *watching) want(key string, current int64) {
 	}
 }
 
-// miss has values come while no line is read, until a line says so.
+// provokeMissedValues advances a key without reading the output, until the command prints a line
+// that contains says. It returns that line.
 func (w *watching) miss(cl *client.Client, key client.Key, says string) (missed string) {
 	w.t.Helper()
 	for n := int64(1e9); missed == ""; {
@@ -137,8 +138,8 @@ func TestWatchedKeysAreLinesForPeople(t *testing.T) {
 	}
 }
 
-// They go on being tried, so the watch does not end. A line is of as many keys as
-// were found to be so together.
+// The watch keeps retrying these keys, so it does not end. One error line may cover several keys
+// that failed together.
 func TestKeysThatNoNodeTakesAreToldOnStderr(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -183,7 +184,8 @@ func TestMoreKeysAreCounted(t *testing.T) {
 	}
 }
 
-// A pipe whose reader has gone ends the watch at the next value, and says so.
+// If the reader of the output pipe has exited, the watch fails at the next value with an error
+// message.
 func TestAWatchWhoseOutputIsClosedEnds(t *testing.T) {
 	c := clienttest.Listen(t, 1)
 	r, out := io.Pipe()

@@ -12,39 +12,41 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// AdminRetry is the pause before all servers are asked again: an election takes longer.
+// AdminRetry is the pause before the servers are tried again. It is shorter than an election.
 const AdminRetry = 200 * time.Millisecond
 
-// AdminCall says how an administrative call is made.
+// AdminCall holds the retry, timeout and error reporting options of an admin call.
 type AdminCall struct {
 	// Repeatable: carrying it out twice does no harm. Ask derives it from the request.
 	Repeatable bool
-	// Lasts: it takes as long as it needs; only a --timeout that is given bounds it.
+	// Lasts marks a long-running call, which has no timeout unless the user passes --timeout.
 	Lasts bool
-	// Heard is when the cluster last said something in a call that lasts; nil if it does not say.
+	// Heard returns when a long-running call last received progress. It is nil if the call reports
+	// no progress.
 	Heard func() time.Time
-	// See is the command that shows what there is; empty: seqctl nodes.
+	// See is the command to suggest if an argument is invalid. The default is seqctl nodes.
 	See string
-	// Interrupted is what to say when the user ends it half-way.
+	// Interrupted is the message to print if the user interrupts the call.
 	Interrupted string
 }
 
-// Question is a call that changes nothing.
+// Question is the AdminCall for read-only calls.
 var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: run it again"}
 
-// Do makes a call at a node.
+// Do makes a call on one node's connection.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
 
-// Ask is Admin for a call of one reply.
+// Ask makes a unary call through App.Admin and returns the reply.
 func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	how.Repeatable = adminrpc.RetryOf(q).Safe()
 	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
 	return r, err
 }
 
-// AskOnce asks each of addrs once, or whom it says leads, until one answers; none has longer than within.
+// AskOnce tries each of addrs once, following redirects to the leader, until one answers. Each
+// attempt is limited to within.
 func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()
@@ -52,7 +54,7 @@ func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, wi
 	return r, Explain(err, AdminCall{})
 }
 
-// Admin makes a call at the leader, whom any of the servers knows.
+// Admin runs a call on the leader, which it finds through the --server addresses.
 func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 	ctx, cancel := context.WithTimeout(parent, a.Timeout)
 	defer cancel()
@@ -66,8 +68,8 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 	return a.At(parent, ctx, servers, how, do)
 }
 
-// At makes a call at the leader that addrs know of, and again while there is none, for the
-// time-out at most. ctx is that of the call, and parent ends with the user's patience.
+// At runs a call on the leader that addrs redirect to. While there is no leader, it retries until
+// a.Timeout has passed. ctx bounds the call, and parent is canceled when the user interrupts.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()
@@ -91,7 +93,8 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 	return Explain(err, how)
 }
 
-// ErrBrokenOff: the stream ended before the drain did. Asking again follows it.
+// ErrBrokenOff reports that the progress stream ended before the drain did. Repeating the call
+// resumes the stream.
 var ErrBrokenOff = errors.New("the cluster stopped reporting the drain, which continues: run the command again to follow it")
 
 func Interruption(how AdminCall) error {
@@ -100,7 +103,7 @@ func Interruption(how AdminCall) error {
 
 const loginRemedy = "name the file of a token with --token-file, or set " + cli.TokenVariable
 
-// Explain says what a failed call means and what to do.
+// Explain converts an RPC error to a message with a remedy.
 func Explain(err error, how AdminCall) error {
 	if r := adminrpc.RefusalOf(err); r != nil {
 		remedy := "try again"

@@ -21,29 +21,30 @@ const (
 	ServerVariable = "SEQ_SERVER"
 )
 
-// App is what all commands share: the global flags and where output goes.
+// App holds the state that all commands share: the global flags and the output streams.
 type App struct {
 	Out output
 	Err io.Writer
-	// Colours: stdout is a terminal whose user wants them.
+	// Colours is true if stdout is a terminal and color is not disabled.
 	Colours bool
-	// bars: stderr is a terminal, where progress is drawn in place.
+	// bars is true if stderr is a terminal that can show a progress bar.
 	bars bool
 
 	Server, Space, Format string
 	Timeout               time.Duration
-	// token is what tokenFile, or the environment, has; "" for none.
+	// Token is the login token from TokenFile or the environment, or "" if there is none.
 	TokenFile, Token string
 	TLS              cli.TLS
-	// Dialer connects as tls says, once a command runs.
+	// Dialer connects to nodes. Check configures it from the TLS and relay flags.
 	Dialer rpc.Dialer
-	// cluster keeps a command with the first cluster that answers it.
+	// cluster pins a command to the first cluster that answers it.
 	cluster *rpc.FirstCluster
-	// TimeoutGiven: --timeout also bounds what has no bound by default.
+	// TimeoutGiven is true if --timeout was passed. The timeout then also bounds commands that have
+	// none by default.
 	TimeoutGiven bool
-	// Servers is --server, split; not empty once a command runs.
+	// Servers are the addresses in --server. Check ensures that there is at least one.
 	Servers []string
-	// Relay is --relay.
+	// Relay is the value of --relay.
 	Relay      string
 	relayNoted *sync.Once
 }
@@ -69,7 +70,8 @@ func IsTerminalReader(r io.Reader) bool {
 	return ok && f != nil && term.IsTerminal(int(f.Fd()))
 }
 
-// output keeps the first failure to write, so that lost data is not taken for success.
+// output is a writer that remembers its first error, so that a command whose output was lost does
+// not report success.
 type output struct {
 	w   io.Writer
 	Err error

@@ -42,7 +42,7 @@ func OneKey(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// Group is a command that only has others below it.
+// Group makes c a parent command that only holds the given subcommands.
 func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	c.Args = cobra.NoArgs
 	c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
@@ -50,7 +50,7 @@ func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// One wants one argument that is not empty; what says which.
+// One requires exactly one non-empty argument. what describes the argument in the error message.
 func One(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] == "" {
@@ -60,11 +60,11 @@ func One(what string) cobra.PositionalArgs {
 	}
 }
 
-// OneNode wants the name of a node.
+// OneNode requires exactly one node name as argument.
 var OneNode = One("the name of one node: see seqctl nodes")
 
-// CheckKeys refuses what no cluster takes, before any is asked. The default
-// space always has uids; the kind of another one is the cluster's to say.
+// CheckKeys rejects keys that are invalid in any cluster, before a server is contacted. The default
+// space always holds uids; the kind of any other space is known only to the cluster.
 func (a *App) CheckKeys(texts []string) error {
 	for _, text := range texts {
 		switch {
@@ -83,7 +83,7 @@ func (a *App) CheckKeys(texts []string) error {
 	return nil
 }
 
-// KeysOf makes keys by the rules of the cluster's space: all of them, or none.
+// KeysOf parses keys by the rules of the selected space. It fails if any key is invalid.
 func (a *App) KeysOf(t *client.Table, texts []string) ([]client.Key, error) {
 	space, ok := t.Space(a.Space)
 	if !ok {

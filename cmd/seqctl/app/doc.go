@@ -1,3 +1,3 @@
-// Package app is what all commands of seqctl share: the global flags, how a
-// server or a leader is reached, and how results and errors are printed.
+// Package app holds what all seqctl commands share: the global flags, connecting to a server or
+// leader, and printing results and errors.
 package app

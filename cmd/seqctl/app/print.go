@@ -10,18 +10,19 @@ import (
 	"github.com/olekukonko/tablewriter/tw"
 )
 
-// AsJSON writes one object as one line, if that is wanted. False: it is for people.
+// AsJSON writes v as one line of JSON if JSON output is selected. It reports whether it did; if
+// not, the caller prints the human-readable form.
 func (a *App) AsJSON(v any) bool {
 	if !a.JSON() {
 		return false
 	}
 	e := json.NewEncoder(&a.Out)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // a.out keeps a failure to write; the types here can all be encoded
+	_ = e.Encode(v) // a.Out records write errors, and encoding cannot fail
 	return true
 }
 
-// KeyText is a key for people's eyes: a name may hold line ends and terminal controls.
+// KeyText returns a key for display, quoted if it contains line breaks or other control characters.
 func KeyText(key string) string {
 	if strings.ContainsFunc(key, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		return strconv.Quote(key)
@@ -29,7 +30,7 @@ func KeyText(key string) string {
 	return key
 }
 
-// BadIf has a person's eye fall on what is wrong.
+// BadIf highlights text in red if bad is true and color is enabled.
 func (a *App) BadIf(bad bool, text any) string {
 	if !bad || !a.Colours {
 		return fmt.Sprint(text)
@@ -37,8 +38,8 @@ func (a *App) BadIf(bad bool, text any) string {
 	return "\x1b[1;31m" + fmt.Sprint(text) + "\x1b[0m"
 }
 
-// Table collects rows and prints them aligned, without lines. A head's mark, ">",
-// aligns the column to the right; "?" leaves it out when it is empty.
+// Table collects rows and prints them in aligned columns, without borders. A ">" before a heading
+// right-aligns the column, and a "?" omits the column if it is empty.
 type Table struct {
 	heads []string
 	align tw.Alignment
@@ -67,7 +68,7 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, texts)
 }
 
-// shown are the columns that are not left out.
+// shown returns the indexes of the columns to print.
 func (t *Table) shown() []int {
 	var columns []int
 	for i := range t.heads {
@@ -90,7 +91,7 @@ func pick[T any](from []T, columns []int) []T {
 	return out
 }
 
-// PrintTable prints nothing for a table without rows.
+// PrintTable prints t, or nothing if t has no rows.
 func (a *App) PrintTable(t *Table) {
 	if len(t.rows) == 0 {
 		return
@@ -119,7 +120,7 @@ func (a *App) PrintTable(t *Table) {
 	}
 }
 
-// OrText is s, or what stands for an empty one.
+// OrText returns s, or otherwise if s is empty.
 func OrText(s, otherwise string) string {
 	if s == "" {
 		return otherwise

@@ -7,14 +7,14 @@ import (
 	"github.com/schollz/progressbar/v3"
 )
 
-// progressEvery is how often progress is told where it cannot be drawn in place.
+// progressEvery is the interval between progress lines when stderr is not a terminal.
 const progressEvery = time.Second
 
-// Progress tells on stderr how far something is: a bar on a terminal, else a line now and then.
+// Progress reports progress on stderr, as a bar on a terminal and otherwise as periodic lines.
 type Progress struct {
 	*App
 	what, unit string
-	// Line is when it is time for a line.
+	// Line ticks when the next progress line is due.
 	Line *time.Ticker
 	bar  *progressbar.ProgressBar
 }
@@ -23,7 +23,8 @@ func NewProgress(a *App, what, unit string) *Progress {
 	return &Progress{App: a, what: what, unit: unit, Line: time.NewTicker(progressEvery)}
 }
 
-// Draw is for terminals only. There is no bar before it is known what it is of.
+// Draw updates the progress bar. It does nothing if stderr is not a terminal or the total is still
+// unknown.
 func (p *Progress) Draw(done, total uint64) {
 	if !p.bars || total == 0 {
 		return
@@ -37,7 +38,7 @@ func (p *Progress) Draw(done, total uint64) {
 	_ = p.bar.Set64(int64(min(done, total)))
 }
 
-// Say is for everything but terminals.
+// Say prints a progress line, unless a progress bar is in use.
 func (p *Progress) Say(format string, args ...any) {
 	if !p.bars {
 		fmt.Fprintf(p.Err, "%s: %s\n", p.what, fmt.Sprintf(format, args...))

@@ -17,9 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// reach answers the servers with the first that takes a connection in front. So
-// a cluster that is not running is known at once, and one server that swallows
-// packets does not use up the time of the others.
+// reach dials all servers concurrently, and returns them with the first one to accept a connection
+// in front. A cluster that is down is thus detected at once, and a server that drops packets does
+// not use up the timeout.
 func (a *App) reach(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
@@ -57,7 +57,7 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 
 var errInterrupted = errors.New("interrupted: nothing was done: run it again")
 
-// unreached explains why no server takes connections.
+// unreached returns the error for when no server accepts connections.
 func (a *App) unreached(failures []error) error {
 	at := strings.Join(a.Servers, ", ")
 	var causes []string
@@ -83,15 +83,15 @@ func dialCause(err error) string {
 	return err.Error()
 }
 
-// WithClient calls f with a client of the cluster and the keys, within the time-out.
+// WithClient connects to the cluster, parses texts as keys, and calls f, all within the timeout.
 func (a *App) WithClient(ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	return a.connected(ctx, ctx, texts, f)
 }
 
-// Watching is WithClient for what goes on until it is interrupted: only a --timeout that is
-// given bounds it.
+// Watching is like WithClient, for commands that run until interrupted. The timeout bounds only the
+// connection, unless --timeout was passed.
 func (a *App) Watching(ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
 	if a.TimeoutGiven {
 		return a.WithClient(ctx, texts, f)
@@ -151,7 +151,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	return nil, fmt.Errorf("no seqsvr answered at %s: %w: check --server (and --ca, if the cluster has TLS), or try a longer --timeout", at, OneLine(err))
 }
 
-// OneLine joins the lines of an error made of several.
+// OneLine joins the lines of a multi-line error.
 func OneLine(err error) error {
 	if text := err.Error(); strings.Contains(text, "\n") {
 		return errors.New(strings.ReplaceAll(text, "\n", "; "))
@@ -159,7 +159,8 @@ func OneLine(err error) error {
 	return err
 }
 
-// Failed gives an error of the SDK its exit status. Its text has the remedy already.
+// Failed wraps an SDK error so that it yields the right exit status. The SDK's message already
+// includes a remedy.
 func Failed(err error) error {
 	if errors.Is(err, client.ErrInvalidArgument) {
 		return cli.Usage(OneLine(err))
@@ -167,8 +168,8 @@ func Failed(err error) error {
 	return OneLine(err)
 }
 
-// Each prints the results that are good, in order, and tells the errors of the
-// others. It is wrong usage only if that was all that came of it.
+// Each prints the successful results in order, and reports the errors of the others on stderr. It
+// returns a usage error only if every result was a usage error.
 func Each[T any](a *App, results []T, errOf func(T) error, print func(int, T)) error {
 	good, wrong, bad := 0, 0, 0
 	for i, r := range results {

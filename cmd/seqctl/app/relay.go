@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// setUpRelay lets every connection fall back on --server.
+// setUpRelay lets connections to unreachable nodes be relayed through the --server nodes.
 func (a *App) setUpRelay() error {
 	mode, ok := map[string]relay.Mode{"": relay.Auto, "auto": relay.Auto, "never": relay.Never, "always": relay.Always}[a.Relay]
 	if !ok {

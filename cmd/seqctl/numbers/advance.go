@@ -15,7 +15,8 @@ import (
 
 type advanceJSON struct {
 	Key string `json:"key"`
-	// Before and Current are the last number issued, as it was and is; 0 for none.
+	// Before and Current are the counter's values before and after the advance. 0 means that no
+	// number was issued.
 	Before  int64 `json:"before"`
 	Current int64 `json:"current"`
 	ImportJSON

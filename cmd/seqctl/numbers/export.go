@@ -22,7 +22,8 @@ type exportJSON struct {
 	Number int64   `json:"number"`
 }
 
-// exporting reads each number from the key's owner: the stores know only the end of its reserved range.
+// exporting is the state of seqctl export. It reads each counter from the key's owner, because the
+// stores know only the end of the reserved range.
 type exporting struct {
 	*app.App
 	list string
@@ -100,7 +101,7 @@ func (ex *exporting) run(c *cobra.Command) (err error) {
 		return errors.New("no counter was found: check --space and --db, and pass --key-column if the key list is a table")
 	}
 	for _, flag := range []string{"space", "db"} {
-		if fs.Changed(flag) { // the file does not record it
+		if fs.Changed(flag) { // the exported file does not record this flag
 			fmt.Fprintf(ex.Err, "exported %d counters: import them with --%s %s\n", ex.exported, flag, fs.Lookup(flag).Value)
 		}
 	}
@@ -130,7 +131,8 @@ func (ex *exporting) addListed(c *cobra.Command) error {
 	})
 }
 
-// isListHeader is asked only about a row without a counter, so a key named "id" is still exported.
+// isListHeader reports whether a row is the header of a key list. It is called only for rows
+// without a counter, so a key named "id" is still exported.
 func isListHeader(row counterfile.Row) bool { return row.Line == 1 && counterfile.IsKeyHeader(row.Key) }
 
 func (ex *exporting) addUIDs(ctx context.Context) error {

@@ -73,7 +73,7 @@ func oneIDKind(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// tableMax is how many ids a table may have, which is in memory until it is printed.
+// tableMax limits the IDs in table output, which is buffered in memory until it is printed.
 const tableMax = 100_000
 
 func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n int) error {
@@ -87,7 +87,7 @@ func newIDs(ctx context.Context, a *app.App, kind idkinds.Kind, f *idFlags, n in
 	if message, err = message.Above(kind, f.above); err != nil {
 		return cli.Usage(err)
 	}
-	// The time-out is that of the cluster's answers, not of all ids together.
+	// The timeout applies to connecting and to each cluster call, not to the whole run.
 	starting, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	var c ids.Counter
@@ -149,7 +149,8 @@ func idParseCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// idFailed is wrong usage where no ids can be made of the name or time given.
+// idFailed returns a usage error if the given name or time is invalid for the ID kind, and
+// otherwise a failure.
 func idFailed(err error) error {
 	if errors.Is(err, ids.ErrInvalid) || errors.Is(err, ids.ErrOutOfReach) {
 		return cli.Usage(app.OneLine(err))

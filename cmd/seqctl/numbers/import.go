@@ -20,7 +20,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// importing reads and validates all input into a spool, and only then advances counters.
+// importing is the state of seqctl import. It reads and validates all input into a spool before it
+// advances any counter.
 type importing struct {
 	*app.App
 	file                                       counterfile.Options
@@ -33,7 +34,8 @@ type importing struct {
 	warnedOfPadding bool
 	spool           spool
 	spaces          map[string]*spaceSummary
-	// seen has the numbers read with --if-missing, where the first of two rows would win.
+	// seen detects conflicting rows for one key under --if-missing, where the first row would
+	// otherwise win silently.
 	seen map[client.Key]int64
 }
 
@@ -137,7 +139,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
 	defer im.spool.close()
 	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
-	if ctx.Err() != nil { // the signal may also have cut a pipe short
+	if ctx.Err() != nil { // the signal may also have truncated piped input
 		err = errors.New("interrupted")
 	}
 	if err == nil {
@@ -251,7 +253,8 @@ func (im *importing) checkInput() error {
 	return nil
 }
 
-// warnOfOldNodes is best effort: an import needs no admin RPC.
+// warnOfOldNodes warns if a Set is too old to record imported numbers as issued. It ignores errors,
+// because an import does not require admin access.
 func (im *importing) warnOfOldNodes(ctx context.Context) {
 	const issuedSince = 2
 	status, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
@@ -262,7 +265,7 @@ func (im *importing) warnOfOldNodes(ctx context.Context) {
 	}
 }
 
-// warnOfCutover is best effort too.
+// warnOfCutover warns if a cutover is running. It ignores errors.
 func (im *importing) warnOfCutover(ctx context.Context) {
 	rep, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	if c := rep.GetCutover(); c != nil {

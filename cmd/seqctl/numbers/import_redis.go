@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// redisInput is the Redis side of an import.
+// redisInput holds the options of an import from Redis.
 type redisInput struct {
 	address, user, prefix string
 	useTLS                bool

@@ -24,11 +24,12 @@ type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// served is what the Redis port selects for db, if --space overrides it.
+	// served holds the spaces that the Redis port uses for db. It is set only if --space overrides
+	// them.
 	served *rediskey.Database
 	// larger is a uid space with a higher limit than the default one, if no flag chose the target.
 	larger *terms.Space
-	// spaceGiven allows leading zeros in uids.
+	// spaceGiven is true if --space was passed, which allows leading zeros in uids.
 	spaceGiven bool
 }
 
@@ -55,7 +56,7 @@ func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *
 	}
 	if usual, err := (rediskey.Databases{}).Select(0, t.Spaces); err == nil && m.spaceGiven && m.db == 0 &&
 		m.target.Names == usual.Names && redisport.Addrs(t) != nil {
-		m.served = &usual // which counts decimal keys as uids
+		m.served = &usual // the Redis port treats decimal keys as uids
 	}
 	for i, s := range t.Spaces {
 		if !m.spaceGiven && s.Kind == terms.KindUID && m.target.UIDs != nil && s.MaxUID > m.target.UIDs.MaxUID {
@@ -124,7 +125,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere returns the space in which the Redis port counts a row, if that is not the key's.
+// servedElsewhere returns the space that the Redis port would use for a row if it differs from
+// key's space, and otherwise "".
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 )
 
-// ImportJSON is what came of raising many counters.
+// ImportJSON counts the outcomes of advancing many counters.
 type ImportJSON struct {
 	Imported  uint64 `json:"imported"`
 	Raised    uint64 `json:"raised"`
@@ -30,29 +30,29 @@ func (j *ImportJSON) count(r *client.Advanced) {
 }
 
 const (
-	// raiserBatch is how many counters travel together, and raiserCalls how many
-	// batches do at a time: one is written by the stores while the next is on its way.
+	// advanceBatchSize is the number of counters per batch, and advanceBatchesInFlight the number
+	// of concurrent batches, so that the stores write one batch while the next is being sent.
 	raiserBatch = 2048
 	raiserCalls = 4
-	// raiserPatience bounds the time of one batch. A cluster that fails over is back by then.
+	// advanceBatchTimeout bounds one batch. It is long enough to outlast a failover.
 	raiserPatience = time.Minute
-	// saidMax is how many rejected lines are told one by one.
+	// reportedRejectionsMax is how many rejected rows are reported individually.
 	saidMax = 10
 )
 
-// Raiser raises counters by the million. It never lowers one, so that whatever was
-// interrupted can be begun again.
+// Raiser advances large numbers of counters in concurrent batches. It never lowers a counter, so an
+// interrupted run can safely be repeated.
 type Raiser struct {
 	*app.App
 	Cl  *client.Client
 	bar *app.Progress
-	// dry: only look what would be raised.
+	// dry selects a dry run, which only reads the counters.
 	dry bool
-	// Total is how many there are; 0: not known.
+	// Total is the expected number of counters, or 0 if it is unknown.
 	Total uint64
 
 	batch []client.Target
-	// earlier has rounds of advances that precede the batch.
+	// earlier holds rounds of advances that must be applied before batch.
 	earlier [][]client.Target
 	slots   chan struct{}
 	calls   sync.WaitGroup
@@ -66,7 +66,7 @@ func NewRaiser(a *app.App, cl *client.Client, what string, dry bool) *Raiser {
 	return &Raiser{App: a, Cl: cl, bar: app.NewProgress(a, what, "keys"), dry: dry, slots: make(chan struct{}, raiserCalls)}
 }
 
-// Add takes one more. It fails once a batch has failed as a whole.
+// Add queues one advance. It returns an error once any batch has failed.
 func (r *Raiser) Add(ctx context.Context, t client.Target) error {
 	if r.batch = append(r.batch, t); len(r.batch) < raiserBatch {
 		return nil
@@ -158,7 +158,7 @@ func (r *Raiser) advance(ctx context.Context, earlier [][]client.Target, batch [
 	return r.Cl.AdvanceMany(ctx, batch)
 }
 
-// look says what an advance would do.
+// preview returns the results that advancing the batch would have, without changing any counter.
 func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Advanced, error) {
 	keys := make([]client.Key, len(batch))
 	for i := range batch {
@@ -181,7 +181,8 @@ func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Adva
 	return out, nil
 }
 
-// lookAtRefused advances keys to 0 to read them, because nodes refuse ordinary reads of keys under cutover.
+// previewRefused reads keys by advancing them to 0, because nodes refuse ordinary reads of keys
+// under cutover.
 func (r *Raiser) lookAtRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target
@@ -205,7 +206,7 @@ func (r *Raiser) lookAtRefused(ctx context.Context, batch []client.Target, out [
 	return nil
 }
 
-// reject counts what is no counter, and says why of the first ones.
+// reject counts an invalid row, and prints the reason for the first reportedRejectionsMax rows.
 func (r *Raiser) reject(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,7 +222,7 @@ func (r *Raiser) rejectedLocked(format string, args ...any) {
 	}
 }
 
-// End sends the rest and waits for all.
+// End sends the last batch, waits for all batches, and returns the totals.
 func (r *Raiser) End(ctx context.Context) (ImportJSON, error) {
 	err := r.send(ctx)
 	r.calls.Wait()

@@ -68,7 +68,7 @@ func DiffCommand(a *app.App) *cobra.Command {
 			var texts []string
 			var lasts []int64
 			for _, arg := range args {
-				// A name may have an equals sign, a number has none.
+				// Split at the last equals sign, because a name may contain one.
 				i := strings.LastIndexByte(arg, '=')
 				if i < 0 {
 					return cli.Usagef("%q: want KEY=LAST, like 42=100", arg)

@@ -39,7 +39,7 @@ func (s *spool) flush() (err error) {
 		if s.file, err = os.CreateTemp("", "seqctl-import-"); err != nil {
 			return err
 		}
-		_ = os.Remove(s.file.Name()) // a killed process then leaves nothing behind
+		_ = os.Remove(s.file.Name()) // unlink now, so that a killed process leaves no file
 		s.encoder = gob.NewEncoder(s.file)
 	}
 	err = s.encoder.Encode(s.tail)
@@ -55,7 +55,7 @@ func (s *spool) each(visit func(spooled) error) error {
 	}
 	decoder := gob.NewDecoder(s.file)
 	for stored := int(s.count / spoolChunk); stored >= 0; stored-- {
-		var chunk []spooled // not reused: gob leaves zero fields as they were
+		var chunk []spooled // a new slice: gob does not overwrite fields with zero values
 		if stored == 0 {
 			chunk = s.tail
 		} else if err := decoder.Decode(&chunk); err != nil {

@@ -40,7 +40,7 @@ func inputName(name string) string {
 	return app.KeyText(name)
 }
 
-// dial applies --timeout to connecting only.
+// dial connects to the cluster. --timeout bounds only the connection.
 func dial(ctx context.Context, a *app.App) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()

@@ -17,8 +17,8 @@ type KeyEventJSON struct {
 	Time    string `json:"time"`
 	Key     string `json:"key"`
 	Current int64  `json:"current"`
-	// Missed: there were values that came and went before they could be told.
-	// This one is the newest, so nothing is lost but the steps to it.
+	// Missed is true if intermediate values were dropped before they could be delivered. Current is
+	// still the newest value.
 	Missed bool `json:"missed"`
 }
 
@@ -68,16 +68,16 @@ func printKeys(ctx context.Context, a *app.App, cl *client.Client, keys []client
 			last[r.Key] = r.Current
 		}
 		if a.Out.Err != nil {
-			cancel() // nobody reads any more
+			cancel() // the output is closed
 		}
 	})
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return nil // how a watch ends
+		return nil // the normal end of a watch
 	}
 	return app.Failed(err)
 }
 
-// AndMore says that what was said of one key is true of others too.
+// AndMore returns the suffix for a message that also applies to n other keys.
 func AndMore(n int) string {
 	switch n {
 	case 0:
@@ -88,7 +88,7 @@ func AndMore(n int) string {
 	return fmt.Sprintf("; and %d more keys", n)
 }
 
-// keyLine is a value for people: when, which key, where it is and how it got there.
+// keyLine formats a watched value for humans: the time, the key, its value and the increase.
 func keyLine(now time.Time, r client.Reading, was int64, known, missed bool) string {
 	line := fmt.Sprintf("%s  %s  %d", now.Format("15:04:05.000"), app.KeyText(r.Key.Text()), r.Current)
 	if known {

@@ -52,15 +52,15 @@ The Redis password is read from REDIS_PASSWORD.`,
 }
 
 const (
-	// cutoverConns is how many connections to the old server there are, and cutoverPatience
-	// how long one answer may take. A cluster that fails over is back by then.
+	// cutoverConns is the number of connections to the old Redis server. cutoverTimeout bounds one
+	// call, and is long enough to outlast a failover.
 	cutoverConns    = 4
 	cutoverPatience = time.Minute
-	// saidKeysMax is how many clients are told one by one.
+	// listedClientsMax is how many direct Redis clients the report lists.
 	saidKeysMax = 10
 )
 
-// cutover is the one that is on, and its old server.
+// cutover is the active cutover and the connection to its old Redis server.
 type cutover struct {
 	*app.App
 	access.Cutover
@@ -68,7 +68,7 @@ type cutover struct {
 	marks *marks.Marks
 }
 
-// cutoverFlags are common to the steps.
+// cutoverFlags are the flags that the cutover steps share.
 type cutoverFlags struct{ yes, skipUnusable bool }
 
 func (f *cutoverFlags) declare(c *cobra.Command) {
@@ -76,7 +76,7 @@ func (f *cutoverFlags) declare(c *cobra.Command) {
 	c.Flags().BoolVar(&f.skipUnusable, "skip-unusable", false, "leave matching keys that are not string counters in Redis")
 }
 
-// confirm asks, or with --yes prints the same text as a warning.
+// confirm asks for confirmation or, with --yes, prints the same text as a warning.
 func (x *cutover) confirm(c *cobra.Command, what string) error {
 	if x.yes {
 		fmt.Fprintf(x.Err, "warning: about to %s\n", what)
@@ -107,7 +107,7 @@ func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cuto
 	return do(x)
 }
 
-// cutover is the one that the cluster knows of; nil for none.
+// askCutover returns the cluster's active cutover, or nil if there is none.
 func askCutover(ctx context.Context, a *app.App) (*access.Cutover, error) {
 	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	c := rep.GetCutover()
@@ -127,22 +127,24 @@ func BeginCutover(ctx context.Context, a *app.App, how app.AdminCall, c *access.
 
 var changeOfCutover = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl cutover", See: "seqctl cutover"}
 
-// cutoverJSON is how far a cut-over is.
+// cutoverJSON is the state of a cutover.
 type cutoverJSON struct {
 	Redis   string `json:"redis"`
 	Pattern string `json:"pattern"`
-	// Counts is "there", at the old server, or "here".
+	// Counts is the side that allocates: "there" for the old Redis server, or "here" for seqsvr.
 	Counts string `json:"counts"`
-	// Asking are the nodes that ask the old server, Missing those that do not yet.
+	// Asking lists the nodes that have registered with the old server, and Missing those that have
+	// not yet.
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
-	// Direct are the clients that are connected to the old server itself.
+	// Direct lists the clients that are connected to the old server directly.
 	Direct []marks.Other `json:"direct"`
-	// DirectUnknown: Redis refused to list its clients.
+	// DirectUnknown is true if Redis refused to list its clients.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
-	// Starting: start was interrupted, and matching keys are refused.
+	// Starting is true if the start step has not finished, so that matching keys are refused.
 	Starting bool `json:"starting,omitempty"`
-	// Unfinished: the last step is still running or was interrupted, so some keys have not followed it.
+	// Unfinished is true if the last step is still running or was interrupted, so that some keys
+	// have not been handed over.
 	Unfinished bool `json:"unfinished,omitempty"`
 }
 
@@ -187,11 +189,13 @@ func (x *cutover) now(ctx context.Context) (*cutoverJSON, error) {
 	return j, nil
 }
 
-// nodesPatience is more than a node needs to hear of a cut-over or of its end, and to act on it.
+// nodesTimeout is longer than a node needs to learn that a cutover has started or ended, and to act
+// on that.
 const nodesPatience = 20 * time.Second
 
-// await waits until all nodes with a Redis port ask the old server, or none does. but says
-// what it means that some are not there yet.
+// await waits until every node with a Redis port has registered with the old server or, if asking
+// is false, has deregistered. On a timeout, the error lists the remaining nodes, followed by the
+// text in but.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesPatience)); ; {
 		j, err := x.now(ctx)

@@ -23,7 +23,8 @@ func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
 	return c.Routes().Spaces, nil
 }
 
-// Current advances to 0, because nodes refuse ordinary reads of keys under cutover.
+// Current reads keys by advancing them to 0, because nodes refuse ordinary reads of keys under
+// cutover.
 func (c clusterCounters) Current(ctx context.Context, items []*dispatch.Item) error {
 	return c.Advance(ctx, items)
 }

@@ -58,7 +58,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	case abandon:
 		x.skipUnusable = true
 		if err = x.confirm(c, fmt.Sprintf("leave the keys %s to Redis; an application that still uses seqsvr for them will get duplicates, and %s", x.Pattern, missingKeysWarning)); err == nil {
-			err = x.marks.Turn(ctx, false) // also after a start that did not complete
+			err = x.marks.Turn(ctx, false) // also covers a start that did not complete
 		}
 	default:
 		return errors.New("allocation has not been switched to seqsvr: run seqctl cutover here first, or pass --abandon to leave the keys to Redis")
@@ -73,7 +73,8 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	return x.disconnect(ctx, j, true)
 }
 
-// endLost takes whatever Redis still has, if it accepts writes.
+// endLost ends a cutover whose Redis server has lost data. It first copies the counters that Redis
+// still has, if Redis accepts writes.
 func (x *cutover) endLost(c *cobra.Command) error {
 	ctx := c.Context()
 	if err := x.confirm(c, fmt.Sprintf("leave the keys %s to seqsvr permanently; %s", x.Pattern, lostWarning)); err != nil {

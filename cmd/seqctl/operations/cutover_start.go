@@ -69,7 +69,8 @@ After a Redis failover or a password change, run it again with the new address o
 	return c
 }
 
-// readCA keeps only the file's certificates, so that a private key beside them is not sent to the nodes.
+// readCA keeps only the file's certificates, so that a private key in the same file is not sent to
+// the nodes.
 func (s *cutoverStart) readCA() error {
 	if s.caFile == "" {
 		return nil
@@ -134,7 +135,7 @@ func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
 	return x.turn(ctx, state.Here)
 }
 
-// nameSpace returns the space in which the Redis ports count the applications' text keys.
+// nameSpace returns the space to which the Redis ports map the applications' text keys.
 func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) (string, error) {
 	n := int(s.at.DB)
 	if s.ignoreDB {
@@ -148,7 +149,7 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 		return "", err
 	}
 	db, err := dbs.Select(n, t.Spaces)
-	// A cutover counts decimal keys in the default uid space.
+	// A cutover maps decimal keys to the default uid space.
 	matchesDecimals := strings.Trim(s.at.Pattern, "0123456789*?") == ""
 	if err != nil || db.Names == nil || matchesDecimals && (db.UIDs == nil || db.UIDs.Name != terms.DefaultSpace) {
 		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr, "+

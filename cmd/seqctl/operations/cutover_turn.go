@@ -85,7 +85,8 @@ func (x *cutover) back(ctx context.Context) error {
 const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
 	"read every key of your database with INCRBY KEY 0 on a Redis port before applications use Redis directly"
 
-// turn has the keys count here, or there, and all values follow.
+// switchSide moves allocation to seqsvr if here is true, and otherwise to Redis. It then hands over
+// all matching keys.
 func (x *cutover) turn(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
 		return err
@@ -99,7 +100,8 @@ func (x *cutover) turn(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// follow hands every matching key over, and records its value in the cluster. Until then, the next use of a key does so.
+// handOverKeys hands every matching key over to the side that allocates, and records its value in
+// the cluster. A key that is used before handOverKeys reaches it is handed over on that use.
 func (x *cutover) follow(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

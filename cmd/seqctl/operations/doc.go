@@ -1,3 +1,3 @@
-// Package operations has the commands of seqctl for a running cluster: what it
-// looks like, its nodes, its Sets and the moves between them, and what comes from a Redis server.
+// Package operations implements the seqctl commands that inspect and change a running cluster:
+// status, nodes, spaces, Sets, migrations between Sets, and the cutover from Redis.
 package operations

@@ -46,15 +46,15 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 	}
 }
 
-// drain is one drain as followed through one or several leaders: each counts
-// from where it took over.
+// drain tracks the progress of one drain across leader changes. Each leader counts from zero when
+// it takes over.
 type drain struct {
 	*app.App
 	node    string
 	request *seqpb.DrainRequest
 	// before is the sum of what earlier leaders reported last; last is the present one's.
 	before, last answers.Drained
-	// heardAt is when the last progress came.
+	// heardAt is when the last progress message arrived.
 	heardAt time.Time
 }
 

@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
-// AllSets are the cluster's Sets, or the only one that is wanted. Each must have a leader,
-// and be founded, for which it waits a while: a Set may have just been started, and one
-// that is not founded yet does not say that it will be closed.
+// AllSets returns the cluster's Sets, or just the one named by only. It waits up to the timeout for
+// each Set to have a leader and be bootstrapped, because a Set that has just started does not yet
+// report whether it will be closed.
 func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error) {
 	for began := time.Now(); ; {
 		st, err := askStatus(ctx, a)
@@ -42,14 +42,14 @@ func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error
 	}
 }
 
-// AtSet makes a call at the leader of a Set. While there is none it is made again, but not
-// one that may have been carried out.
+// AtSet runs a call on a Set's leader. It retries while there is no leader, but never repeats a
+// call that may have been executed.
 func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 	return a.At(ctx, ctx, storeAddrs(s), app.AdminCall{See: "seqctl status"}, do)
 }
 
-// atSetOf makes a call about an AllocSvr. If the server's Set rejects it and the node
-// belongs to another Set, the call goes to that one.
+// atSetOf runs a call that concerns an AllocSvr. If the server's Set does not know the node,
+// atSetOf retries at the Set that the node belongs to.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
 	err := a.Admin(parent, how, do)
 	if !status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {

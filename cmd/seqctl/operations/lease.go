@@ -15,7 +15,7 @@ import (
 
 type leaseJSON struct {
 	TTLMS uint32 `json:"ttl_ms"`
-	// LongestMS is of a lease that may still be out.
+	// LongestMS is the duration of the longest lease that may still be outstanding.
 	LongestMS uint32 `json:"longest_ms"`
 }
 

@@ -72,7 +72,7 @@ already moved stay with the target.`,
 	return c
 }
 
-// rangesOf reads LO-HI texts as ranges of the space.
+// rangesOf parses LO-HI texts as ranges of the selected space.
 func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, error) {
 	var out []*seqpb.Range
 	err := a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
@@ -120,10 +120,10 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	return nil
 }
 
-// movePoll is how often a move is looked at while it is followed.
+// movePoll is the interval at which a migration's progress is polled.
 const movePoll = 200 * time.Millisecond
 
-// followMove reports a move's progress until it is over.
+// followMove reports a migration's progress until it ends.
 func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.MoveStatus, error) {
 	id := m.Id
 	shown := app.NewProgress(a, fmt.Sprintf("move %d", id), "keys")
@@ -217,7 +217,7 @@ func moveID(text string) (uint64, error) {
 	return id, nil
 }
 
-// askMoves asks for one move, or for all with id 0.
+// askMoves returns the status of one migration, or of all if id is 0.
 func askMoves(ctx context.Context, a *app.App, id uint64) ([]*seqpb.MoveStatus, error) {
 	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{Id: id})
 	return rep.GetMoves(), err
@@ -294,7 +294,7 @@ func printMoves(a *app.App, moves []answers.Move) {
 	a.PrintTable(t)
 }
 
-// moveLine is how far a move is.
+// moveLine formats a migration's progress.
 func moveLine(m *answers.Move) string {
 	text := m.State
 	if m.KeysTotal > 0 {

@@ -22,7 +22,7 @@ const (
 	TierAlloc = "alloc"
 )
 
-// storeRow and ownerRow are the rows of nodes, told apart by tier.
+// storeRow and ownerRow are the JSON rows of seqctl nodes. The tier field distinguishes them.
 type storeRow struct {
 	ID          string `json:"id"`
 	Tier        string `json:"tier"`
@@ -184,7 +184,7 @@ func removeAlloc(ctx context.Context, a *app.App, node string) error {
 		if !slices.ContainsFunc(j.Sets[i].Lost, func(n answers.LostAlloc) bool { return n.ID == node }) {
 			continue
 		}
-		if len(j.Sets) == 1 { // The server forwards the call, so the stores need not be reachable from here.
+		if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
 			return a.Admin(ctx, app.AdminCall{}, remove)
 		}
 		return AtSet(ctx, a, &j.Sets[i], remove)

@@ -14,9 +14,10 @@ import (
 
 type restartJSON struct {
 	Node string `json:"node"`
-	// MS is for how long the node served nobody.
+	// MS is how long the node was out of service, in milliseconds.
 	MS uint64 `json:"ms"`
-	// Moved counts the sections that went to others, Lost those of them that ended without an exact hand-back.
+	// Moved counts the sections that were reassigned to other nodes, and Lost those among them that
+	// were not released cleanly.
 	Moved   uint32 `json:"moved"`
 	Lost    uint32 `json:"lost"`
 	Version string `json:"version"`
@@ -54,7 +55,7 @@ costs callers about half a second of throughput.`,
 	}
 }
 
-// restart asks the leader of the node's own Set.
+// restart sends the restart request to the leader of the node's Set.
 func restart(ctx context.Context, a *app.App, node string) (rep *seqpb.RestartReply, err error) {
 	how := app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}
 	err = atSetOf(ctx, a, node, how, adminrpc.Unary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node}))

@@ -33,7 +33,7 @@ if one Set fails, the others keep serving.`,
 
 const (
 	healthOK = "ok"
-	// seeSets shows what moves and changes of Sets can be about.
+	// seeSets is the command suggested when a Set or range argument is invalid.
 	seeSets = "seqctl set list"
 )
 
@@ -53,7 +53,7 @@ func setListCommand(a *app.App) *cobra.Command {
 			if a.AsJSON(j) {
 				return nil
 			}
-			// Without them it says less, and nothing wrong.
+			// Ignore a failure: the table then merely omits the details of migrations.
 			moves, _ := movesUnderWay(c.Context(), a)
 			printSets(a, j, moves)
 			return nil
@@ -61,7 +61,7 @@ func setListCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// movesFor says where each move of a Set goes, or comes from.
+// movesFor describes each of a Set's migrations, with its direction and state.
 func movesFor(s *answers.SetSummary, moves []answers.Move) string {
 	var texts []string
 	for _, id := range s.Moves {

@@ -33,7 +33,7 @@ func SpaceCommand(a *app.App) *cobra.Command {
 type spaceJSON struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`
-	// MaxUID is there for uids only.
+	// MaxUID is set only for uid spaces.
 	MaxUID uint64 `json:"max_uid,omitempty"`
 	Exact  bool   `json:"exact"`
 }
@@ -156,7 +156,7 @@ func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, erro
 	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}})
 }
 
-// SetExact switches a space, and waits until every Set has followed.
+// SetExact makes a space exact or ordinary, and waits until every Set has switched.
 func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.Space, error) {
 	s, err := putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Change: true})
 	for err == nil {
@@ -176,7 +176,7 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 
 // putSpace adds or changes a space, waits until the nodes know it, and returns it.
 func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
-	if q.Change || q.Space.Exact { // a released server would ignore the setting
+	if q.Change || q.Space.Exact { // an older server would ignore the exact setting
 		all, err := AllSets(ctx, a, "")
 		if err != nil {
 			return terms.Space{}, err
@@ -220,14 +220,16 @@ func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, space) })
 	}
 	polls.Wait()
-	// Other nodes may be cut off from the directory; the SDK retries at them.
+	// Require only the --server nodes to know the space. Other nodes may be cut off from the
+	// directory, and the SDK retries calls to them.
 	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
 		return fmt.Errorf("space %s was recorded, but %s has not heard of it yet: wait, and see seqctl space list", name, addrs[i])
 	}
 	return nil
 }
 
-// lacksSpace polls a node until it knows the space or fails to answer. It is true if ctx ends first.
+// lacksSpace polls a node until it knows the space or fails to answer. It returns true if ctx ends
+// first.
 func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space) bool {
 	conn, err := a.Dialer.Seq(addr)
 	if err != nil {

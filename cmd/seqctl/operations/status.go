@@ -129,7 +129,7 @@ func printOwners(a *app.App, s *answers.Set) {
 	a.PrintTable(t)
 }
 
-// printSteps has one line for all nodes of a Set that treat a space alike.
+// printSteps prints one line per space and step policy, summed over the Set's nodes.
 func printSteps(a *app.App, s *answers.Set) {
 	type line struct {
 		answers.Steps
@@ -173,7 +173,7 @@ func printSteps(a *app.App, s *answers.Set) {
 	a.PrintTable(t)
 }
 
-// millis is a duration as exact as a person wants it.
+// millis formats a duration in milliseconds, rounded to whole seconds from 10 s up.
 func millis(ms int64) string {
 	d := time.Duration(ms) * time.Millisecond
 	if d >= 10*time.Second {

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// askStatus asks for the state of the cluster.
+// askStatus returns the status of all Sets of the cluster.
 func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
 	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
 	if err != nil {
@@ -87,12 +87,12 @@ func statusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
 	return rep
 }
 
-// otherSetTimeout bounds what one Set may take to answer, so that a dead one does
-// not hide the others.
+// otherSetTimeout bounds the wait for one Set, so that a dead Set does not block the status of the
+// others.
 const otherSetTimeout = 2 * time.Second
 
-// addOtherSets completes the status of the Set that was asked by that of the
-// cluster's others, and answers which of them could not be heard.
+// addOtherSets adds the status of the cluster's other Sets to rep. It returns the migrations in
+// progress, and a message for each Set that did not answer.
 func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
 	if rep.MapVersion <= 1 {
 		// The Set map has never changed: there is one Set.
@@ -130,7 +130,7 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 	return moves, unheard
 }
 
-// askSets asks any of the servers for the cluster's Sets, once.
+// askSets returns the cluster's Sets. It tries each server once.
 func askSets(ctx context.Context, a *app.App) ([]*seqpb.SetSummary, error) {
 	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 	return rep.GetSets(), err
@@ -145,7 +145,7 @@ func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetSta
 		rep *seqpb.StatusReply
 		err error
 	}
-	// All at once, so that an unresponsive store does not hide the others.
+	// Query all stores concurrently, so that an unresponsive one does not block the others.
 	results := make(chan result, len(s.Stores))
 	for _, addr := range s.Stores {
 		asked.Go(func() {
@@ -170,7 +170,7 @@ func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetSta
 	return best.SetStatus, nil
 }
 
-// movesUnderWay asks any of the servers for the moves that are not over, once.
+// movesInProgress returns the migrations that have not ended. It tries each server once.
 func movesUnderWay(ctx context.Context, a *app.App) (out []answers.Move, err error) {
 	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	for _, m := range rep.GetMoves() {

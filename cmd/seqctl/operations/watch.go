@@ -51,44 +51,45 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 		}
 		last = t
 		if a.Out.Err != nil {
-			cancel() // nobody reads any more
+			cancel() // the output is closed
 		}
 	})
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return nil // how a watch ends
+		return nil // the normal end of a watch
 	}
 	return app.Failed(err)
 }
 
-// What an event is.
+// These are the values of Event.Event.
 const (
-	EventTable  = "table"  // how a Set's sections are spread
+	EventTable  = "table"  // the distribution of a Set's sections
 	eventMap    = "map"    // a new version of the Set map
-	eventJoined = "joined" // a node has come
-	eventLeft   = "left"   // a node has gone
-	EventMoved  = "moved"  // sections have another owner, or the same in a new epoch
+	eventJoined = "joined" // a node has joined
+	eventLeft   = "left"   // a node has left
+	EventMoved  = "moved"  // sections have a new owner or a new epoch
 )
 
-// Event is one line of watch.
+// Event is one line of the output of seqctl watch.
 type Event struct {
 	Time  string `json:"time"`
 	Event string `json:"event"`
 	Set   string `json:"set,omitempty"`
-	// Version of the Set's routes; of the Set map with eventMap.
+	// Version is the version of the Set's routes or, for eventMap, of the Set map.
 	Version uint64 `json:"version"`
-	// Owners counts the sections of each node, and Unowned those of none.
+	// Owners counts the sections of each node, and Unowned the sections without an owner.
 	Owners  map[string]int `json:"owners,omitempty"`
 	Unowned *int           `json:"unowned,omitempty"`
-	// Node has come or gone.
+	// Node is the node that joined or left.
 	Node string `json:"node,omitempty"`
 	Addr string `json:"addr,omitempty"`
-	// Sections went From one node To another; empty is nobody.
+	// From and To are the old and new owners of Sections. An empty name means no owner.
 	From     string   `json:"from,omitempty"`
 	To       string   `json:"to,omitempty"`
 	Sections []uint32 `json:"sections,omitempty"`
 }
 
-// changes are what leads from one table to a later one. From nil it is the whole.
+// changes returns the events that lead from old to now. If old is nil, it returns each Set's full
+// distribution.
 func changes(old, now *client.Table) []Event {
 	var events []Event
 	if old != nil && old.Map.Version != now.Map.Version {
@@ -160,7 +161,7 @@ func nodeName(s *router.SetRoutes, session terms.SessionID) string {
 	return ""
 }
 
-// text is an event for people.
+// text formats the event for humans.
 func (e *Event) text() string {
 	switch e.Event {
 	case EventTable:
@@ -174,7 +175,7 @@ func (e *Event) text() string {
 	return strings.TrimRight(fmt.Sprintf("set %s  routes %d  %s %s  %s", e.Set, e.Version, e.Node, e.Event, e.Addr), " ")
 }
 
-// spread is how the sections lie, for people.
+// spread formats the number of sections per node.
 func (e *Event) spread() string {
 	var parts []string
 	for _, n := range slices.Sorted(maps.Keys(e.Owners)) {
@@ -186,7 +187,7 @@ func (e *Event) spread() string {
 	return strings.Join(parts, ", ")
 }
 
-// sectionsShown bounds a line of watch.
+// sectionsShown limits the section numbers printed on one line.
 const sectionsShown = 8
 
 func sectionText(sections []uint32) string {

@@ -9,7 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// tableOf has a node for each name, by session, and sections owned by session.
+// tableOf builds a route table from node names, keyed by session, and the owning session of each
+// section.
 func tableOf(t *testing.T, version uint64, nodes map[terms.SessionID]string, owners ...terms.SessionID) *router.Table {
 	t.Helper()
 	r := &router.SetRoutes{Name: "s1", Version: version}

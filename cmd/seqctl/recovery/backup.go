@@ -29,7 +29,7 @@ type backupJSON struct {
 	Keys     uint64 `json:"keys"`
 	Checksum string `json:"checksum"`
 	Bytes    int64  `json:"bytes,omitempty"`
-	// Made: everything that was issued until then is in it.
+	// Made is the time of the backup. The backup covers every number issued before then.
 	Made     string `json:"made,omitempty"`
 	PeakRate uint64 `json:"peak_rate,omitempty"`
 }
@@ -103,7 +103,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 	return nil
 }
 
-// backedUp reads a new file once more, as a restore would.
+// verifyAndReport reads a new backup back, as a restore would, and prints its summary.
 func backedUp(a *app.App, path string) error {
 	j, s, err := readBackup(path)
 	if err != nil {
@@ -118,7 +118,8 @@ func backedUp(a *app.App, path string) error {
 	return nil
 }
 
-// checkWasOpen refuses a backup of a closed Set, whose date says nothing about its counters.
+// checkWasOpen rejects a backup of a closed Set, because its counters may be older than its
+// timestamp.
 func checkWasOpen(path string, s *backup.Summary) error {
 	if s.Meta.Closed == "" {
 		return nil

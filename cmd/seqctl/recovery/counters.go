@@ -85,7 +85,7 @@ func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []
 	}
 	step(issued, true)
 	step(most, false)
-	if len(steps) == 0 { // seeded with 0
+	if len(steps) == 0 { // the key was seeded with 0
 		t.Issued = true
 		steps = append(steps, t)
 	}

@@ -1,3 +1,3 @@
-// Package recovery has the commands of seqctl for a disaster: backups, and how
-// counters go beyond what an old copy of the data says.
+// Package recovery implements seqctl's disaster recovery commands: backup, verify, restore and
+// reopen. The last two advance counters past any number that stale data may not know of.
 package recovery

@@ -25,7 +25,7 @@ import (
 type reopenJSON struct {
 	Set    string `json:"set"`
 	Margin int64  `json:"margin"`
-	// Raised is by how much counters were raised in all.
+	// Raised is the total amount by which the counters were advanced.
 	Raised uint64 `json:"raised"`
 }
 
@@ -110,13 +110,13 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 	return nil
 }
 
-// reopenSet opens one Set. The leader waits for a whole lease before.
+// reopenSet opens one Set. The leader first waits for one lease duration.
 func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	err = operations.AtSet(ctx, a, s, adminrpc.Unary(&rep, (*rpc.AdminConn).ReopenSet, q))
 	if err != nil {
 		return nil, err
 	}
-	rep.Margin = cmp.Or(rep.Margin, q.Margin) // d9bce59 does not report it
+	rep.Margin = cmp.Or(rep.Margin, q.Margin) // release 0.2.0 does not report the margin
 	if rep.WitnessedGrowth > 0 {
 		fmt.Fprintf(a.Err, "set %s: surviving AllocSvrs saw a counter grow by up to %d beyond the stores' data; the margin is %d\n", s.Name, rep.WitnessedGrowth, rep.Margin)
 	}

@@ -18,8 +18,8 @@ func (r *restoring) reopens() bool {
 	return r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 }
 
-// carryEarlier adds the margins of the restores that the backups missed, so that
-// this one starts above what was issued after them.
+// carryEarlier adds the margins of restores made after the backups, so that this restore starts
+// above any number issued after those.
 func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
@@ -48,7 +48,8 @@ func (r *restoring) announceEarlier() {
 	}
 }
 
-// record journals this restore. A read-only directory must not prevent a recovery.
+// record adds this restore to the journal. A write failure is only a warning, because a read-only
+// directory must not prevent a recovery.
 func (r *restoring) record(at time.Time) {
 	r.journal.Put(restores.Entry{
 		TimeMS: at.UnixMilli(), Cluster: r.settings().Genesis.Cluster, TargetID: r.clusterID,
@@ -59,7 +60,8 @@ func (r *restoring) record(at time.Time) {
 	}
 }
 
-// restoreTimes lists this restore and all before it, for the ID generators.
+// restoreTimes returns the times of this restore and all earlier ones, which the ID generators
+// need.
 func (r *restoring) restoreTimes(now time.Time) []int64 {
 	times := []int64{now.UnixMilli()}
 	for i := range r.files {

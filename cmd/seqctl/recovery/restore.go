@@ -25,15 +25,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// restoreJSON is what a restore did.
+// restoreJSON is the result of a restore.
 type restoreJSON struct {
 	numbers.ImportJSON
 	Keys     uint64 `json:"keys"`
 	Checksum string `json:"checksum"`
 	Margin   int64  `json:"margin"`
-	// Reopened are the Sets that were closed and serve now.
+	// Reopened lists the closed Sets that the restore opened.
 	Reopened []string `json:"reopened"`
-	// Spaces, Users and Cutover (the Redis address) are what was restored besides counters.
+	// Spaces, Users and Cutover (the Redis address) describe the settings that were restored.
 	Spaces  []string `json:"spaces,omitempty"`
 	Users   int      `json:"users,omitempty"`
 	Cutover string   `json:"cutover,omitempty"`
@@ -46,17 +46,18 @@ type restoring struct {
 	sets       []answers.Set
 	closed     map[string]bool
 	files      []backup.Summary
-	// made is when the oldest of the files was; untouched is what a key stood at that no file has.
+	// made is the time of the oldest backup file. untouched is the value of keys that have no
+	// record in any file.
 	made      time.Time
 	untouched terms.Seq
 	assumed   restores.Assumption
-	// replacement: the directory Set was bootstrapped for this restore.
+	// replacement is true if the directory Set was bootstrapped closed, to receive a restore.
 	replacement bool
-	// sameCluster: the backup was taken from this cluster.
+	// sameCluster is true if the backup was taken from this cluster.
 	sameCluster bool
 	clusterID   string
 	journal     restores.Journal
-	// earlier are the restores that the backups missed, and carried is the sum of their margins.
+	// earlier lists the restores made after the backups, and carried is the sum of their margins.
 	earlier []restores.Entry
 	carried int64
 	restoreJSON
@@ -152,7 +153,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	return nil
 }
 
-// incomplete says in what state a failure leaves the cluster.
+// incomplete wraps err with a description of the state in which the failure leaves the cluster.
 func (r *restoring) incomplete(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -164,7 +165,7 @@ func (r *restoring) incomplete(ctx context.Context, err error) error {
 	return fmt.Errorf("the restore is incomplete: %w: %s; run it again to continue", app.OneLine(err), state)
 }
 
-// read verifies all of the files before anything is raised.
+// read verifies all backup files. It runs before any counter is advanced.
 func (r *restoring) read(paths []string) error {
 	var sums []string
 	for _, path := range paths {
@@ -223,7 +224,7 @@ func (r *restoring) setMargin() error {
 	return nil
 }
 
-// look finds the Sets and which of them are closed.
+// inspectSets finds the cluster's Sets and which of them are closed.
 func (r *restoring) look(ctx context.Context) (err error) {
 	if r.sets, err = operations.AllSets(ctx, r.App, ""); err != nil {
 		return err
@@ -233,7 +234,7 @@ func (r *restoring) look(ctx context.Context) (err error) {
 	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
 		r.replacement = status.AwaitsRestore(r.sets[i].Closed)
-		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // see openAll
+		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // openAll needs the directory Set last
 	}
 	r.closed = map[string]bool{}
 	for i := range r.sets {
@@ -242,8 +243,9 @@ func (r *restoring) look(ctx context.Context) (err error) {
 	return nil
 }
 
-// missing refuses to put a cluster in the place of another of which Sets may be serving
-// still: their keys would be served twice.
+// checkMissingSets refuses the restore if the backed-up cluster had a Set that is neither in this
+// cluster nor among the files. That Set may still be running, and its keys would then be served
+// twice.
 func (r *restoring) missing() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
@@ -282,7 +284,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 // openAll opens the closed Sets. The directory Set is last, because its users turn authentication on.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
-	r.record(now) // before any number can be issued
+	r.record(now) // must happen before any number can be issued
 	times := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}

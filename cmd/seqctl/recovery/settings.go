@@ -41,7 +41,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		// A cluster that stays in service keeps the kinds of its own spaces, which may be newer.
+		// A cluster that stays in service keeps its own exact or ordinary setting for existing
+		// spaces, which may be newer.
 		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
@@ -51,10 +52,11 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 	return nil
 }
 
-// takesSettings reports whether the cluster replaces the one that the backup is from.
+// takesSettings reports whether this cluster replaces the backed-up one, and so adopts its
+// settings.
 func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
 
-// newestSpaces returns the spaces of the backup that knows the newest Set map.
+// newestSpaces returns the spaces of the backup with the newest Set map.
 func (r *restoring) newestSpaces() []terms.Space {
 	newest := r.files[0].Meta
 	for i := range r.files {
@@ -65,7 +67,7 @@ func (r *restoring) newestSpaces() []terms.Space {
 	return newest.Spaces()
 }
 
-// settings is the metadata with the newest users and cutover among the backups.
+// settings returns the metadata of the backup with the newest users and cutover.
 func (r *restoring) settings() *state.Meta {
 	newest := r.files[0].Meta
 	for i := range r.files {
@@ -93,7 +95,7 @@ func (r *restoring) resumeCutover(ctx context.Context) error {
 	return nil
 }
 
-// reportSettings tells what was restored besides counters, and what was not.
+// reportSettings prints which settings were restored and which were not.
 func (r *restoring) reportSettings() {
 	saved := r.settings().Users
 	if len(saved.List) > 0 && r.Users == 0 {

@@ -22,7 +22,7 @@ import (
 const (
 	authorityCert = "ca.crt"
 	authorityKey  = "ca.key"
-	// authorityDays and certDays are how long certificates are good by default.
+	// authorityDays and certDays are the default validity periods of CA and other certificates.
 	authorityDays = 3650
 	certDays      = 365
 )
@@ -70,7 +70,7 @@ func certsInitCommand(a *app.App) *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o700); err != nil {
 				return err
 			}
-			// An authority that was replaced would lock its nodes out.
+			// Replacing a CA would lock out all nodes that it has signed.
 			if _, err := os.Stat(filepath.Join(args[0], authorityKey)); !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("%s already contains a certificate authority: choose another directory", args[0])
 			}
@@ -127,7 +127,7 @@ func (f *certsFlags) declare(c *cobra.Command) {
 	c.Flags().IntVar(&f.days, "days", certDays, "validity period")
 }
 
-// certify has the authority make a certificate, and writes it beside its own.
+// certify signs a certificate with the CA in --dir, and writes it to that directory.
 func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority) (certs.PEM, error)) error {
 	if strings.ContainsAny(name, "/\\%? ") || name == "" || name == "ca" {
 		return cli.Usagef("%q is not a valid node or user name", name)
@@ -144,7 +144,7 @@ func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority)
 	return writeCerts(a, filepath.Join(f.dir, name), pem)
 }
 
-// writeCerts replaces the files whole, so that a node never reads half of one.
+// writeCerts replaces each file atomically, so that a node never reads a partial file.
 func writeCerts(a *app.App, at string, pem certs.PEM) error {
 	paths := []string{at + ".crt", at + ".key"}
 	for i, b := range [][]byte{pem.Cert, pem.Key} {

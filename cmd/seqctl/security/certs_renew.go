@@ -60,7 +60,8 @@ func openPKI(dir string) (p *pki, err error) {
 	return p, nil
 }
 
-// add refuses a file that belongs to another CA: replacing it would lock its holder out.
+// add records a certificate file. It rejects a file from another CA, because replacing that file
+// would lock its holder out.
 func (p *pki) add(path, own string) error {
 	all, err := certs.ReadAll(path)
 	if err != nil {
@@ -143,7 +144,7 @@ Copy each node's files to its machine afterwards. Running nodes reload them.`,
 	return c
 }
 
-// renew signs all certificates before it writes the first.
+// renew signs all certificates before it writes any file.
 func (p *pki) renew(addHosts []string, valid time.Duration) (err error) {
 	if len(p.issued) == 0 {
 		return fmt.Errorf("there are no certificates to renew beside %s", p.caDir)

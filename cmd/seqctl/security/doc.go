@@ -1,2 +1,2 @@
-// Package security has the commands of seqctl that say who may do what, and who did.
+// Package security implements the seqctl commands for certificates, users and the audit log.
 package security

@@ -32,9 +32,9 @@ type UserJSON struct {
 	Space  string `json:"space,omitempty"`
 	Prefix string `json:"prefix,omitempty"`
 	Rate   uint32 `json:"rate,omitempty"`
-	// Token is there only once, when the user is added.
+	// Token is set only in the output of user add.
 	Token string `json:"token,omitempty"`
-	// HasToken is not: the user comes with a certificate, or is anonymous.
+	// HasToken is false for a user who logs in with a certificate, and for the anonymous user.
 	HasToken bool `json:"has_token"`
 }
 

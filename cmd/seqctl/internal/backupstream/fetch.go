@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Fetch writes what a leader sends. A refusal comes before anything else.
+// Fetch writes the leader's backup stream to w. A refusal can arrive only before any data.
 func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w io.Writer) (*seqpb.Refusal, error) {
 	q.MaxVersion = state.MaxVersion
 	s, err := conn.Backup(ctx, q)
@@ -22,7 +22,7 @@ func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w i
 	for begun := false; ; begun = true {
 		chunk, err := s.Recv()
 		if begun && err != nil && !errors.Is(err, io.EOF) {
-			return nil, errors.New(err.Error()) // what was written is there: this is not for another store to go on with
+			return nil, errors.New(err.Error()) // drop the error type: data was written, so no retry elsewhere
 		}
 		switch {
 		case errors.Is(err, io.EOF):

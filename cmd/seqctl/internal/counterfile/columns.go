@@ -8,34 +8,37 @@ import (
 	"strings"
 )
 
-// role is what a column's name says about its content.
+// role is the kind of content that a column's name indicates.
 type role int
 
 const (
 	unknownRole role = iota
 	keyRole
 	valueRole
-	// nextRole is the number after the last one, such as next_val.
+	// nextRole is a column with the next number to issue, such as next_val.
 	nextRole
-	// otherRole is known to be neither the key nor the last number, such as min_seq.
+	// otherRole is a column known to hold neither the key nor the last number, such as min_seq.
 	otherRole
 )
 
 var (
 	wordBoundary = regexp.MustCompile(`(\p{Ll})(\p{Lu})`)
 	punctuation  = regexp.MustCompile(`[-_.()*\s]+`)
-	// These match names in lower case, with their words separated by spaces.
+	// The following patterns match normalized column names: lowercase, with words separated by
+	// spaces.
 	otherName = regexp.MustCompile(`^(step|increment|cache|cycle)\b|\b(min|minimum|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|remarks?|(member|unread) count)$|最小|已读|备注`)
 	valueName = regexp.MustCompile(`^([a-z ]*(seq|sequence|counter)( ?(no|num|number|value))?|seq ?id|((max|maximum|last|latest|current|curr?|now) ?)((msg|message) )?(id|value|val|number|num|no|issued)?|value|val|number|num|count|n|\p{Han}*(序号|序列号|计数|值))$`)
 	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
 	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)
 
-	// limitName is a sequence's upper limit if the table also has a settingName.
+	// limitName matches a column that holds a sequence's upper limit, if another column matches
+	// settingName.
 	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
 	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
-	// clearName is a valueName that is hardly used for anything but the last number.
+	// clearName matches the subset of valueName that almost always means the last issued number.
 	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
-	// counterWord in an unknown name makes its column a rival even of a clearName.
+	// counterWord matches unrecognized column names that might hold the counter, even if another
+	// column matches clearName.
 	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
@@ -43,7 +46,8 @@ var (
 	letter   = regexp.MustCompile(`^\pL`)
 )
 
-// mariaDBNext is the only next value with a certain meaning. Some ORMs keep the last one in next_val.
+// mariaDBNext is the only "next value" column name whose meaning is certain. Some ORMs store the
+// last issued number in next_val.
 const mariaDBNext = "next not cached value"
 
 func normalize(name string) string {
@@ -151,8 +155,8 @@ func (r *Reader) chooseColumns(first record) (err error) {
 	return fmt.Errorf("line %d: %s; if it has the last issued number, pass --value-column %d", r.shape.number, advice, r.value+1)
 }
 
-// possibleCounters returns every column that could be the counter: those named like one, except a
-// sequence's upper limit, and their rivals among the others.
+// possibleCounters returns every column that could be the counter: columns named like a counter,
+// except a sequence's upper limit, and other numeric columns that make the choice ambiguous.
 func (r *Reader) possibleCounters(named, columns []int, first record) []int {
 	name := func(i int) string { return normalize(r.header.at(i).text) }
 	if slices.ContainsFunc(columns, func(i int) bool { return settingName.MatchString(name(i)) }) {

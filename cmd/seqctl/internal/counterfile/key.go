@@ -16,15 +16,17 @@ const (
 )
 
 var (
-	// reformatted matches what spreadsheets and data frames make of an integer ID.
+	// reformatted matches an integer ID that a spreadsheet or data frame has reformatted, such as
+	// 42.0 or 1.2E+15.
 	reformatted = regexp.MustCompile(`^-?(\d+[.,]0+|\d[eE]\+\d+|\d[.,]\d+[eE]\+?\d+|[1-9]\d{0,2}([,'\p{Zs}]\d{3})+(\.0+)?|[1-9]\d{0,2}(\.\d{3}){1,2})$`)
 	// artifact matches missing values, and the ways to mark a spreadsheet cell as text.
 	artifact = regexp.MustCompile(`^(NULL|\\N|NaN|#N/A|#[A-Z/0]+[!?]|=".*"|'\d+|'+[-+=@].*)$`)
-	// formula matches the keys to which Writer adds an apostrophe, negative integers aside.
+	// formula matches the keys that Writer prefixes with an apostrophe, which it does unless the
+	// key is a negative integer.
 	formula  = regexp.MustCompile(`^'*(\s*[-+=@]|[\t\r])`)
 	negative = regexp.MustCompile(`^-\d+$`)
 
-	// unescape reverses mysql --batch and PostgreSQL's COPY.
+	// unescape decodes the backslash escapes of mysql --batch and PostgreSQL's COPY.
 	unescape = strings.NewReplacer(`\\`, `\`, `\t`, "\t", `\n`, "\n", `\r`, "\r", `\0`, "\x00", `\b`, "\b", `\f`, "\f", `\v`, "\v")
 )
 
@@ -32,7 +34,8 @@ func isDamage(r rune) bool {
 	return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == '\u200b' || r == '\ufeff' || r == '\ufffd'
 }
 
-// parseKey refuses a key that was probably altered on its way into the file: the real key would restart.
+// parseKey returns the key in a cell. It rejects a key that the exporting tool has probably
+// altered, because the real key's counter would then restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
 	switch {

@@ -61,7 +61,7 @@ func (r *Reader) isHeader(rec record) bool {
 	return !rec.hasNumber() && rec.named(o.KeyColumn, keyRole) != nil && rec.named(o.ValueColumn, valueRole) != nil
 }
 
-// mayBeHeader is the weaker test for the record just above the data.
+// mayBeHeader is a weaker test than isHeader, applied only to the record just above the data.
 func (r *Reader) mayBeHeader(rec record) bool {
 	o := r.options
 	words := !slices.ContainsFunc(rec.cells, func(c cell) bool {
@@ -119,7 +119,8 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// sqlite3 and mysql print quotes as they are, while a CSV writer quotes all keys or only where it must.
+	// sqlite3 and mysql print quotes in keys literally, whereas a CSV writer quotes either all keys
+	// or only those that need it.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})
@@ -140,13 +141,14 @@ func (r *Reader) isTitle(rec, lastAbove record) bool {
 	return rec.width() == 1 && (len(rec.cells) == 1 && isProse(rec.at(0).text) || lastAbove.number+1 < r.shape.number)
 }
 
-// isProse reports several words, other than a key and a number.
+// isProse reports whether text consists of several words, and is not just a key followed by a
+// number.
 func isProse(text string) bool {
 	words := strings.Fields(text)
 	return len(words) > 2 || len(words) == 2 && !numberLike.MatchString(words[1])
 }
 
-// Describe says how the input was read so far.
+// Describe returns a summary of the detected encoding, delimiter and columns.
 func (r *Reader) Describe() string {
 	column := func(i int) string {
 		if name := r.header.at(i).text; name != "" {

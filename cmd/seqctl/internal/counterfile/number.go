@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	// numberLike matches whatever was meant as a number, valid or not.
+	// numberLike matches text that looks like a number, whether or not it is valid.
 	numberLike = regexp.MustCompile(`^[-+]?\p{Nd}[\p{Nd}.,'\p{Zs}]*([eE][-+]?\d+)?$`)
 	// notations capture the whole part, the fraction and the exponent, for each decimal mark.
 	notations = map[string]*regexp.Regexp{
@@ -24,7 +24,8 @@ var (
 // exactDigits is how many digits survive in a spreadsheet or a float64.
 const exactDigits = 15
 
-// parseNumber returns errors that continue the phrase "…, which".
+// parseNumber parses a counter value. Its errors are worded to follow "…, which" in the caller's
+// message.
 func parseNumber(text, decimalMark string, roundUp bool) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n >= 0 {
 		return n, nil

@@ -1,8 +1,9 @@
 // Package counterfile reads and writes tables of keys and their last numbers.
 //
-// Reader detects the encoding, the delimiter and the columns. A counter cannot be lowered,
-// and a misread key restarts, so input with two readings is an error that names the flag
-// which settles it. Reader returns exactly what Writer wrote. Memory use is bounded.
+// Reader detects the encoding, the delimiter and the columns. A mistake cannot be undone: a counter
+// cannot be lowered, and the counter of a misread key restarts at 1. Ambiguous input is therefore
+// an error that names the flag that resolves it. Reader returns exactly what Writer wrote. Memory
+// use is bounded.
 package counterfile
 
 import (
@@ -56,9 +57,10 @@ type Row struct {
 	Number     int64
 	// Line is 0 for a row that does not come from a file.
 	Line int
-	// Err says why the row is invalid.
+	// Err is the reason why the row is invalid, or nil.
 	Err error
-	// Doubt says why Key, which is verbatim from a key list, may have been altered on its way there.
+	// Doubt, if set, explains why Key may have been altered by the tool that wrote the key list.
+	// Key itself is verbatim.
 	Doubt error
 }
 
@@ -74,11 +76,12 @@ type Reader struct {
 	header, shape record
 	// key, field and value are column indexes, or -1.
 	key, field, value int
-	// wide: there are more than two columns. exported: the header is Writer's.
+	// wide is true if there are more than two columns, and exported if the header is the one that
+	// Writer writes.
 	wide, exported, quotesUnusual bool
-	// isNext: the value column has the number after the last one.
+	// isNext is true if the value column holds the next number to issue.
 	isNext bool
-	// aligned: the table has horizontal rules, as printed by psql.
+	// aligned is true if the table has horizontal rules, as printed by psql.
 	aligned bool
 
 	padded bool

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 )
 
-// readAll stops at the first invalid row.
+// readAll returns the rows of the input, up to the first invalid one.
 func readAll(in io.Reader, o Options) (rows []Row, err error) {
 	r, err := NewReader(in, o)
 	if err != nil {
@@ -23,7 +23,7 @@ func readAll(in io.Reader, o Options) (rows []Row, err error) {
 		if row.Err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, row.Err)
 		}
-		row.Line, row.Doubt = 0, nil // not part of the counter
+		row.Line, row.Doubt = 0, nil
 		rows = append(rows, row)
 		return nil
 	})
@@ -269,7 +269,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, options uint8) {
 		for _, o := range []Options{{}, {KeysOnly: true}, {KeysOnly: true, KeyColumn: "key"}, ambiguousFiles[int(options)%len(ambiguousFiles)].settled} {
 			if rows, err := readAll(strings.NewReader(text), o); err == nil {
-				expectRoundTrip(t, rows) // fails for no rows, and for a negative number
+				expectRoundTrip(t, rows) // also fails if there are no rows or a number is negative
 			}
 		}
 	})

@@ -66,14 +66,14 @@ type dialect struct {
 	keysOnly bool
 }
 
-// next returns the next footer, or record that has content.
+// next returns the next non-empty record or footer.
 func (d dialect) next(l *lines) (record, bool) {
 	for {
 		ln, ok := l.next()
 		if !ok {
 			return record{}, false
 		}
-		ln.text = strings.TrimPrefix(ln.text, byteOrderMark) // concatenated files have several
+		ln.text = strings.TrimPrefix(ln.text, byteOrderMark) // concatenated files have several byte-order marks
 		if d.delimiter != "\n" && (ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text)) {
 			continue
 		}
@@ -98,7 +98,7 @@ func (d dialect) all(head []line) (records []record) {
 
 func (d dialect) isPadding(r rune) bool { return unicode.IsSpace(r) && r != rune(d.delimiter[0]) }
 
-// split takes further lines from l while a quote is open.
+// split parses a line into cells. It reads further lines from l while a quote is open.
 func (d dialect) split(first line, l *lines) record {
 	r := record{line: first, cells: make([]cell, 0, 2)}
 	rest, size := first.text, len(first.text)

@@ -22,8 +22,8 @@ func isExportHeader(text string) bool {
 	return text == headerLine(false) || text == headerLine(true)
 }
 
-// Writer writes CSV. Under its header, Reader takes a quoted key literally, except
-// for the apostrophe that stops a spreadsheet from evaluating the key as a formula.
+// Writer writes CSV. When Reader recognizes Writer's header, it takes quoted keys literally, except
+// for the apostrophe that Writer adds to stop a spreadsheet from evaluating a key as a formula.
 type Writer struct {
 	out    *bufio.Writer
 	fields bool

@@ -19,7 +19,7 @@ import (
 
 const flagName = "redis-databases"
 
-// DeclareFlag adds the flag that replaces the query.
+// DeclareFlag adds --redis-databases, which supplies the mapping instead of querying the nodes.
 func DeclareFlag(fs *pflag.FlagSet) {
 	fs.StringSlice(flagName, nil, "the cluster's redis_databases setting, if seqctl cannot query the Redis ports")
 }

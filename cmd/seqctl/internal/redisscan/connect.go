@@ -18,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-func init() { redis.SetLogger(&logging.VoidLogger{}) } // every call returns its error
+func init() { redis.SetLogger(&logging.VoidLogger{}) } // errors are returned, so go-redis need not log them
 
 // Source is a Redis deployment.
 type Source struct {
@@ -68,7 +68,8 @@ func (s Source) info(ctx context.Context, addr string) (map[string]string, error
 	return fields, nil
 }
 
-// topology is where the data is. A scan is complete only if it is the same before and after.
+// topology lists the servers that hold the data. A scan is complete only if the topology is the
+// same before and after it.
 type topology struct {
 	description string
 	primaries   []string
@@ -180,7 +181,8 @@ func (s Source) askCluster(ctx context.Context) (t topology, err error) {
 	return t, nil
 }
 
-// checkNotResharding guards against a key that moves to a node which was already scanned.
+// checkNotResharding fails during a slot migration, because a key could move to a node that was
+// already scanned.
 func (s Source) checkNotResharding(ctx context.Context, addr string) error {
 	c := s.dial(addr, 0)
 	defer c.Close()

@@ -88,7 +88,7 @@ type scanner struct {
 	client  *redis.Conn
 	visit   func(counterfile.Row) error
 	matched int
-	// skipped counts by reason.
+	// skipped counts the skipped keys by reason.
 	skipped map[string]int
 }
 
@@ -106,7 +106,7 @@ func (s *scanner) scan(ctx context.Context) error {
 
 // read pipelines single-key commands, because a cluster refuses MGET across slots.
 func (s *scanner) read(ctx context.Context, keys []string) error {
-	const longestValue = 40 // enough to tell that a cached document is no counter
+	const longestValue = 40 // longer than any counter; avoids fetching large values
 	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, access.CutoverKey("")) })
 	s.matched += len(keys)
 	pipe := s.client.Pipeline()
@@ -177,7 +177,7 @@ func (s *scanner) fields(ctx context.Context, key string, page *redis.ScanCmd) e
 
 func (s *scanner) counter(row counterfile.Row, value string) (err error) {
 	value = strings.TrimSpace(value)
-	// A cutover replaces a counter by a migration marker with its last number.
+	// A cutover replaces a counter with a migration marker that contains its last number.
 	if marker, number, _ := strings.Cut(value, ":"); !row.IsField && (marker == "moved" || marker == "moving") {
 		value = number
 	}
