@@ -18,14 +18,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// backend is a fleet as a chat back end uses it, over lines that can be cut.
+// backend is a test cluster that is used the way a chat back end would use it, through proxies that
+// can drop replies.
 type backend struct {
 	*fleet
 	lines map[string]*line
-	next  uint64 // uid that no test has used
+	next  uint64 // the next unused uid
 }
 
-// What a chat back end asks for beside single numbers, through each door.
+// Covers the bulk operations that a chat back end needs (fan-out, bulk reads and watches) over each
+// protocol.
 func TestAChatBackEndIsServedThroughEachDoor(t *testing.T) {
 	testenv.Long(t)
 	w := lines(t, "a1", "a2")
@@ -49,15 +51,16 @@ func TestAChatBackEndIsServedThroughEachDoor(t *testing.T) {
 }
 
 const (
-	group    = 10_000 // what one call may be of
+	group    = 10_000 // the maximum number of keys in one call
 	losesMax = 20
 	staysMax = 4
 )
 
-// uidStride: neighbours are of one section, and these are of all.
+// uidStride is the distance between test uids. Adjacent uids share a section, so the stride spreads
+// the keys over all sections.
 const uidStride = 101
 
-// uids are n that no test has used.
+// uids returns n unused uids.
 func (b *backend) uids(n int) []uint64 {
 	all := make([]uint64, n)
 	for i := range all {
@@ -67,7 +70,7 @@ func (b *backend) uids(n int) []uint64 {
 	return all
 }
 
-// uidsOf are n of an owner.
+// uidsOf returns n unused uids that the given AllocSvr owns.
 func (b *backend) uidsOf(t *testing.T, owner string, n int) []uint64 {
 	t.Helper()
 	var all []uint64
@@ -81,9 +84,9 @@ func (b *backend) uidsOf(t *testing.T, owner string, n int) []uint64 {
 	return all
 }
 
-// staying is a test of f, which wants keys that stay where they are, and answers
-// whether they did. On a machine that stands still for seconds an owner may lose its
-// lease, and gets its sections back one by one much later: f is tried again then.
+// withStableOwners wraps a subtest f that needs its keys to keep their owners. f reports whether
+// they did, and is retried if not: on a machine that stalls for seconds, an owner may lose its
+// lease and regain its sections one by one much later.
 func (b *backend) staying(f func(t *testing.T) bool) func(t *testing.T) {
 	return func(t *testing.T) {
 		for range staysMax {
@@ -98,7 +101,7 @@ func (b *backend) staying(f func(t *testing.T) bool) func(t *testing.T) {
 	}
 }
 
-// conn is a connection of a plain gRPC client.
+// conn opens a plain gRPC connection.
 func (b *backend) conn(t *testing.T, addr string) *rpc.SeqConn {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Seq(addr)
@@ -107,8 +110,7 @@ func (b *backend) conn(t *testing.T, addr string) *rpc.SeqConn {
 	return conn
 }
 
-// moveAll moves each key to the other owner and back, so that none is held that
-// nobody asked for since.
+// moveAll moves every key to the other AllocSvr and back, which leaves all keys cold.
 func (b *backend) moveAll(t *testing.T) {
 	t.Helper()
 	for _, node := range b.Allocs() {
@@ -117,8 +119,8 @@ func (b *backend) moveAll(t *testing.T) {
 	}
 }
 
-// readMany reads the longest names there may be: a quarter of them held, a quarter
-// handed back, and half never used.
+// readMany reads keys with names of the maximum length. A quarter of the keys are warm, a quarter
+// have been released, and half were never used.
 func (b *backend) readMany(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -188,7 +190,8 @@ func (b *backend) readMany(t *testing.T) {
 	})
 }
 
-// fanOut is a message to a group: its UUID is the request id of each member's number.
+// fanOut builds the requests for one group message. The message's UUID is the request ID of every
+// member's allocation.
 func fanOut(uids []uint64) []client.Request {
 	id := newID()
 	reqs := make([]client.Request, len(uids))
@@ -199,7 +202,7 @@ func fanOut(uids []uint64) []client.Request {
 }
 
 func (b *backend) fanOutOverLostAnswers(t *testing.T) {
-	// lose has the next answer of each node get lost, and tells how many did.
+	// lose makes each proxy drop its next reply. The returned function counts the dropped replies.
 	lose := func() (lost func() int) {
 		before := int32(0)
 		for _, l := range b.lines {
@@ -219,9 +222,9 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 		replayed := 0
 		for try := 0; replayed == 0; try++ {
 			if try == losesMax {
-				t.Fatal("no answer to a fan-out was lost") // but others, say with all routes
+				t.Fatal("no answer to a fan-out was lost")
 			}
-			pause(t, 200*time.Millisecond) // connections have their routes again
+			pause(t, 200*time.Millisecond) // let the connections reload their routes
 			reqs := fanOut(b.uids(group))
 			began := time.Now()
 			lost := lose()
@@ -245,7 +248,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 		conn := b.conn(t, b.lines["a1"].addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}}) // connects
+		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}}) // establishes the connection
 		must(t, err)
 		var req *seqpb.AllocRequest
 		var asked time.Time
@@ -272,7 +275,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 				t.Fatalf("%v", rep.Failures[0])
 			}
 			if rep.WindowSinceMs >= uint64(asked.UnixMilli()) {
-				return false // some keys moved, and left their request ids behind
+				return false // some keys changed owner and lost their request IDs
 			}
 			if len(rep.Replayed) != group {
 				t.Fatalf("%d replayed", len(rep.Replayed))
@@ -287,14 +290,15 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	}))
 }
 
-// forgotten: the owner says that it does not remember what was asked for at that
-// time. Keys that were moved for balance just when their next owner was killed, or
-// its answers were lost, left their request ids behind.
+// forgotten reports whether the result shows that the owner's deduplication cache does not reach
+// back to the given time. A key loses its request IDs if it is rebalanced just as its next owner is
+// killed or that owner's replies are dropped.
 func forgotten(r client.Result, asked time.Time) bool {
 	return !r.Replayed && r.WindowSince.Add(time.Millisecond).After(asked)
 }
 
-// sameAgain repeats a fan-out that was answered, and tells whether its keys stayed.
+// repeatFanOut repeats a completed fan-out and reports whether at least 90% of its keys kept their
+// request IDs.
 func (b *backend) sameAgain(t *testing.T, reqs []client.Request, before []client.Result, asked time.Time) (stayed bool) {
 	t.Helper()
 	again, err := b.client.AllocMany(t.Context(), reqs)
@@ -337,7 +341,7 @@ func (b *backend) fanOutToSome(t *testing.T) (stayed bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	res, err := b.client.AllocMany(ctx, reqs)
-	if err == nil { // asked so late that the other had its sections by then
+	if err == nil { // a1 had already taken over a2's sections
 		must(t, b.process("a2").StartReady(t.Context()))
 		return false
 	}
@@ -361,7 +365,8 @@ func (b *backend) fanOutToSome(t *testing.T) (stayed bool) {
 	if failed != partial.Failed {
 		t.Errorf("%d keys failed, the error speaks of %d", failed, partial.Failed)
 	}
-	// Some may have moved a moment ago, and a slow machine serves fewer in that second.
+	// Allow a 10% margin: some keys may have just changed owner, and a slow machine serves fewer
+	// keys within the timeout.
 	stayed = failed >= downs*9/10 && served >= (group-downs)*9/10
 	if !stayed {
 		t.Logf("%d keys were served; %d were of the owner that is down", served, downs)
@@ -377,7 +382,7 @@ func (b *backend) fanOutToSome(t *testing.T) (stayed bool) {
 	}
 	stayed = b.sameAgain(t, reqs, whole, asked) && stayed
 
-	// A plain client gets the keys of all owners from one.
+	// A plain gRPC client can allocate the keys of all owners through one node.
 	req := &seqpb.AllocRequest{Space: "uid", Uids: b.uids(group)}
 	cctx, ccancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer ccancel()

@@ -18,8 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// startBeside starts a fleet for a test whose short form holds no bound on time, so
-// that it may run beside others.
+// startParallel starts a cluster for a test that may run in parallel with others, because its short
+// mode asserts no time limits.
 func startBeside(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	if long() == 0 {
@@ -28,9 +28,8 @@ func startBeside(t *testing.T, o cluster.ProcessOptions) *fleet {
 	return startProcesses(t, o)
 }
 
-// What a chat service does goes on while its owners are killed, and then while
-// three machines are lost: the reference loop of client/examples/im, and beside it
-// the trace of a chat service.
+// Runs the reference chat application (client/examples/im) and a chat traffic trace while AllocSvrs
+// are killed and then three machines are lost.
 func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
 	testenv.Long(t)
 	f := startBeside(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
@@ -64,24 +63,24 @@ func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
 	tr.judge()
 }
 
-// chat is a chat service of which the store and the pushes fail too.
+// chat simulates a chat service whose message store and push delivery are also unreliable.
 type chat struct {
 	t       *testing.T
 	f       *fleet
 	convs   []string
 	store   *im.Memory
 	mu      sync.Mutex
-	dropped map[string][]int64   // what the store lost, by conversation
-	strays  map[string][]im.Span // what the lost messages said of numbers that may be nobody's
-	doomed  map[im.ID]bool       // lost by the store
+	dropped map[string][]int64   // numbers of the messages that the store lost, by conversation
+	strays  map[string][]im.Span // stray spans that the lost messages reported, by conversation
+	doomed  map[im.ID]bool       // IDs of the messages that the store lost
 	sent    map[im.ID]string
-	lost    bool // the store loses messages
+	lost    bool // whether the store currently loses messages
 	screens []*chatScreen
 	follows sync.WaitGroup
 	end     chan struct{}
 }
 
-// chatScreen is a device and what it has shown.
+// chatScreen is a simulated device and the messages it has displayed.
 type chatScreen struct {
 	*im.Device
 	name   string
@@ -97,13 +96,13 @@ func newChat(t *testing.T, f *fleet) *chat {
 		c.convs = append(c.convs, fmt.Sprintf("chat_%d", i))
 	}
 	rng := rand.New(rand.NewPCG(3, 3))
-	c.store.Lose = func(m im.Message) bool { // called with the store's lock
+	c.store.Lose = func(m im.Message) bool { // called with the store's lock held
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if !c.doomed[m.ID] && (!c.lost || rng.IntN(50) > 0) {
 			return false
 		}
-		c.doomed[m.ID] = true // also if it is sent again
+		c.doomed[m.ID] = true // a resend of the message is lost too
 		if !slices.Contains(c.dropped[m.Conv], m.Seq) {
 			c.dropped[m.Conv] = append(c.dropped[m.Conv], m.Seq)
 		}
@@ -155,8 +154,8 @@ func (c *chat) follow(ctx context.Context) {
 
 func (c *chat) enough() { close(c.end) }
 
-// write has people send messages until it is enough: some send one again that was
-// sent, some give up half-way, and someone else takes that up later.
+// write runs simulated users who send messages until stop is called. Some messages are sent twice,
+// and some sends are abandoned partway and resumed later.
 func (c *chat) write(ctx context.Context) {
 	const people = 8
 	var writing sync.WaitGroup
@@ -164,7 +163,7 @@ func (c *chat) write(ctx context.Context) {
 		writing.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(p), 7))
 			sender := &im.Sender{Numbers: dialClient(c.t, c.f.p.Addrs()...), Store: c.store, Skew: 50 * time.Millisecond, Push: c.push(rng)}
-			var given []im.Draft // up
+			var given []im.Draft // abandoned drafts
 			var last im.Draft
 			for {
 				select {
@@ -182,7 +181,7 @@ func (c *chat) write(ctx context.Context) {
 				case rng.IntN(10) < 3 && last.Conv != "":
 					d = last
 				case rng.IntN(20) == 0:
-					// Its process dies before it knows what came of it.
+					// Simulate a sender that crashes before it learns the outcome.
 					short, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(2000))*time.Microsecond)
 					if _, err := sender.Send(short, d); err != nil {
 						given = append(given, d)
@@ -220,7 +219,7 @@ func (c *chat) send(ctx context.Context, s *im.Sender, d im.Draft) bool {
 	return true
 }
 
-// push brings a message to the devices late, twice or not at all.
+// push returns a function that delivers messages to the devices late, twice or not at all.
 func (c *chat) push(rng *rand.Rand) func(im.Message) {
 	var held []im.Message
 	return func(m im.Message) {
@@ -240,8 +239,8 @@ func (c *chat) push(rng *rand.Rand) func(im.Message) {
 	}
 }
 
-// judge has each conversation end with a message, which decides all before it, and
-// compares what the devices say with what was done.
+// verify sends a final message to each conversation, which resolves all earlier numbers, and
+// compares each device's view with the stored messages.
 func (c *chat) judge(ctx context.Context) {
 	t := c.t
 	c.mu.Lock()
@@ -308,7 +307,7 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 	dropped := c.dropped[conv]
 	for seq := range shown {
 		if slices.Contains(dropped, seq) {
-			messages++ // a push of what the store lost
+			messages++ // the store lost the message, but a push delivered it
 		}
 	}
 	if len(shown) != messages {
@@ -325,8 +324,8 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 			}
 		}
 	}
-	// What is within a hole can be told from what was never issued only by the
-	// message after it.
+	// Inside a gap, only the following message can distinguish a lost message from a number that
+	// was never issued.
 	blanks := s.Blanks(conv)
 	for _, n := range dropped {
 		_, seen := shown[n]

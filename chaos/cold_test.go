@@ -14,13 +14,14 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Of far more keys than an arena holds each is called once, while one is called all
-// the time. Only in the long form: the short one is allocsvr's, in simulated time.
+// Allocates once from each of far more keys than the arena holds, while one warm key is called
+// continuously. It runs only with SEQ_LONG=1; package allocsvr has a short version in simulated
+// time.
 func TestTenMillionKeysAreCalledInAnArenaForTwo(t *testing.T) {
 	if long() == 0 {
 		t.Skip("it takes five minutes")
 	}
-	// A megabyte is 256 pages, each of 256 uids.
+	// One megabyte holds 256 pages of 256 uids each.
 	const keys, mb = 10_000_000, 31
 	f := startBeside(t, arenaOf(mb+1))
 	warm := f.keepWarm(t)
@@ -56,7 +57,7 @@ func TestTenMillionKeysAreCalledInAnArenaForTwo(t *testing.T) {
 			}
 		}
 	})
-	// Keys of all ages go on at the next number.
+	// Both early and recent keys continue at the next number.
 	for part := range 10 {
 		must(t, takeEach(t, f.client, some(part*keys/10+batch/2), 2))
 	}
@@ -67,8 +68,8 @@ func TestTenMillionKeysAreCalledInAnArenaForTwo(t *testing.T) {
 	}
 }
 
-// arenaOf is a cluster whose one AllocSvr has an arena of so many megabytes, one more
-// than what holds pages.
+// arenaOf returns options for a cluster with one AllocSvr whose arena has mb megabytes. All but one
+// megabyte is available for pages.
 func arenaOf(mb int) cluster.ProcessOptions {
 	return cluster.ProcessOptions{Stores: 3, Allocs: 1, Settings: func(node string) map[string]string {
 		if node[0] != 'a' {
@@ -78,8 +79,8 @@ func arenaOf(mb int) cluster.ProcessOptions {
 	}}
 }
 
-// inParts has callers take the parts one after another until there are none, or the
-// test failed: how long all took, and the longest of them.
+// inParts distributes the parts over concurrent callers until all are done or the test fails. It
+// returns the total time and the time of the slowest part.
 func inParts(t *testing.T, callers, parts int, call func(caller, part int)) (took, longest time.Duration) {
 	began := time.Now()
 	var next atomic.Int64
@@ -98,19 +99,20 @@ func inParts(t *testing.T, callers, parts int, call func(caller, part int)) (too
 	return time.Since(began), slices.Max(each)
 }
 
-// pace says how fast keys were called in parts of so many.
+// pace formats the throughput and the slowest batch for the log.
 func pace(keys, batch int, took, longest time.Duration) string {
 	return fmt.Sprintf("%d keys in %v, %.0f a second; the longest call of %d took %v",
 		keys, took.Round(time.Millisecond), float64(keys)/took.Seconds(), batch, longest.Round(time.Millisecond))
 }
 
-// takeEach takes one number of each key, which must be want.
+// takeEach allocates one number from each key and checks that it equals want.
 func takeEach(t *testing.T, c *client.Client, keys []client.Key, want int64) error {
 	reqs := make([]client.Request, len(keys))
 	for i, k := range keys {
 		reqs[i] = client.Request{Key: k, N: 1}
 	}
-	// Of its own, since a busy machine may take a request for room five times as long as a quiet one.
+	// Use a generous timeout: on a busy machine, a request that needs an eviction may take five
+	// times as long.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	res, err := c.AllocMany(ctx, reqs)
@@ -125,8 +127,8 @@ func takeEach(t *testing.T, c *client.Client, keys []client.Key, want int64) err
 	return nil
 }
 
-// keepWarm calls one key all the time; it tells how long those calls took since it
-// was asked last.
+// keepWarm allocates from one key continuously. The returned function reports the latency of the
+// allocations since it was last called.
 func (f *fleet) keepWarm(t *testing.T) func() latency {
 	c := dialClient(t, f.p.Addrs()...)
 	ctx, stop := context.WithCancel(context.Background())
@@ -172,7 +174,7 @@ func (f *fleet) keepWarm(t *testing.T) func() latency {
 	}
 }
 
-// mostKeys looks from now on at how many keys are held; it tells the most.
+// mostKeys starts polling the number of warm keys. The returned function reports the maximum seen.
 func (f *fleet) mostKeys(t *testing.T) func() uint64 {
 	ctx, stop := context.WithCancel(context.Background())
 	var most atomic.Uint64

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// conversation is what the callers of one key were given.
+// conversation collects the results that the callers of one key received.
 type conversation struct {
 	key  client.Key
 	mu   sync.Mutex
@@ -21,8 +21,8 @@ type conversation struct {
 	many atomic.Int64
 }
 
-// crowd has callers allocate from the key until the stage is over: each is a member
-// of the conversation who sends one message after the other, with a UUID.
+// runCallers runs concurrent callers that allocate from the key until play returns. Each caller
+// models a member who sends messages sequentially, with a UUID as the request ID.
 func (c *conversation) crowd(t *testing.T, clients []*client.Client, callers int, play func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -33,7 +33,7 @@ func (c *conversation) crowd(t *testing.T, clients []*client.Client, callers int
 			for n := int64(1); ctx.Err() == nil; n = n%3 + 1 {
 				var id [16]byte
 				_, _ = rand.Read(id[:])
-				call, cancel := context.WithTimeout(t.Context(), 30*time.Second) // beyond the stage's end: no message is given up
+				call, cancel := context.WithTimeout(t.Context(), 30*time.Second) // outlives ctx, so no call is abandoned
 				r, err := clients[i%len(clients)].AllocN(call, c.key, n, client.WithRequestID(id))
 				cancel()
 				if err != nil {
@@ -53,7 +53,7 @@ func (c *conversation) crowd(t *testing.T, clients []*client.Client, callers int
 	wg.Wait()
 }
 
-// more waits until the crowd was given so many answers more.
+// more waits until the callers have received n more results.
 func (c *conversation) more(t *testing.T, n int64) {
 	t.Helper()
 	until := c.many.Load() + n
@@ -64,9 +64,9 @@ func (c *conversation) more(t *testing.T, n int64) {
 	}
 }
 
-// chain checks that all that was given is one chain: each answer is the last one's
-// successor. What is missing between two is declared by the second, or stray: it was
-// given to callers who never heard.
+// chain checks that the results form one chain, in which each result follows its predecessor.
+// Numbers missing between two results are either a gap declared by the second, or stray: issued to
+// a caller that never received the reply.
 func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray []client.Hole) {
 	t.Helper()
 	got := slices.Clone(c.got)
@@ -95,8 +95,8 @@ func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray
 	return last, missing, declared, stray
 }
 
-// Thousands of callers on one conversation, while the process that serves it is
-// killed and comes back, and then its machine is lost.
+// Thousands of callers share one key while its owner is killed and restarted, and then while the
+// owner's machine is lost.
 func TestAHotConversationIsOneChain(t *testing.T) {
 	testenv.Long(t)
 	const callers, step = 2000, 5000
@@ -147,11 +147,12 @@ func TestAHotConversationIsOneChain(t *testing.T) {
 	})
 	last, missing, declared, stray = c.chain(t)
 	t.Logf("%d answers in all, up to %d; %d numbers missing, declared %v, stray %v", len(c.got), last, missing, declared, stray)
-	// A call in flight may have been carried out and its answer lost with the machine.
+	// An in-flight call may have been executed and its reply lost with the machine.
 	if most := int64(step + 3*callers); len(declared) != 1 || declared[0].From <= before || missing > most {
 		t.Fatalf("%d numbers are missing of at most %d, declared %v", missing, most, declared)
 	}
-	// So may all answers of a client's batch, while another client still gets those of a later one.
+	// One client may lose all replies of a batch while another client still receives those of a
+	// later batch.
 	lost := int64(0)
 	for _, h := range stray {
 		lost += h.To - h.From + 1

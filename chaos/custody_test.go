@@ -12,31 +12,32 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// custody asks the owners of two Sets for numbers of the same keys all the time,
-// each directly, so that nothing leads a call to the Set that should answer it.
+// ownershipProbe continuously allocates the same keys from the AllocSvrs of several Sets. It calls
+// each one directly, so no call is routed to the Set that owns the key.
 type custody struct {
 	t    *testing.T
 	mu   sync.Mutex
 	seen []served
-	// total are the answers that were looked at, by Set.
+	// total counts the checked replies by Set.
 	total map[string]int
 }
 
-// served is a number that a Set gave out.
+// served is a number that a Set issued.
 type served struct {
 	set         string
 	uid, first  uint64
 	call, reply time.Time
 }
 
-// watchCustody asks until the test is over.
+// probeOwnership starts a probe that runs until the test ends.
 func (f *fleet) watchCustody(t *testing.T, uids []uint64, sets ...string) *custody {
 	t.Helper()
 	c := &custody{t: t, total: map[string]int{}}
 	ctx, stop := context.WithCancel(context.Background())
 	var asking sync.WaitGroup
 	for _, set := range sets {
-		// As the SDK does: over gRPC a node would pass on what it does not own.
+		// Use the frame protocol, as the SDK does. Over gRPC a node would forward keys that it does
+		// not own.
 		conn, err := frames.Dial(f.p.AllocsOf(set)[0].RPCAddr, nil)
 		must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
@@ -51,7 +52,7 @@ func (f *fleet) watchCustody(t *testing.T, uids []uint64, sets ...string) *custo
 	return c
 }
 
-// ask leaves enough time between calls that asking is no load of its own.
+// ask allocates from one uid in a loop, slowly enough to add no significant load.
 func (c *custody) ask(ctx context.Context, conn *frames.Client, set string, uid uint64) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -83,7 +84,7 @@ func (c *custody) ask(ctx context.Context, conn *frames.Client, set string, uid 
 	}
 }
 
-// since forgets what was asked before a time, and answers the rest.
+// since discards the calls made before begin and returns the rest.
 func (c *custody) since(begin time.Time) []served {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,8 +92,8 @@ func (c *custody) since(begin time.Time) []served {
 	return slices.Clone(c.seen)
 }
 
-// oneOwner: since a time in which keys went from one Set to another at most, no key was
-// served by the first again after it had been by the second, and its numbers only grew.
+// oneOwner checks the calls made since begin, a period with at most one migration between the two
+// Sets. The source must not serve a key after the target has, and each key's numbers must increase.
 func (c *custody) oneOwner(begin time.Time, from, to string) {
 	c.t.Helper()
 	all := c.since(begin)
@@ -127,7 +128,6 @@ func checkCustody(all []served, from, to string) error {
 	return nil
 }
 
-// The watch itself is no good if it cannot tell.
 func TestCustodyNoticesTwoOwners(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(int64(ms)) }
 	call := func(set string, first uint64, from, till int) served {

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// program builds a command of this module once for all tests.
+// buildBinary builds a command of this module, once for all tests, and returns its path.
 var program = func() func(t *testing.T, name string) string {
 	var mu sync.Mutex
 	built := map[string]string{}
@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// dev is a `seqsvr dev` on a directory and an address that stay the same over restarts.
+// dev is a `seqsvr dev` process that keeps its directory and address across restarts.
 type dev struct {
 	dir, listen string
 	cmd         *exec.Cmd
@@ -65,7 +65,7 @@ func startDev(t *testing.T, dir string) *dev {
 	must(t, ln.Close())
 	t.Cleanup(func() {
 		if d.cmd != nil {
-			d.stop(t) // which also removes what it keeps in shared memory
+			d.stop(t) // also removes the shared-memory files
 		}
 	})
 	d.start(t)
@@ -85,7 +85,7 @@ func (d *dev) start(t *testing.T) {
 	go func() {
 		sc := bufio.NewScanner(stdout)
 		ready <- sc.Scan() && strings.HasPrefix(sc.Text(), "ready listen="+d.listen)
-		for sc.Scan() { // keeps the pipe empty until the process ends
+		for sc.Scan() { // drain the pipe until the process exits
 		}
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)

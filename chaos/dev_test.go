@@ -13,11 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The whole cluster in one process is killed with SIGKILL again and again
-// while clients allocate, and started on the same directory.
+// Kills the single-process cluster repeatedly with SIGKILL while clients allocate, and restarts it
+// on the same directory.
 func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel() // it waits more than it works, and holds no bound on time
+	t.Parallel() // mostly idle, and asserts no time limit
 	const kills = 20
 	d := startDev(t, t.TempDir())
 	keys := mixedKeys(20)
@@ -49,10 +49,10 @@ func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
 	}
 }
 
-// A clean stop hands everything back: the next number is exactly the next one.
+// A clean stop releases all unused ranges, so every key continues without a gap.
 func TestRestartingDevContinuesExactly(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel() // it waits more than it works, and holds no bound on time
+	t.Parallel() // mostly idle, and asserts no time limit
 	d := startDev(t, t.TempDir())
 	keys := mixedKeys(20)
 	want := map[string]int64{}

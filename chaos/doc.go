@@ -1,11 +1,11 @@
-// Package chaos has the tests of the whole system: real processes, real
-// clients, real harm. What they need lies in its folders:
+// Package chaos holds whole-system tests that inject faults into real processes while real clients
+// generate load. Its subpackages provide the tools:
 //
-//	history   what clients saw, recorded and saved
-//	check     whether that keeps the guarantees
-//	load      many clients on one service
-//	faults    harm done to a cluster of processes
-//	sim       a whole cluster in simulated time
+//	history  records and saves what clients observed
+//	check    verifies a history against the guarantees
+//	load     runs many clients against one service
+//	faults   injects faults into a cluster of processes
+//	sim      runs a whole cluster in simulated time
 //
 // With SEQ_LONG=1 the tests run for longer.
 package chaos

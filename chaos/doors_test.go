@@ -22,16 +22,17 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// door is an address that anybody can send anything to.
+// listenPort is an address on which a node accepts connections.
 type door struct {
 	name, addr string
 	grpc       bool
 }
 
-// growthMax is how much a process may grow while it is sent rubbish.
+// growthMax is how much a process's memory may grow while it receives malformed input.
 const growthMax = 64 << 20
 
-// knock sends rubbish to every door of the cluster. It may cost the connection, but never the process, its memory or the service.
+// sendMalformedInput sends malformed input to every listening port. A node may close the
+// connection, but must not crash, grow in memory or stop serving.
 func knock(t *testing.T, f *fleet) {
 	before := map[string]int64{}
 	for _, n := range append(f.Allocs(), f.Stores()...) {
@@ -64,7 +65,8 @@ func knock(t *testing.T, f *fleet) {
 	}
 }
 
-// rubbish is what to send: each writes until it is done or the peer has had enough.
+// malformedInputs returns the inputs by name. Each function writes until it is done or the peer
+// closes the connection.
 func rubbish() map[string]func(io.Writer) {
 	rng := rand.New(rand.NewPCG(5, 5))
 	random := make([]byte, 64<<10)
@@ -102,7 +104,7 @@ func rubbish() map[string]func(io.Writer) {
 	}
 }
 
-// throw sends rubbish, says that nothing more will come, and wants the connection to end.
+// sendAndExpectClose sends one input, half-closes the connection, and expects the node to close it.
 func throw(t *testing.T, d door, send func(io.Writer)) {
 	conn, err := net.DialTimeout("tcp", d.addr, 5*time.Second)
 	must(t, err)
@@ -121,7 +123,7 @@ func throw(t *testing.T, d door, send func(io.Writer)) {
 	}
 }
 
-// callUnknown calls a method that no service has, as any gRPC client would, and gives the status.
+// callUnknown calls a nonexistent gRPC method and returns the gRPC status.
 func callUnknown(t *testing.T, addr string) string {
 	var p http.Protocols
 	p.SetUnencryptedHTTP2(true)
@@ -140,7 +142,8 @@ func callUnknown(t *testing.T, addr string) string {
 	return resp.Trailer.Get("Grpc-Status") + resp.Header.Get("Grpc-Status")
 }
 
-// askWrongly sends well-formed messages that ask for what cannot be given.
+// sendInvalidRequests sends well-formed requests with invalid arguments, and expects each to be
+// rejected.
 func askWrongly(t *testing.T, f *fleet) {
 	conn, err := rpc.Dialer{}.Seq(f.p.Allocs[0].RPCAddr)
 	must(t, err)
@@ -194,7 +197,7 @@ func memory(t *testing.T, f *fleet, node string) int64 {
 	must(t, err)
 	defer func() { _ = file.Close() }()
 	for sc := bufio.NewScanner(file); sc.Scan(); {
-		// VmRSS counts the arena's shared pages too; RssAnon is the process's own.
+		// VmRSS includes the arena's shared pages; RssAnon counts only private memory.
 		if v, ok := strings.CutPrefix(sc.Text(), "RssAnon:"); ok {
 			kb, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(v, "kB")), 10, 64)
 			must(t, err)

@@ -49,7 +49,7 @@ func startFleet(t *testing.T, o fleetOptions) *fleet {
 	return &fleet{Cluster: faults.Processes(p, leaseTTL), p: p, client: dialClient(t, p.Addrs()...)}
 }
 
-// targets are n clients with connections of their own.
+// targets returns n clients, each with its own connections.
 func (f *fleet) targets(t *testing.T, n int) []load.Target {
 	t.Helper()
 	return dial(t, n, f.p.Addrs()...)
@@ -66,7 +66,7 @@ func (f *fleet) process(node string) *cluster.Process {
 	panic(fmt.Sprintf("no node %q", node))
 }
 
-// doors are all addresses that the nodes listen on.
+// listenPorts returns the listening addresses of the first AllocSvr and the first store.
 func (f *fleet) doors() []door {
 	a, s := f.p.Allocs[0], f.p.Stores[0]
 	return []door{

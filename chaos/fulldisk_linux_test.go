@@ -16,7 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// A store on a file system of its own, which runs full: as a follower and as the leader.
+// Fills a store's dedicated file system, once while the store is a follower and once while it is
+// the leader.
 func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
@@ -59,7 +60,7 @@ func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
 	}
 }
 
-// logged counts a text in a process's log.
+// logged counts the occurrences of text in a process's log.
 func logged(t *testing.T, p *cluster.Process, text string) int {
 	t.Helper()
 	log, err := os.ReadFile(p.LogPath)
@@ -67,14 +68,14 @@ func logged(t *testing.T, p *cluster.Process, text string) int {
 	return strings.Count(string(log), text)
 }
 
-// fill writes until there is no space left.
+// fill writes to a file until the file system is full.
 func fill(t *testing.T, path string) {
 	t.Helper()
 	file, err := os.Create(path)
 	must(t, err)
 	for size := 1 << 20; size > 0; {
 		if _, err = file.Write(make([]byte, size)); err != nil {
-			size /= 2 // the rest, down to the last byte
+			size /= 2 // retry with smaller writes, down to one byte
 		}
 	}
 	_ = file.Close()

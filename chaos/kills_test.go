@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// mixedKeys are n keys, half of them uids in neighbouring and far blocks, half conversations.
+// mixedKeys returns n keys. Half are uids, in both adjacent and distant blocks, and half are names.
 func mixedKeys(n int) []string {
 	var out []string
 	for i := range n / 2 {
@@ -29,7 +29,7 @@ func mixedKeys(n int) []string {
 	return out
 }
 
-// judge checks a history, keeps it if it is bad, and logs the figures.
+// checkHistory checks a history, logs its statistics, and saves it if the check fails.
 func judge(t *testing.T, h *history.History, o check.Options) *check.Report {
 	t.Helper()
 	r := check.Check(h, o)
@@ -45,8 +45,8 @@ func judge(t *testing.T, h *history.History, o check.Options) *check.Report {
 	return r
 }
 
-// Three storesvr and two allocsvr processes, eight clients on fifty keys: the
-// leader is killed, then one allocsvr, which does not come back.
+// Runs three stores, two AllocSvrs and eight clients on fifty keys. The leader is killed, and then
+// one AllocSvr, which is not restarted.
 func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
 	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
@@ -81,11 +81,12 @@ func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
 	stop()
 	must(t, <-done)
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))
-	// The lease and half a second are what the design promises; the machine that runs this may be busy.
+	// The design limit is the lease plus half a second. The extra time allows for a busy test
+	// machine.
 	judge(t, rec.History(), check.Options{Limits: map[string]time.Duration{"kill-alloc": f.LeaseTTL() + 3*time.Second}})
 }
 
-// Every fault that can be done to processes, once each in random order.
+// Injects each kind of process fault once, in random order.
 func TestEveryFaultOnProcessesBreaksNothing(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})

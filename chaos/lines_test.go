@@ -8,15 +8,14 @@ import (
 	"testing"
 )
 
-// line is the way of clients to a node: what a node advertises as its address. It
-// can lose answers: the node has done what it was asked for, and who asked it
-// sees the connection end.
+// lossyProxy is a TCP proxy whose address a node advertises to clients. It can drop a reply, so
+// that the node has executed the request but the client only sees the connection close.
 type line struct {
 	ln net.Listener
-	// ready is closed once to, the node's address, is known.
+	// ready is closed once the node's address has been stored in the field to.
 	ready chan struct{}
 	to    string
-	// losing: the connection that brings the next answer is to end instead.
+	// losing makes the proxy close the connection instead of delivering the next reply.
 	losing atomic.Bool
 	lost   atomic.Int32
 
@@ -26,15 +25,15 @@ type line struct {
 	wg    sync.WaitGroup
 }
 
-// requestBytes is what a thousand keys with their request ids are more than.
+// requestBytes is a lower bound on the size of a request for a thousand keys with request IDs.
 const requestBytes = 8 << 10
 
-// numbered stands in the answer to a fan-out whose keys are all new: their numbers are
-// one each. An answer that refuses its keys, say since raising all of them took too
-// long, has it nowhere: losing that would lose no number.
+// firstNumbers is a byte pattern that identifies a successful reply to a fan-out over new keys,
+// where every first number is 1. A reply that rejects its keys, for example after a reservation
+// timeout, lacks the pattern; dropping it would lose no number.
 var numbered = bytes.Repeat([]byte{1}, 64)
 
-// lines are those of nodes that are yet to be started.
+// startProxies starts one proxy for each node. The nodes are started later.
 func lines(t *testing.T, nodes ...string) map[string]*line {
 	t.Helper()
 	all := map[string]*line{}
@@ -66,7 +65,7 @@ func (w *line) accept() {
 	}
 }
 
-// keep has a connection end with the line.
+// keep registers a connection to be closed when the proxy stops.
 func (w *line) keep(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -94,7 +93,7 @@ func (w *line) carry(client net.Conn) {
 	}
 	w.keep(node)
 	defer w.drop(node)
-	var asked atomic.Int64 // bytes since an answer is to be lost
+	var asked atomic.Int64 // request bytes received since losing was set
 	w.wg.Go(func() {
 		defer w.drop(node)
 		for buf := make([]byte, 64<<10); ; {
@@ -125,7 +124,7 @@ func (w *line) carry(client net.Conn) {
 	}
 }
 
-// end ends all connections, and waits for that.
+// end closes all connections and waits for their goroutines.
 func (w *line) end() {
 	_ = w.ln.Close()
 	select {

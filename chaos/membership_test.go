@@ -17,8 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The store group grows, and a dead member is replaced, while clients go on; what
-// would cost the quorum is refused.
+// Adds a store and replaces a dead one under load. A removal that would lose the quorum must be
+// rejected.
 func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
@@ -31,7 +31,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 		s.harm(history.Fault{Name: "kill-store", Node: dead.ID}, func() {
 			must(t, f.Kill(dead.ID))
 			must(t, dead.RemoveData())
-			pause(t, time.Second) // so that the leader has missed it
+			pause(t, time.Second) // let the leader notice that the store is down
 		})
 		s.planned("remove-dead", dead.ID, func() { must(t, f.removeStore(dead.ID)) })
 		s.planned("add-store", "s5", func() { s.addStore() })
@@ -44,7 +44,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 		left := slices.DeleteFunc([]string{"s1", "s3", "s4", "s5"}, func(id string) bool { return id == leader })
 		f.wantMembers(t, left...)
 
-		// Of three, one is down: to take another one away would leave no majority.
+		// With one of three stores down, removing another would lose the quorum.
 		down, keep := left[0], left[1]
 		if l, err := f.Leader(s.ctx); err == nil && l == down {
 			down, keep = keep, down
@@ -88,8 +88,8 @@ func (f *fleet) removeStore(id string) error {
 	})
 }
 
-// changeStores asks until a leader answers: while there is none, or it is not
-// ready yet, nothing is changed.
+// changeStores sends a membership change, retrying while there is no leader or the leader is not
+// ready. Such refusals change nothing.
 func (f *fleet) changeStores(ask func(*rpc.AdminConn) (*seqpb.StoreChangeReply, error)) error {
 	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		err := f.admin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
@@ -106,7 +106,7 @@ func (f *fleet) changeStores(ask func(*rpc.AdminConn) (*seqpb.StoreChangeReply, 
 	}
 }
 
-// wantMembers waits for these to be all the voters, with one leader among them.
+// wantMembers waits until exactly the given stores are voters and there is one leader.
 func (f *fleet) wantMembers(t *testing.T, want ...string) {
 	t.Helper()
 	f.until(t, fmt.Sprintf("the members are %v", want), func(set *seqpb.SetStatus) bool {

@@ -16,13 +16,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A thousand sections with a thousand warm keys each move from one node to
-// another while others use some of their keys. In the short form they have twenty.
+// Moves 1,000 sections with 1,000 warm keys each (20 in short mode) from one AllocSvr to another
+// while clients use some of the keys.
 //
-// A section's frozen time is read from the logs of its two owners, which are on
-// one machine and so on one clock: from "section shut", when the first caller may
-// be turned away, to "section opened" by the next owner. What callers see of it is
-// in the latencies of those that used keys meanwhile.
+// A section's frozen time is read from the logs of its two owners, which share one machine and one
+// clock. It runs from "section shut", when the old owner may begin to reject callers, to "section
+// opened" on the new owner. The clients' latencies show the effect on callers.
 func TestAPlannedMoveFreezesEachSectionShortlyAndLosesNothing(t *testing.T) {
 	testenv.Long(t)
 	const sections = 1000
@@ -77,14 +76,14 @@ func TestAPlannedMoveFreezesEachSectionShortlyAndLosesNothing(t *testing.T) {
 
 const moveBatch = 5000
 
-// spread is the uid of the i-th key: 250 or fewer fill a block, so that every
-// section has as many.
+// spread returns the uid of the i-th key. It puts at most 250 keys in a block, so that every
+// section gets the same number of keys.
 func spread(i, keys int) client.Key {
 	block := min(250, keys/1000)
 	return client.UID(uint64(i/block<<8 | i%block))
 }
 
-// allocAll takes one number of each key, which must be want.
+// allocAll allocates one number from each key and checks that it equals want.
 func allocAll(t *testing.T, c *client.Client, keys int, want int64) {
 	t.Helper()
 	for from := 0; from < keys; from += moveBatch {
@@ -119,11 +118,12 @@ func currentAll(t *testing.T, c *client.Client, keys int, want int64) {
 	}
 }
 
-// frozenTimes are, in order, how long sections that went from one node to another were served by nobody.
+// frozenTimes returns, in ascending order, how long each section went unserved during its handover
+// between the two nodes.
 func frozenTimes(t *testing.T, from, to *cluster.Process) []time.Duration {
 	t.Helper()
 	shut, opened := map[uint64]time.Time{}, map[uint64]time.Time{}
-	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at }) // the last one counts
+	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at }) // the last event of a section wins
 	sectionEvents(t, to, "section opened", func(sec uint64, at time.Time) { opened[sec] = at })
 	var out []time.Duration
 	for sec, at := range shut {
@@ -135,7 +135,7 @@ func frozenTimes(t *testing.T, from, to *cluster.Process) []time.Duration {
 	return out
 }
 
-// sectionEvents are the lines of a log about one section each.
+// sectionEvents calls f with the section and time of each log line that has the given message.
 func sectionEvents(t *testing.T, p *cluster.Process, message string, f func(sec uint64, at time.Time)) {
 	t.Helper()
 	logLines(t, p, message, func(at time.Time, b []byte) {

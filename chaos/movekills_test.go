@@ -23,34 +23,36 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// participants of a move. The directory is in a Set that is neither source nor target.
+// participants lists the processes involved in a migration. The directory is in a Set that is
+// neither source nor target.
 var participants = []string{"source leader", "target leader", "directory leader", "source owner", "target owner", "seqctl"}
 
-// seqctlItself is the participant that is no process of the cluster.
+// seqctlItself names the only participant that is not a cluster process.
 const seqctlItself = "seqctl"
 
-// moveKills kills participants of moves between s2 and s3, while clients use their keys.
+// moveKills kills participants of migrations between s2 and s3 while clients use the migrating
+// keys.
 type moveKills struct {
 	*stage
 	custody *custody
-	// at is the Set that has the keys.
+	// at is the Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
-	// starting is how long it took from the start of a seqctl to that of its move.
+	// starting is the last measured delay between launching seqctl and the start of its migration.
 	starting time.Duration
 	tries    map[string]*aim
 }
 
-// aim is how often a kill was to fall in a step, and did.
+// killStats counts the kills aimed at a migration step, and how many landed in that step.
 type aim struct{ kills, hits int }
 
-// Whoever takes part in a move is killed in each step of it: the move ends by itself, no
-// key is ever served by two Sets, and no number is issued twice or lost. In the short form
-// each participant is killed once, in a step that is drawn; in the long form in every step,
-// and started again at once and only when the move is over.
+// Kills participants of a migration in each of its steps. The migration must end without
+// intervention, no key may be served by two Sets, and no number may be duplicated or lost. Short
+// mode kills each participant once, in a random step. Long mode kills it in every step, both with
+// an immediate restart and with a restart after the migration.
 //
-// Some steps last milliseconds. A kill that is seen to have come too late is done again,
-// and how many fell where they should is logged.
+// Some steps last only milliseconds. A kill that misses its step is retried, and the hit rate is
+// logged.
 func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 3}, map[string]string{"part_keys": "300"})
@@ -77,7 +79,7 @@ func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 				k.inStep(who, moveSteps[steps[i]], k.rng.IntN(2) == 0)
 			}
 		}
-		// On the way back the directory's leader is the target's too.
+		// In the migration back to s1, the directory's leader is also the target's leader.
 		k.kill("directory leader", moveSteps[k.rng.IntN(len(moveSteps))], "s1", false)
 		t.Logf("numbers by Set, asked directly: %v", k.custody.total)
 		if k.custody.total["s2"] == 0 || k.custody.total["s3"] == 0 {
@@ -89,15 +91,15 @@ func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 			}
 		}
 	})
-	// An owner that is back only after its lease has lost numbers as a lost machine
-	// does, and declares them.
+	// An owner that restarts after its lease has expired loses numbers, as a lost machine does, and
+	// declares them as gaps.
 	if r := judge(t, h, check.Options{}); r.DeclaredGaps == 0 && long() == 0 {
 		currentAll(t, f.client, warm, 1)
 		allocAll(t, f.client, warm, 2)
 	}
 }
 
-// inStep kills a participant in a step, and again if it was too late, a few times.
+// inStep kills a participant during a step, and retries a few times if the kill misses the step.
 func (k *moveKills) inStep(who, step string, late bool) {
 	k.t.Helper()
 	const attempts = 2
@@ -127,8 +129,8 @@ func (k *moveKills) victim(who, to string) *cluster.Process {
 	return nil
 }
 
-// kill moves everything to another Set by a seqctl of its own, and kills a participant in
-// a step. It answers whether the move was in that step still when it was dead.
+// kill starts a seqctl that migrates all keys to another Set, and kills a participant during the
+// given step. It reports whether the migration was still in that step after the kill.
 func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	t, f := k.t, k.f
 	t.Helper()
@@ -187,21 +189,21 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	return hit
 }
 
-// reach waits for a step, and has the move aborted if that is the step. abort is the
-// seqctl that does it, if one does.
+// reach waits until the migration is in the given step. For the step "aborting" it requests the
+// abort; abort is the seqctl process that does so, if any.
 func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (was *seqpb.MoveStatus, abort *ctlRun, in bool) {
 	parts := uint32(k.rng.IntN(4))
 	switch {
 	case step == "prepare":
-		// What is asked and counted before a move starts is part of it, and all there is
-		// for long enough to be hit.
+		// The queries and counts that precede a migration belong to the prepare step, and are the
+		// only part of it that lasts long enough to hit.
 		pause(k.t, time.Duration(k.rng.Int64N(int64(k.starting)*3/4)))
 		return &seqpb.MoveStatus{State: step}, nil, true
 	case step != "aborting":
 		was, in = w.until(ctx, parts, step)
 		return was, nil, in
 	}
-	// Between parts a move is aborted at once.
+	// Wait for a chunk in progress, because an abort between chunks completes immediately.
 	if was, in = w.until(ctx, parts, "frozen", "sealed"); !in {
 		return was, nil, false
 	}
@@ -215,10 +217,11 @@ func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (
 	return rep.Move, nil, rep.Move.GetState() == step
 }
 
-// outcome is how a move ended; nil if none was started, and seqctl has ended.
+// outcome waits for a migration to end and returns its status. It returns nil if seqctl exited
+// without starting the migration.
 func (k *moveKills) outcome(ctx context.Context, id uint64, ctl *ctlRun) *seqpb.MoveStatus {
 	k.t.Helper()
-	const late = 2 * time.Second // a directory may be at work still for a seqctl that is gone
+	const late = 2 * time.Second // the directory may still be processing the request of an exited seqctl
 	var gone time.Time
 	for ; k.lastMove(ctx) < id; pause(k.t, 10*time.Millisecond) {
 		switch {
@@ -240,7 +243,7 @@ func (k *moveKills) outcome(ctx context.Context, id uint64, ctl *ctlRun) *seqpb.
 	return m
 }
 
-// lastMove is the newest that there has been.
+// lastMove returns the ID of the most recent migration.
 func (k *moveKills) lastMove(ctx context.Context) (id uint64) {
 	k.t.Helper()
 	for {
@@ -287,7 +290,7 @@ func (k *moveKills) note(step string, in, hit bool) {
 	}
 }
 
-// settle takes what an aborted move left behind to where the rest is.
+// settle completes a partly aborted migration, so that one Set owns all the keys again.
 func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.t.Helper()
 	k.at = m.To
@@ -301,12 +304,12 @@ func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.owns(ctx, k.at)
 }
 
-// ctlRun is a seqctl at work. A nil one has never been started.
+// ctlRun is a seqctl process. A nil ctlRun stands for one that was never started.
 type ctlRun struct {
 	cmd      *exec.Cmd
 	out, err bytes.Buffer
 	ended    chan struct{}
-	status   error // valid once ended
+	status   error // valid after ended is closed
 	killed   bool
 }
 
@@ -324,7 +327,7 @@ func (k *moveKills) seqctl(ctx context.Context, args ...string) *ctlRun {
 	return r
 }
 
-// kill is no error when it has ended.
+// kill kills the process. It returns nil if the process has already exited.
 func (r *ctlRun) kill() error {
 	if r == nil {
 		return nil
@@ -350,7 +353,7 @@ func (r *ctlRun) over() bool {
 	}
 }
 
-// end leaves none behind.
+// end kills the process, if any, and waits for it to exit.
 func (r *ctlRun) end() {
 	if r != nil {
 		_ = r.kill()
@@ -358,7 +361,8 @@ func (r *ctlRun) end() {
 	}
 }
 
-// told: seqctl, unless it was killed, said how the move ended, or that it goes on.
+// checkSeqctlOutput checks that seqctl, unless it was killed, reported either the migration's
+// outcome or that the migration continues.
 func (k *moveKills) told(r *ctlRun, m *seqpb.MoveStatus) {
 	k.t.Helper()
 	if r.killed {
@@ -379,7 +383,8 @@ func (k *moveKills) told(r *ctlRun, m *seqpb.MoveStatus) {
 	}
 }
 
-// tellsOf: whoever asks after the move has lost its seqctl hears of it.
+// checkStatusCommand checks that `seqctl set status` reports a migration whose original seqctl was
+// killed.
 func (k *moveKills) tellsOf(ctx context.Context, id uint64) {
 	k.t.Helper()
 	r := k.seqctl(ctx, "set", "status", fmt.Sprint(id), "--output", "json")
@@ -390,7 +395,7 @@ func (k *moveKills) tellsOf(ctx context.Context, id uint64) {
 	}
 }
 
-// owns: by the map, a Set has all of the keys that move.
+// owns checks that the directory assigns all the migrating keys to the given Set.
 func (k *moveKills) owns(ctx context.Context, set string) {
 	k.t.Helper()
 	must(k.t, k.f.setAdmin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {

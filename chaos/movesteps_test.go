@@ -11,26 +11,26 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// moveSteps are what seqctl set status says of a move, in this order; aborting instead
-// of what follows.
+// moveSteps lists the migration states that `seqctl set status` reports, in order. An aborted
+// migration enters "aborting" instead of its remaining states.
 var moveSteps = []string{"prepare", "copying", "frozen", "sealed", "committed", "done", "aborting"}
 
-// moveWatch looks at a move as closely as it can.
+// moveWatch polls the state of one migration at a high rate.
 type moveWatch struct {
 	t         *testing.T
 	id        uint64
 	directory *rpc.AdminConn
-	// source and target are their leaders.
+	// source and target are connections to the leaders of the two Sets.
 	source, target *rpc.SetsConn
 	from, to       string
 	clusterID      string
-	// ctl starts the move.
+	// ctl is the seqctl process that starts the migration.
 	ctl *ctlRun
-	// seen is when there was a move for the first time.
+	// seen is when the migration was first observed.
 	seen time.Time
 }
 
-// watchMove is for the next move from one Set to another, which need not have started.
+// watchMove prepares to watch a migration between two Sets. The migration need not have started.
 func (f *fleet) watchMove(t *testing.T, id uint64, from, to string) *moveWatch {
 	t.Helper()
 	w := &moveWatch{t: t, id: id, from: from, to: to}
@@ -52,13 +52,14 @@ func (w *moveWatch) close() {
 	_ = w.target.Close()
 }
 
-// look asks the directory's leader; nil if it does not answer, or knows no such move yet.
+// poll returns the migration's status, or nil if the directory's leader does not reply or does not
+// know the migration yet.
 func (w *moveWatch) look(ctx context.Context) *seqpb.MoveStatus {
 	m, _ := w.ask(ctx)
 	return m
 }
 
-// ask answers nil of a move that has not started.
+// ask queries the directory's leader. It returns nil and no error if the migration has not started.
 func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -74,11 +75,12 @@ func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 	return nil, nil
 }
 
-// until looks until the move is in a step, with so many parts moved before, or is over, or
-// has not started when the seqctl that should start it has ended.
+// until polls until the migration is in one of the steps with at least the given number of chunks
+// transferred. It returns false if the migration ends first, or if seqctl exits without starting
+// it.
 func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m *seqpb.MoveStatus, in bool) {
 	for ; ctx.Err() == nil; pause(w.t, 200*time.Microsecond) {
-		failed := w.ctl.over() // before the look
+		failed := w.ctl.over() // must be read before polling
 		m = w.look(ctx)
 		if m != nil && w.seen.IsZero() {
 			w.seen = time.Now()
@@ -98,9 +100,9 @@ func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m
 
 func isOver(m *seqpb.MoveStatus) bool { return m.State == "done" || m.State == "aborted" }
 
-// stillIn tells whether a move that was in a step has not gone on from there. Without the
-// directory's leader the two Sets say how far they are, which does not tell a seal from
-// the commit that follows it.
+// stillIn reports whether the migration is still in the step recorded in was. If the directory's
+// leader is down, it infers the step from the two Sets, which cannot distinguish a seal from the
+// commit that follows it.
 func (w *moveWatch) stillIn(ctx context.Context, was *seqpb.MoveStatus) bool {
 	if was.State == "done" {
 		return true

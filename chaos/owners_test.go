@@ -13,23 +13,24 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// What may become of an owner, and of the leader, is done to one cluster.
+// Runs each kind of owner failure, and a leader failure, against one cluster.
 func TestOwnersThatDieBreakNothing(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
-	// Few keys, so that each is called often: what the checker takes for the time
-	// that a key went unserved is at most one pause between two calls too long.
+	// Use few keys, so that each is called often. The checker overestimates a key's unavailability
+	// by up to the interval between two calls.
 	c := clients{targets: f.targets(t, 8), keys: 30, rate: 150, timeout: 10 * time.Second}
 	t.Run("a killed process goes on where it was", func(t *testing.T) { killAndRestart(t, f, c) })
 	t.Run("a lost machine costs a step a key at most", func(t *testing.T) { loseMachines(t, f, c) })
 	if long() == 0 {
-		return // the rest is among what other tests do in the short form
+		return // in short mode, other tests cover the remaining cases
 	}
 	t.Run("a lost leader fails no call on warm keys", func(t *testing.T) { loseTheLeader(t, f, c) })
 	t.Run("a process that slept over its lease issues nothing old", func(t *testing.T) { sleepOverTheLease(t, f, c) })
 }
 
-// during repeats an act: once or a few times, or for a minute in the long form.
+// during calls act the given number of times. In long mode it keeps calling act for at least a
+// minute.
 func during(times int, act func(i int)) {
 	begin := time.Now()
 	for i := 0; i < times || long() == 1 && time.Since(begin) < time.Minute; i++ {
@@ -37,22 +38,22 @@ func during(times int, act func(i int)) {
 	}
 }
 
-// unserved are the longest times that a key of the history went unserved.
+// unserved returns the longest time that any key was unavailable during the named fault.
 func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 	t.Helper()
 	return time.Duration(r.MaxUnavailableMS[name]) * time.Millisecond
 }
 
-// A bound on time is tried again: the machine that runs this may be busy. What
-// a history must not show is never tried again.
+// tries is the number of attempts to meet a time limit, since the test machine may be busy. A
+// correctness violation is never retried.
 const tries = 3
 
-// killAndRestart holds the median of several kills to the bound, as one of them
-// may fall into a moment in which the machine does something else.
+// killAndRestart checks the median downtime of several kills against the limit, since any single
+// kill may coincide with other work on the machine.
 //
-// The long form holds it as it is. In the short one, which runs beside other
-// tests, the start of a program that does nothing is measured too: where that
-// alone takes more than programStart, the rest of the bound is held.
+// Long mode applies the limit unchanged. Short mode runs in parallel with other tests, so it also
+// measures the startup time of a binary that exits at once, and extends the limit by the amount
+// that exceeds programStart.
 func killAndRestart(t *testing.T, f *fleet, c clients) {
 	const limit, programStart = 300 * time.Millisecond, 100 * time.Millisecond
 	var median, start time.Duration
@@ -75,7 +76,7 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 				starts = append(starts, time.Since(begin))
 			})
 		})
-		// A call that the dead process had in hand is of unknown outcome: it had no request id.
+		// A call in flight at the kill has an unknown outcome, because it has no request ID.
 		r := judge(t, h, check.Options{})
 		if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
 			t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
@@ -96,7 +97,8 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 	t.Errorf("a key goes unserved for %v (median) when its owner is killed and restarted, %v are allowed", median, limit)
 }
 
-// killNo names a kill, so that the checker answers how long each of them was felt.
+// killNo gives each kill a distinct fault name, so that the checker reports its downtime
+// separately.
 func killNo(i int) string { return fmt.Sprintf("kill-alloc %d", i+1) }
 
 func loseMachines(t *testing.T, f *fleet, c clients) {
@@ -105,7 +107,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	for try := range tries {
 		h := f.underLoad(t, c, func(s *stage) {
 			during(1, func(i int) {
-				// Another one each time: what is lost again and again is given nothing for a while.
+				// Pick a different node each time, because a node that is lost repeatedly gets no
+				// sections for a while.
 				node := f.Allocs()[(try+i)%len(f.Allocs())]
 				s.harm(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
 					must(t, f.Kill(node))
@@ -117,8 +120,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 				pause(t, time.Second)
 			})
 		})
-		// The checker holds each loss to one step a key, and wants it declared by
-		// the first answer; the ledger is compared here.
+		// The checker limits each loss to one step per key and requires the first reply to declare
+		// the gap. declaredInLedger checks the recorded gaps.
 		r := judge(t, h, check.Options{Settle: time.Second})
 		declaredInLedger(t, h)
 		if r.DeclaredGaps == 0 {
@@ -132,8 +135,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	t.Errorf("a key goes unserved for %v when its owner's machine is lost, %v are allowed", worst, limit)
 }
 
-// declaredInLedger: every hole that an answer declared is in the ledger that Gaps
-// answers, by itself or, as the ledger is bounded, in an entry that joins several.
+// declaredInLedger checks that Gaps returns every gap that a reply declared. Because the list of
+// gaps is bounded, a gap may be covered by a merged entry.
 func declaredInLedger(t *testing.T, h *history.History) {
 	t.Helper()
 	declared := 0
@@ -170,7 +173,7 @@ func sleepOverTheLease(t *testing.T, f *fleet, c clients) {
 }
 
 func loseTheLeader(t *testing.T, f *fleet, c clients) {
-	// Single numbers, few enough that no key comes to the end of its step.
+	// Allocate single numbers, slowly enough that no key exhausts its reserved range.
 	c.mix = load.Mix{Alloc: 9, AllocMany: 1, Current: 2}
 	h := f.underLoad(t, c, func(s *stage) {
 		during(1, func(int) {

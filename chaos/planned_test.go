@@ -14,15 +14,15 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Everything that operators do to a running cluster, one after the other under
-// load: no number is lost and no call fails.
+// Performs each planned operation in turn under load. No number may be lost and no call may fail.
 func TestPlannedOperationsCostNoNumberAndNoCall(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		during(1, func(int) {
-			// First: what has just moved is not moved again so soon for balance.
+			// Scale out first, because recently moved sections are not rebalanced again for a
+			// while.
 			added := s.scaleOut()
 			a1 := f.p.Allocs[0].ID
 			s.planned("drain", a1, func() { s.drain(a1) })
@@ -56,7 +56,7 @@ func (s *stage) rollingRestart() {
 	t, f := s.t, s.f
 	for _, tier := range [][]*cluster.Process{f.p.Stores, f.p.Allocs} {
 		for _, p := range tier {
-			if !p.Running() { // scaled in
+			if !p.Running() { // removed by an earlier scale-in
 				continue
 			}
 			s.planned("restart-"+p.Program, p.ID, func() {
@@ -77,7 +77,7 @@ func share(set *seqpb.SetStatus, node string) (sections uint32) {
 	return sections
 }
 
-// until waits for the cluster to be as it should.
+// until waits until the status of the first Set satisfies the condition.
 func (s *stage) until(what string, is func(*seqpb.SetStatus) bool) { s.f.until(s.t, what, is) }
 
 func (f *fleet) until(t *testing.T, what string, is func(*seqpb.SetStatus) bool) {
@@ -96,7 +96,7 @@ func (f *fleet) until(t *testing.T, what string, is func(*seqpb.SetStatus) bool)
 	}
 }
 
-// drain moves everything off a node, and answers what the cluster says of it.
+// drain moves all sections off a node and returns the final progress report.
 func (s *stage) drain(node string) *seqpb.DrainProgress { return s.f.drain(s.t, node) }
 
 func (f *fleet) drain(t *testing.T, node string) (last *seqpb.DrainProgress) {
@@ -136,7 +136,7 @@ type refusedError struct{ *seqpb.Refusal }
 
 func (e *refusedError) Error() string { return "refused: " + e.Message }
 
-// admin asks a running store, and the leader that it names.
+// admin sends an admin request to a running store, and follows its redirect to the leader.
 func (f *fleet) admin(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 	for _, p := range f.p.Stores {
 		if !p.Running() {

@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Clients of a Redis cluster learn the nodes from one of them, use all, and go to
-// another when one dies: then every counter goes on.
+// A Redis Cluster client discovers all nodes from one, and fails over when a node dies. Every
+// counter must keep increasing.
 func TestClientsOfARedisClusterGoToAnotherNode(t *testing.T) {
 	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3, redis: true})
-	// Of itself this client asks once a minute who is there.
+	// By default this client reloads the cluster topology only once a minute.
 	c := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{f.p.Allocs[0].RedisAddr}, ClusterStateReloadInterval: time.Second})
 	t.Cleanup(func() { _ = c.Close() })
 	last := make([]int64, 30)

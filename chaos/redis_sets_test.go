@@ -24,9 +24,9 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Redis clients that know one node use the keys of every Set through it: before, while and
-// after their keys move to another Set, right and in order. When that Set is dead, its
-// keys are refused in time and by name of the reason, and all others go on.
+// A Redis client connected to one node gets correct, ordered results for the keys of every Set
+// before, during and after a migration. When a Set is down, its keys fail promptly with a reason,
+// and all other keys are still served.
 func TestRedisClientsUseTheKeysOfEverySetThroughAnyNode(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2, Allocs: 2, Redis: true}, map[string]string{"part_keys": "500"})
@@ -64,8 +64,8 @@ func TestRedisClientsUseTheKeysOfEverySetThroughAnyNode(t *testing.T) {
 	t.Run("a dead set", func(t *testing.T) { f.redisWithoutSet(t, one, "s2", uid+1) })
 }
 
-// redisWithoutSet has a Set die under clients of a node of another. Of the keys that are
-// kept this node has some, and another node of its Set the others.
+// redisWithoutSet kills a Set while clients are connected to a node of another Set. It uses two
+// surviving keys: one owned by that node, and one owned by its peer.
 func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, lost uint64) {
 	kept := map[string]uint64{}
 	for uid := uint64(1 << 30); len(kept) < 2; uid += terms.BlockSize {
@@ -121,7 +121,7 @@ func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, l
 	}
 	asking.Wait()
 
-	// On one connection the answers keep their order, and each is its key's.
+	// Pipelined replies arrive in request order, and each has its own key's outcome.
 	pipe := r.Pipeline()
 	var cmds []*goredis.IntCmd
 	for _, uid := range []uint64{own, lost, own} {
@@ -152,7 +152,7 @@ func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, l
 	}
 }
 
-// countByTool takes numbers by one redis-cli after another.
+// countByTool runs redis-cli INCR repeatedly until stopped is closed, and returns the numbers.
 func countByTool(t *testing.T, at *cluster.Process, uid uint64, stopped <-chan struct{}) (numbers []int64) {
 	path, err := exec.LookPath("redis-cli")
 	if err != nil {
@@ -193,7 +193,8 @@ type redisTarget struct {
 	sdk *client.Client
 }
 
-// redisTarget has a connection for each space. Ledgers are nothing that Redis has.
+// redisTarget opens one connection per space. The target reads gaps through the SDK, because Redis
+// has no equivalent.
 func (f *fleet) redisTarget(t *testing.T, at *cluster.Process) load.Target {
 	return redisTarget{of: map[string]*goredis.Client{"uid": redisClient(t, at, 0), "conv": redisClient(t, at, 1)}, sdk: f.client}
 }
@@ -228,7 +229,8 @@ func (r redisTarget) AllocMany(ctx context.Context, qs []load.Request) []history
 	return out
 }
 
-// redisFailure: what is to be tried again was surely not carried out.
+// redisFailure converts an error to an outcome. TRYAGAIN guarantees that the command was not
+// executed.
 func redisFailure(err error) history.Op {
 	o := history.Op{Outcome: history.Unknown, Err: strings.ReplaceAll(err.Error(), " ", "_")}
 	if strings.HasPrefix(err.Error(), "TRYAGAIN ") {

@@ -25,18 +25,18 @@ func newID() (id [16]byte) {
 	return id
 }
 
-// asked is an answer, through whichever door.
+// idResult is the protocol-independent result of an allocation with a request ID.
 type asked struct {
 	first    int64
 	replayed bool
 	since    time.Time
 }
 
-// idDoor is a way to allocate from a conversation with a request id.
+// idProtocol allocates from a named key with a request ID over one protocol.
 type idDoor struct {
 	name  string
 	alloc func(t *testing.T, conv string, n int64, id [16]byte) (asked, error)
-	// wrong reports an answer that says the call itself is.
+	// wrong reports whether an error is the protocol's invalid-argument error.
 	wrong func(error) bool
 }
 
@@ -64,7 +64,7 @@ func (f *fleet) idDoors(t *testing.T) []idDoor {
 		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (asked, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			conn := conns[mathrand.IntN(len(conns))] // whoever owns it
+			conn := conns[mathrand.IntN(len(conns))] // any node, whether or not it owns the key
 			rep, err := conn.Alloc(ctx, &seqpb.AllocRequest{Space: "conv", Names: []string{conv}, Counts: []uint32{uint32(n)}, RequestIds: [][]byte{id[:]}})
 			if err != nil {
 				return asked{}, err
@@ -75,8 +75,8 @@ func (f *fleet) idDoors(t *testing.T) []idDoor {
 	}}
 }
 
-// Request ids through both doors that have them. The Redis door has none: an INCR
-// carries nothing but its key.
+// Tests request IDs over the SDK and gRPC. A Redis INCR carries only its key, so it has no request
+// ID.
 func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true, settings: func(node string) map[string]string {
@@ -88,7 +88,7 @@ func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
 	t.Run("names that are none are refused", func(t *testing.T) { nameNothing(t, f) })
 	t.Run("seqctl", func(t *testing.T) { repeatByHand(t, f) })
 	for _, d := range f.idDoors(t) {
-		first := map[string]asked{} // by conversation; its id is its own
+		first := map[string]asked{} // first result by key; each key has its own request ID
 		ids := map[string][16]byte{}
 		t.Run(d.name+"/the same id", func(t *testing.T) {
 			for _, conv := range []string{d.name + "-1", d.name + "-2", d.name + "-3", d.name + "-4"} {
@@ -138,7 +138,7 @@ func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
 	}
 }
 
-// race sends one request many times at once, the first of a cold key.
+// race sends many concurrent copies of one request, as the first request for a cold key.
 func race(t *testing.T, f *fleet, d idDoor) {
 	const rounds, copies = 5, 500
 	for range rounds {
@@ -158,8 +158,8 @@ func race(t *testing.T, f *fleet, d idDoor) {
 	}
 }
 
-// overfill brings one conversation more ids than the space may have on a node. What
-// is forgotten is the oldest, and every answer says so.
+// overfill sends one key more request IDs than the space's deduplication cache holds. The oldest
+// IDs must be evicted, and each reply must report how far back the cache reaches.
 func overfill(t *testing.T, f *fleet, d idDoor) {
 	const sent, batch = 24_000, 1000
 	conv := d.name + "-full"
@@ -184,7 +184,7 @@ func overfill(t *testing.T, f *fleet, d idDoor) {
 			}
 		}
 	}
-	// The newest first, since what is forgotten is allocated anew.
+	// Retry the newest IDs first, because retrying an evicted ID allocates again.
 	for i := sent - 1; i >= 0; i -= 499 {
 		a, err := d.alloc(t, conv, 1, msgs[i].id)
 		must(t, err)
@@ -202,7 +202,7 @@ func overfill(t *testing.T, f *fleet, d idDoor) {
 	t.Error("nothing was forgotten")
 }
 
-// nameNothing gives each door names that no key has, and the longest that one may have.
+// checkNameValidation sends invalid names, and a name of the maximum length, over each protocol.
 func nameNothing(t *testing.T, f *fleet) {
 	const space = "conv"
 	seqctl := program(t, "seqctl")
@@ -240,7 +240,7 @@ func nameNothing(t *testing.T, f *fleet) {
 	}
 	for door, alloc := range doors {
 		for what, name := range map[string]string{"empty": "", "of 129 bytes": longest + "a", "not UTF-8": "a\xffb"} {
-			// Redis keys are binary strings, so the Redis port alone accepts these.
+			// Redis keys are binary strings, so only the Redis port accepts these names.
 			if err := alloc(name); (err == nil) != (door == "redis") {
 				t.Errorf("%s, a name that is %s: error %v", door, what, err)
 			}
@@ -254,7 +254,8 @@ func nameNothing(t *testing.T, f *fleet) {
 	}
 }
 
-// repeatByHand: seqctl repeats a call by its id, and refuses the id for another count.
+// checkSeqctlRequestID checks that seqctl replays a call with the same request ID, and rejects the
+// ID with a different count.
 func repeatByHand(t *testing.T, f *fleet) {
 	seqctl := program(t, "seqctl")
 	call := func(n string) (string, error) {

@@ -16,7 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// installed are the programs that the nodes of a fleet are started with: each a link of its own.
+// binaryLinks is a directory with one symbolic link per node, which points to the binary that the
+// node runs.
 type installed struct {
 	t   *testing.T
 	dir string
@@ -24,7 +25,7 @@ type installed struct {
 
 func (in installed) link(node string) string { return filepath.Join(in.dir, node) }
 
-// install has node start the program at path from now on.
+// install points a node's link at the binary at path.
 func (in installed) install(node, path string) {
 	in.t.Helper()
 	next := in.link(node) + ".next"
@@ -32,7 +33,7 @@ func (in installed) install(node, path string) {
 	must(in.t, os.Rename(next, in.link(node)))
 }
 
-// copyOf is a program of its own that does what the one at path does.
+// copyOf copies the binary at path to a new file and returns the copy's path.
 func (in installed) copyOf(path, name string) string {
 	in.t.Helper()
 	content, err := os.ReadFile(path)
@@ -42,7 +43,7 @@ func (in installed) copyOf(path, name string) string {
 	return to
 }
 
-// startUpgradable starts a fleet whose AllocSvrs run from installed.
+// startUpgradable starts a cluster whose AllocSvrs are launched through binaryLinks.
 func startUpgradable(t *testing.T) (*fleet, installed) {
 	in := installed{t, t.TempDir()}
 	old := program(t, "allocsvr")
@@ -55,7 +56,7 @@ func startUpgradable(t *testing.T) (*fleet, installed) {
 	}}), in
 }
 
-// runs is the program that a process runs.
+// executableOf returns the path of the binary that a process is running.
 func runs(t *testing.T, p *cluster.Process) string {
 	t.Helper()
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.PID()))
@@ -63,7 +64,7 @@ func runs(t *testing.T, p *cluster.Process) string {
 	return exe
 }
 
-// restart asks as seqctl does.
+// restart sends the same restart request as seqctl.
 func (f *fleet) restart(t *testing.T, node string) (rep *seqpb.RestartReply, err error) {
 	err = f.admin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		var err error
@@ -73,7 +74,8 @@ func (f *fleet) restart(t *testing.T, node string) (rep *seqpb.RestartReply, err
 	return rep, err
 }
 
-// restartInPlace fails unless the node has become the program next without moving a section.
+// restartInPlace restarts a node, and checks that the same process then runs the binary next and
+// that no section moved.
 func (s *stage) restartInPlace(p *cluster.Process, next string) {
 	t, pid := s.t, p.PID()
 	s.planned("restart", p.ID, func() {
@@ -110,7 +112,8 @@ func TestARestartInPlaceCostsNoNumberAndNoCall(t *testing.T) {
 	logLatencies(t, h)
 }
 
-// unfitPrograms: a node goes on as it was if its next program cannot start.
+// restartWithBrokenBinary checks that a node keeps running its old binary if the new one cannot
+// start.
 func (s *stage) unfitPrograms(in installed, p *cluster.Process) {
 	t, pid, was := s.t, p.PID(), runs(s.t, p)
 	no := filepath.Join(in.dir, "no-program")
@@ -129,7 +132,8 @@ func (s *stage) unfitPrograms(in installed, p *cluster.Process) {
 	in.install(p.ID, was)
 }
 
-// arenaElsewhere: a node whose next process does not go on from the arena hands everything back.
+// restartWithNewArena checks that a node releases all its sections if the restarted process will
+// use a different arena.
 func (s *stage) arenaElsewhere(p *cluster.Process) {
 	t := s.t
 	must(t, p.Configure("arena", p.ArenaPath+"-2"))
@@ -143,7 +147,8 @@ func (s *stage) arenaElsewhere(p *cluster.Process) {
 	})
 }
 
-// twiceAtOnce: of two who restart a node, each is told what has come of it.
+// restartTwiceAtOnce sends two concurrent restart requests. At least one must succeed, and the
+// other may only report that the node has already restarted.
 func (s *stage) twiceAtOnce(p *cluster.Process) {
 	t := s.t
 	s.planned("restart twice", p.ID, func() {
@@ -161,7 +166,8 @@ func (s *stage) twiceAtOnce(p *cluster.Process) {
 	})
 }
 
-// inADrain: a node that restarts half-way through a drain goes on handing back.
+// restartDuringDrain checks that a node that restarts during a drain continues to release its
+// sections.
 func (s *stage) inADrain(p *cluster.Process) {
 	t := s.t
 	s.planned("restart in a drain", p.ID, func() {

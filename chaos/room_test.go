@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Of uids and names, many more than an arena holds, each is called again and again by
-// clients that mix them, while one is called all the time. The pages of the arena are
-// fewer than the sections, so names alone cannot have one each.
+// Clients repeatedly allocate from a mix of uids and names, many more than the arena holds, while
+// one warm key is called continuously. The arena has fewer pages than there are sections, so not
+// every section can have a page for its names.
 func TestUidsAndNamesTakeTurnsInAnArenaThatIsTooSmall(t *testing.T) {
 	testenv.Long(t)
-	// A megabyte more than what holds pages.
+	// The arena needs one megabyte in addition to its pages.
 	each, batch, mb := 6_000, 1000, 2
 	if long() == 1 {
 		each, batch, mb = 200_000, 5000, 3

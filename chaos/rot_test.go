@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// rotting is a cluster of one StoreSvr, which has nobody to ask: its answers are what its
-// files say. last is the last number issued of each key.
+// bitRotCluster is a cluster with a single store, which has no replica to recover from and must
+// answer from its own files. last holds the last number issued for each key.
 type rotting struct {
 	*fleet
 	store, alloc *cluster.Process
@@ -29,9 +29,8 @@ type rotting struct {
 	outcomes     map[string]int
 }
 
-// Bits flip in the files of nodes that are down. The node refuses to run, or goes on
-// without the damage: no key gets another number than the one after its last, but for a
-// declared hole where an arena was given up.
+// Flips bits in the files of stopped nodes. A node must either refuse to run or be unaffected:
+// every key continues at its next number, except for a declared gap if the arena was discarded.
 func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
 	testenv.Long(t)
 	flips := 12 + 88*long()
@@ -65,8 +64,8 @@ func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
 	t.Log(w.outcomes)
 }
 
-// next asks for numbers of all keys. The test ends if one is not what follows the key's
-// last number; up to hole may be missing in between, if that is declared.
+// next allocates from every key and fails the test unless each continues at its next number. A
+// declared gap of at most hole numbers is allowed.
 func (w *rotting) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -110,7 +109,8 @@ func (w *rotting) rotArena(t *testing.T) {
 	}
 }
 
-// rotStore flips a bit in a file of a good directory, and starts everything on that.
+// rotStore copies an intact data directory, flips a bit in one of its files, and starts the cluster
+// on the copy.
 func (w *rotting) rotStore(t *testing.T, good, file string) {
 	dir := w.store.DataDir
 	must(t, os.RemoveAll(dir))
@@ -136,7 +136,7 @@ func (w *rotting) rotStore(t *testing.T, good, file string) {
 	}
 }
 
-// serve starts the nodes on what the store's directory has now, and tells what came of it.
+// serve starts the nodes on the store's current directory and returns the outcome.
 func (w *rotting) serve(t *testing.T) string {
 	t.Helper()
 	must(t, w.store.Start())
@@ -145,7 +145,7 @@ func (w *rotting) serve(t *testing.T) string {
 	if err == nil {
 		last := maps.Clone(w.last)
 		err = w.next(t, 0)
-		w.last = last // the next directory is as old as this one
+		w.last = last // the next run starts from the same copy
 	}
 	if err == nil {
 		return "no effect"
@@ -163,7 +163,7 @@ func (w *rotting) serve(t *testing.T) string {
 	return "refused"
 }
 
-// flip changes one bit of a byte that is not zero: most of the files is empty.
+// flip flips one bit of a nonzero byte. Zero bytes are skipped because most of each file is unused.
 func (w *rotting) flip(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)

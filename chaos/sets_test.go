@@ -30,7 +30,8 @@ const (
 	convSpace = 2
 )
 
-// halfOf the keys of the present stage: half of its neighbours, and the lower half of all conversations.
+// halfOf returns ranges that cover about half of a stage's keys: half of its adjacent uids, and the
+// lower half of the name space.
 func halfOf(stage uint64) []*seqpb.Range {
 	return []*seqpb.Range{
 		{Space: uidSpace, Lo: 0, Last: stage<<20 + 99},
@@ -38,7 +39,7 @@ func halfOf(stage uint64) []*seqpb.Range {
 	}
 }
 
-// setAdmin makes a call at the first of the nodes that is running.
+// setAdmin sends an admin request to each running node in turn until one succeeds.
 func (f *fleet) setAdmin(call func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 	err := errors.New("no node is running")
 	for _, ps := range [][]*cluster.Process{f.p.Allocs, f.p.Stores} {
@@ -76,13 +77,13 @@ func (f *fleet) startMove(ctx context.Context, from, to string, ranges []*seqpb.
 	return m, err
 }
 
-// awaitMove waits for the end of a move.
+// awaitMove waits until a migration is done or aborted.
 func (f *fleet) awaitMove(ctx context.Context, id uint64) (*seqpb.MoveStatus, error) {
 	var last error
 	for {
 		var m *seqpb.MoveStatus
 		last = f.setAdmin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // others may answer where one does not
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // time out so that another node can be tried
 			defer cancel()
 			rep, err := c.SetMoves(ctx, &seqpb.SetMovesRequest{Id: id})
 			if len(rep.GetMoves()) == 1 {
@@ -119,9 +120,9 @@ func (f *fleet) move(t *testing.T, from, to string, ranges []*seqpb.Range) *seqp
 	return m
 }
 
-// startSets also lets the short forms run beside each other: they wait more than
-// they work, and hold no bound on time.
-// Each store may have more settings.
+// startSets starts a cluster of several Sets and applies the given settings to every store. In
+// short mode the test runs in parallel with others, since it is mostly idle and asserts no time
+// limits.
 func startSets(t *testing.T, o cluster.ProcessOptions, stores map[string]string) *fleet {
 	t.Helper()
 	if long() == 0 {
@@ -135,14 +136,14 @@ func startSets(t *testing.T, o cluster.ProcessOptions, stores map[string]string)
 		s := map[string]string{}
 		maps.Copy(s, stores)
 		if strings.HasPrefix(node, "s1-") {
-			s["log_level"] = "debug" // the directory's leader says of each part how long it was frozen
+			s["log_level"] = "debug" // makes the directory's leader log each chunk's frozen time
 		}
 		return s
 	}
 	return startProcesses(t, o)
 }
 
-// frozenPart is one part of a move, as the directory's leader saw it.
+// frozenChunk holds the timings of one migration chunk, as logged by the directory's leader.
 type frozenPart struct {
 	Move, Part, Keys, Changed                 uint64
 	Total                                     float64 `json:"frozen_ms"`
@@ -164,7 +165,7 @@ func (p *frozenPart) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// frozenParts are the parts of all moves, from the shortest freeze to the longest.
+// frozenChunks returns the chunks of all migrations, from the shortest freeze to the longest.
 func (f *fleet) frozenParts(t *testing.T) (out []frozenPart) {
 	t.Helper()
 	for _, p := range f.p.StoresOf("s1") {
@@ -178,7 +179,7 @@ func (f *fleet) frozenParts(t *testing.T) (out []frozenPart) {
 	return out
 }
 
-// logParts says where the time of some parts went, on average.
+// logChunks logs the average time that the chunks spent in each phase.
 func logParts(t *testing.T, which string, parts []frozenPart) {
 	t.Helper()
 	var sum frozenPart
@@ -201,7 +202,7 @@ func logParts(t *testing.T, which string, parts []frozenPart) {
 		which, n, int(sum.Keys)/n, int(sum.Changed)/n, sum.Total/f, sum.Freeze/f, sum.Vacate/f, sum.Compare/f, sum.Commit/f, sum.Activate/f)
 }
 
-// memory of the StoreSvrs, in MB: what is resident and not of a file.
+// memory returns the anonymous resident memory of the stores, in MB.
 func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 	t.Helper()
 	of = map[string]int{}
@@ -219,8 +220,8 @@ func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 	return of, total
 }
 
-// Half of all keys go to another Set and back while they are allocated from: no
-// number is lost and no call fails. The long form moves a million and does it ten times.
+// Migrates half of the keys to another Set and back under load. No number may be lost and no call
+// may fail. Long mode uses a million keys and ten round trips.
 func TestHalfOfTheKeysGoToAnotherSetAndBackUnderLoad(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
@@ -244,7 +245,7 @@ func TestHalfOfTheKeysGoToAnotherSetAndBackUnderLoad(t *testing.T) {
 			t.Logf("after round %d the stores have %d MB: %v", round+1, total, of)
 			after = total
 		}
-		// And once more, so that the end is read from the other Set.
+		// Migrate once more, so that the final reads come from the other Set.
 		s.planned("migrate", "s1", func() { f.move(t, "s1", "s2", half) })
 	})
 	lossless(t, judge(t, h, check.Options{}))
@@ -322,10 +323,9 @@ func leaderAt(ctx context.Context, addr string) string {
 	return ""
 }
 
-// A Set is destroyed, processes and disks, while the same clients go on calling
-// for its keys: not one call for the other Set's keys fails. In the long form it
-// also takes no longer than before, which a machine that stands still may feign:
-// then it is measured again, with other Sets.
+// Destroys one Set's processes and disks while clients keep calling its keys. No call for the other
+// Set's keys may fail. Long mode also limits their latency, and repeats a failed measurement on a
+// new cluster because the machine may have stalled.
 func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
 	testenv.Long(t)
 	if long() == 0 {
@@ -350,8 +350,8 @@ func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
 	}
 }
 
-// destroySet answers how long calls for the other Set's keys took while both were
-// there, after a warm-up, and without the destroyed one.
+// destroySet returns the latency of calls for the surviving Set's keys before and after the other
+// Set is destroyed.
 func destroySet(t *testing.T, warmUp, span time.Duration) (before, without latency) {
 	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
 	allocAll(t, f.client, 20_000, 1)
@@ -385,8 +385,8 @@ func destroySet(t *testing.T, warmUp, span time.Duration) (before, without laten
 	return l["before"], l["destroy-set"]
 }
 
-// callPaced asks for numbers of some neighbours, as many times a second whether
-// they are to be had or not, and answers how many calls failed.
+// callPaced allocates from 30 adjacent uids at a fixed rate, whether or not the calls succeed, and
+// returns the number of failures.
 func callPaced(ctx context.Context, target load.Target, from int) (failed uint64) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

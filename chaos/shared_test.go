@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// What follows is done to one cluster, which nothing bad happens to.
+// The subtests share one cluster, into which no faults are injected.
 func TestOneHealthyCluster(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true})
@@ -59,7 +59,7 @@ func touchAndRead(t *testing.T, f *fleet) {
 	t.Logf("%d uids touched in %v, read in %v", uids, touched.Round(time.Millisecond), (time.Since(start) - touched).Round(time.Millisecond))
 }
 
-// replayTrace sends a day of chat as fast as the senders can, with its retries.
+// replayTrace replays one day of chat traffic, including its retries, as fast as possible.
 func replayTrace(t *testing.T, f *fleet) {
 	tr, err := testdata.ChatTrace()
 	must(t, err)
@@ -87,7 +87,7 @@ func replayTrace(t *testing.T, f *fleet) {
 		}
 		return nil
 	}
-	// A sender has its own connection and sends its messages in order.
+	// Each sender sends its messages in order.
 	work := make([]chan testdata.Send, senders)
 	errs := make(chan error, senders)
 	var wg sync.WaitGroup
@@ -124,7 +124,8 @@ func replayTrace(t *testing.T, f *fleet) {
 	t.Logf("%d sends of %d messages in %d conversations in %v", len(tr.Sends), tr.Messages, len(tr.Conversations), time.Since(start).Round(time.Millisecond))
 }
 
-// oneToN says what is wrong if the numbers are not 1…n, each once.
+// oneToN returns "" if numbers holds each of 1…n exactly once, and a description of the problem
+// otherwise.
 func oneToN(numbers []int64, n int) string {
 	if len(numbers) != n {
 		return fmt.Sprintf("%d numbers for %d messages", len(numbers), n)
@@ -146,7 +147,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// pause lets real time pass: these tests are about real processes.
+// pause sleeps in real time, because these tests run real processes.
 func pause(t *testing.T, d time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(d)
@@ -158,7 +159,7 @@ func pause(t *testing.T, d time.Duration) {
 	}
 }
 
-// long is 1 when SEQ_LONG asks for the long form of the tests, else 0.
+// long returns 1 if SEQ_LONG selects long mode, and 0 otherwise.
 func long() int {
 	if os.Getenv("SEQ_LONG") != "" {
 		return 1
@@ -166,7 +167,7 @@ func long() int {
 	return 0
 }
 
-// dial makes n clients of their own.
+// dial returns n independent clients.
 func dial(t *testing.T, n int, servers ...string) []load.Target {
 	t.Helper()
 	var out []load.Target

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// startProcesses is startFleet for what needs more than numbers of nodes.
+// startProcesses is like startFleet, but takes the full cluster options.
 func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	for _, name := range []string{"storesvr", "allocsvr"} {
@@ -39,20 +39,20 @@ func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	return &fleet{Cluster: faults.Processes(p, leaseTTL), p: p, client: dialClient(t, p.Addrs()...)}
 }
 
-// stage is one act under load: what the clients saw of it is judged by itself.
+// stage is one test scenario run under load. Its history is checked independently of other stages.
 type stage struct {
 	t   *testing.T
 	f   *fleet
 	rec *history.Recorder
-	ctx context.Context // ends with the test
-	// no is what its keys are made of: see freshKeys.
+	ctx context.Context // canceled when the test ends
+	// no is the stage's number, from which freshKeys derives its keys.
 	no uint64
 }
 
-// clients of a stage.
+// clients configures the load of a stage.
 type clients struct {
 	targets []load.Target
-	// keys are how many; 0 means 200.
+	// keys is the number of keys; 0 means 200.
 	keys    int
 	rate    float64
 	mix     load.Mix
@@ -61,10 +61,12 @@ type clients struct {
 
 const calm = 300 * time.Millisecond
 
-// stages counts, so that each has keys of its own: a history begins at number 1.
+// stages numbers the stages so that each gets unused keys. The checker expects every key to start
+// at 1.
 var stages atomic.Uint64
 
-// freshKeys are half uids, neighbours and far apart, half conversations.
+// freshKeys returns a new stage number and n unused keys. Half are uids, both adjacent and distant,
+// and half are names.
 func freshKeys(n int) (no uint64, keys []string) {
 	no = stages.Add(1)
 	keys = make([]string, n)
@@ -81,8 +83,8 @@ func freshKeys(n int) (no uint64, keys []string) {
 	return no, keys
 }
 
-// underLoad warms keys, lets the clients run while act does what it does, and
-// ends with one allocation, one read and the ledger of each key.
+// underLoad warms new keys and runs the clients while act runs. It then records a final allocation,
+// a read and the gaps of each key, and returns the history.
 func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.History {
 	t.Helper()
 	rec := history.NewRecorder()
@@ -120,7 +122,7 @@ func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.Hi
 	return rec.History()
 }
 
-// harm is a fault that lasts while do runs.
+// inject records a fault that lasts while do runs.
 func (s *stage) harm(f history.Fault, do func()) {
 	s.t.Helper()
 	end := s.rec.Fault(f)
@@ -128,7 +130,7 @@ func (s *stage) harm(f history.Fault, do func()) {
 	end()
 }
 
-// planned is an operation that must not cost a call.
+// planned records a planned operation, during which no call may fail.
 func (s *stage) planned(name, node string, do func()) {
 	s.t.Helper()
 	begin := time.Now()
@@ -136,7 +138,7 @@ func (s *stage) planned(name, node string, do func()) {
 	s.t.Logf("%-16s %-3s took %v", name, node, time.Since(begin).Round(time.Millisecond))
 }
 
-// lossless fails unless every number was received and every call answered.
+// lossless fails the test if any number was lost or any call did not succeed.
 func lossless(t *testing.T, r *check.Report) {
 	t.Helper()
 	if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
@@ -147,8 +149,7 @@ func lossless(t *testing.T, r *check.Report) {
 	}
 }
 
-// latency is how long calls took: those that were under way in one of the
-// faults, or those that were not near any.
+// latency summarizes the durations of a group of calls.
 type latency struct {
 	calls         int
 	p50, p99, max time.Duration
@@ -159,7 +160,8 @@ func (l latency) String() string {
 	return fmt.Sprintf("%d calls, p50 %v, p99 %v, longest %v", l.calls, l.p50.Round(10*us), l.p99.Round(10*us), l.max.Round(10*us))
 }
 
-// latencies of calls around each kind of fault; "" has those of quiet times.
+// latencies groups call durations by the name of the fault that they overlap. The key "" holds the
+// calls outside any fault.
 func latencies(h *history.History) map[string]latency {
 	const near = int64(200 * time.Millisecond)
 	took := map[string][]time.Duration{}

@@ -7,10 +7,9 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// noteStalls records, until ctx ends, when this machine stood still for so long
-// that owners may have lost their leases: each such time is a fault that may have
-// cost the memories of all of them. Nobody made it, yet it is no fault of the
-// cluster's: a virtual machine that is paused takes the clients along.
+// noteStalls records, until ctx ends, each stall of the test machine that is long enough to expire
+// leases. A stall is recorded as a fault that may lose the memory of every owner. The cluster is
+// not to blame for it, since a paused virtual machine also pauses the clients.
 func noteStalls(ctx context.Context, rec *history.Recorder, owners int, ttl time.Duration) {
 	const every = 20 * time.Millisecond
 	tick := time.NewTicker(every)

@@ -20,9 +20,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// What may happen to the stores and their disks. Warm keys go on being served
-// without a failed call; cold ones are answered within their deadline, rightly or
-// with a refusal; a store whose disk has failed ends and says so.
+// Injects faults into the stores and their disks. No call on a warm key may fail. A call on a cold
+// key must return a correct number or an error by its deadline. A store whose disk has failed must
+// exit with an explanation.
 func TestStoreFaultsCostNoWarmKeyACall(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
@@ -36,8 +36,8 @@ func TestStoreFaultsCostNoWarmKeyACall(t *testing.T) {
 			return nil
 		},
 	})
-	// Single numbers, few enough that no key comes to the end of its step: raising
-	// its bound again is what a warm key does not need the stores for.
+	// Allocate single numbers, slowly enough that no key exhausts its reserved range. A warm key
+	// needs the stores only for a new reservation.
 	c := clients{targets: f.targets(t, 4), keys: 40, rate: 100, mix: load.Mix{Alloc: 9, AllocMany: 1}, timeout: 10 * time.Second}
 	run := func(name string, act func(*stage)) {
 		t.Run(name, func(t *testing.T) {
@@ -75,8 +75,8 @@ func (s *stage) follower() *cluster.Process {
 	return nil
 }
 
-// cold asks for a number of a key that nobody has asked for yet, and fails the
-// test unless it is the first one, or a refusal in time.
+// cold allocates from an unused key, and fails the test unless the call returns 1 or an error
+// within the budget.
 func (s *stage) cold(budget time.Duration) (outcome string) {
 	s.t.Helper()
 	_, keys := freshKeys(1)
@@ -109,12 +109,12 @@ func (s *stage) killStore(name string, p *cluster.Process) {
 	})
 }
 
-// oldDisk puts the copy of a directory back that lacks what was committed since.
-// That alone is harmless: what was committed is on the others, and the leader
-// makes up for what is missing. (A disk that has gone back, at the same time as
-// the loss of the only other one with the newest entries, is two disks lost of
-// three; Raft does not survive that. A node that has applied what is then to be
-// replaced refuses and stops: raftnode.LostQuorumError.)
+// oldDisk restarts a store from a copy of its directory that lacks recent commits. This alone is
+// safe, because the other stores have the entries and the leader resends them.
+//
+// If the only other store with the newest entries is lost at the same time, two of three disks are
+// lost, which Raft does not tolerate. A node that has applied entries that would then be
+// overwritten stops with raftnode.LostQuorumError.
 func (s *stage) oldDisk(p *cluster.Process) {
 	t := s.t
 	s.harm(history.Fault{Name: "old-disk", Node: p.ID}, func() {
@@ -124,7 +124,7 @@ func (s *stage) oldDisk(p *cluster.Process) {
 		must(t, os.CopyFS(old, os.DirFS(p.DataDir)))
 		must(t, p.StartReady(s.ctx))
 		for range 20 {
-			s.cold(5 * time.Second) // each a commit
+			s.cold(5 * time.Second) // each cold key causes a commit
 		}
 		must(t, p.Kill())
 		must(t, p.RemoveData())
@@ -132,7 +132,7 @@ func (s *stage) oldDisk(p *cluster.Process) {
 		must(t, p.StartReady(s.ctx))
 		s.f.caughtUp(t, p)
 	})
-	// It counts again: with it and one other, the group goes on.
+	// The restored store must count toward the quorum again when another store is killed.
 	other := s.leader()
 	if other == p {
 		other = s.follower()
@@ -172,8 +172,8 @@ func (s *stage) slowDisk(name string, p *cluster.Process, delay func(string) str
 	s.f.caughtUp(t, p)
 }
 
-// damagedLog flips bits in the log of a store that is down: it must refuse to
-// start and change nothing, and the others go on.
+// damagedLog flips bits in the Raft log of a stopped store. The store must refuse to start and
+// leave the file unchanged, while the others keep serving.
 func (s *stage) damagedLog(p *cluster.Process) {
 	t := s.t
 	file := filepath.Join(p.DataDir, "raft.db")
@@ -181,8 +181,8 @@ func (s *stage) damagedLog(p *cluster.Process) {
 		must(t, p.Kill())
 		good, err := os.ReadFile(file)
 		must(t, err)
-		// The address of an AllocSvr is in the entry that registered it, and in
-		// what the file has of pages that are not in use any more.
+		// The AllocSvr's address appears in the entry that registered it, and possibly in free
+		// pages of the file, so change every occurrence.
 		addr := []byte(s.f.p.Allocs[0].RPCAddr)
 		other := bytes.Clone(addr)
 		other[len(other)-1] ^= 1
@@ -192,7 +192,7 @@ func (s *stage) damagedLog(p *cluster.Process) {
 		}
 		must(t, os.WriteFile(file, bad, 0o600))
 
-		for range 2 { // it does not mend, or reset, what it complains of
+		for range 2 { // the first start must not repair or reset the log
 			must(t, p.Start())
 			s.endsLoudly(p, "raft.db is corrupt")
 		}
@@ -203,14 +203,15 @@ func (s *stage) damagedLog(p *cluster.Process) {
 		}
 		t.Logf("a cold key meanwhile: %s", s.cold(5*time.Second))
 
-		// What the message says to do.
+		// Recover as the error message instructs.
 		must(t, p.RemoveData())
 		must(t, p.StartReady(s.ctx))
 		s.f.caughtUp(t, p)
 	})
 }
 
-// endsLoudly waits for a process to end by itself, with a failure and a word on it.
+// wantFatalExit waits for a process to exit with status 1 and checks that its last log line
+// contains word.
 func (s *stage) endsLoudly(p *cluster.Process, word string) {
 	t := s.t
 	t.Helper()
@@ -234,7 +235,7 @@ func (s *stage) endsLoudly(p *cluster.Process, word string) {
 	}
 }
 
-// lead sees to it that a store leads, or that it does not.
+// lead restarts leaders until the store is, or is not, the leader.
 func (f *fleet) lead(t *testing.T, p *cluster.Process, want bool) {
 	t.Helper()
 	for range 20 {

@@ -16,9 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-// traceRun replays the trace of a chat service: 30 % of its messages are sent
-// again under their request ids, many while the first is under way, and neighbours
-// overtake each other.
+// traceRun replays a trace of chat traffic. It resends 30% of the messages with the same request
+// ID, many while the original is in flight, and reorders adjacent messages.
 type traceRun struct {
 	t       *testing.T
 	f       *fleet
@@ -26,7 +25,7 @@ type traceRun struct {
 	sends   []testdata.Send
 	rec     *history.Recorder
 	targets []load.Target
-	late    chan struct{} // closed: no pauses any more
+	late    chan struct{} // closed to stop pacing the sends
 }
 
 func newTraceRun(t *testing.T, f *fleet) *traceRun {
@@ -57,7 +56,7 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 		s := sends[i]
 		s.Retry = true
 		again++
-		// With its first sending or soon after it; one in ten much later.
+		// Resend at about the same time as the original, or in one case of ten much later.
 		at := float64(i) + 20*rng.Float64()
 		if rng.IntN(10) == 0 {
 			at += 3000 * rng.Float64()
@@ -72,15 +71,15 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 	return r
 }
 
-// harm is a fault as the history knows it.
+// inject records a fault that lasts while do runs.
 func (r *traceRun) harm(f history.Fault, do func()) {
 	end := r.rec.Fault(f)
 	do()
 	end()
 }
 
-// kill kills a process that is started again at once. If that took too long for its
-// lease, its machine may have been given up.
+// kill kills a node and restarts it at once. A restart that takes most of the lease is recorded as
+// a possible machine loss.
 func (r *traceRun) kill(node string) {
 	begin, stamp := time.Now(), r.rec.Stamp()
 	r.harm(history.Fault{Name: "kill-alloc", Node: node}, func() {
@@ -92,10 +91,10 @@ func (r *traceRun) kill(node string) {
 	}
 }
 
-// hurry: the faults are over.
+// hurry sends the rest of the trace without pacing. It is called after the last fault.
 func (r *traceRun) hurry() { close(r.late) }
 
-// replay sends at a pace that lasts over all faults; a sender repeats until it has its answer.
+// replay paces the trace so that it spans all faults. Each sender retries until it gets a result.
 func (r *traceRun) replay(ctx context.Context) {
 	const senders = 32
 	pace := 14 * time.Second
@@ -143,8 +142,8 @@ func (r *traceRun) send(ctx context.Context, log *history.Log, target load.Targe
 	}
 }
 
-// judge: the checker holds each message to one number within what request ids
-// promise, and every hole to be declared. Here it is counted.
+// verify runs the checker, which requires declared gaps and one number per message within the
+// guarantees of request IDs. It then counts the replays and the messages that got two numbers.
 func (r *traceRun) judge() {
 	t := r.t
 	h := r.rec.History()

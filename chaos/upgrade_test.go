@@ -123,12 +123,12 @@ func (r *upgradeRig) startLoad(bin string) func() string {
 
 func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	t, ctx := r.t, r.t.Context()
-	// Until this tree changes a format, it has the cluster version of the latest release.
+	// The working tree keeps the cluster version of the latest release until it changes a format.
 	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
 	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
 	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)
 	for i, m := range order {
-		// A migration in every mix of versions, ordered by both versions of seqctl.
+		// Run a migration in every mix of versions, alternating between the old and the new seqctl.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
 		if !sameVersion && r.upgraded() {
 			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
@@ -141,7 +141,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 			must(t, m.StartReady(ctx))
 		}
 		must(t, r.WaitReady(ctx))
-		time.Sleep(time.Second) // let the load run in this mix
+		time.Sleep(time.Second) // let the load run on this mix of versions
 	}
 	for deadline := time.Now().Add(time.Minute); !r.upgraded(); time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -156,7 +156,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	checkContiguous(t, stopOld()+stopNew())
 }
 
-// checkReleasedSeqctl runs the release's tool against the upgraded cluster.
+// checkReleasedSeqctl runs the old release's seqctl against the upgraded cluster.
 func (r *upgradeRig) checkReleasedSeqctl() {
 	file := filepath.Join(r.dir, "backup")
 	for _, command := range []string{"status", "nodes", "set list", "space list", "user list", "audit", "current 1", "gaps 1", "backup " + file} {

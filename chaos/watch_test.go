@@ -12,18 +12,18 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// watcher is a sync gateway: it knows the newest number of each key, as told.
+// watcher models a sync gateway, which tracks the latest number reported for each key.
 type watcher struct {
 	t      *testing.T
 	mu     sync.Mutex
 	told   map[client.Key]int64
 	calls  int
 	missed int
-	// hold, while it is not nil, is what f waits for.
+	// hold, if not nil, blocks the watch callback until it is closed.
 	hold chan struct{}
 }
 
-// watch subscribes until the test is over.
+// watch subscribes to the keys until the test ends.
 func (b *backend) watch(t *testing.T, keys []client.Key) *watcher {
 	w := &watcher{t: t, told: map[client.Key]int64{}}
 	ctx, stop := context.WithCancel(context.Background())
@@ -66,7 +66,7 @@ func (w *watcher) see(f func()) {
 	f()
 }
 
-// reaches waits until what the cluster has issued by now was told, or more.
+// reaches waits until the watcher has seen at least the current number of each key.
 func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []client.Reading) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -91,7 +91,8 @@ func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []cl
 	return now
 }
 
-// newest waits until exactly what the cluster has issued was told; nobody calls.
+// newest waits until the watcher has seen exactly the current number of each key. No allocations
+// may be running.
 func (b *backend) newest(t *testing.T, w *watcher, keys []client.Key) {
 	t.Helper()
 	now := b.reaches(t, w, keys)
@@ -112,8 +113,8 @@ func keysOf(uids []uint64) []client.Key {
 	return keys
 }
 
-// watchSlowly: consumers take nothing at all until every call is answered, so no
-// call can have waited for them.
+// watchSlowly blocks the watch consumers until all allocations have returned, which shows that
+// allocations never wait for a consumer.
 func (b *backend) watchSlowly(t *testing.T) {
 	uids := b.uidsOf(t, "a1", 5000)
 	keys := keysOf(uids)
@@ -184,8 +185,8 @@ func (b *backend) watchSlowly(t *testing.T) {
 	})
 }
 
-// watchThroughTrouble: whatever becomes of the owners, a watch comes to the newest
-// number of each key, and never goes back.
+// watchAcrossFailures checks that a watch reaches each key's latest number, and never goes
+// backward, across drains, kills and machine loss.
 func (b *backend) watchThroughTrouble(t *testing.T) {
 	keys := keysOf(b.uids(1600))
 	for i := range keys {

@@ -9,17 +9,17 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// blameless errors say nothing about availability: the caller was wrong, or left.
+// callerErrors are the errors caused by an invalid or canceled call. They do not count as
+// unavailability.
 var blameless = map[string]bool{"invalid_argument": true, "exhausted": true, "unauthorized": true, "canceled": true}
 
-// wait is how long a caller of the key waited for the next success of anybody
-// on it: from its call to the earliest success at or after that.
+// wait is the interval from a call until the next success on the same key by any client.
 type wait struct {
 	call, success int64
 	op            int
 }
 
-// checkAvailable measures, per fault, how long the key went unserved (G5).
+// checkAvailable measures how long the key was unavailable during each fault (G5).
 func (c *checker) checkAvailable(k *keyOps) {
 	if len(c.h.Faults) == 0 {
 		return
@@ -44,8 +44,8 @@ func (c *checker) checkAvailable(k *keyOps) {
 	}
 }
 
-// effects is until when calls are put down to a fault: for a while after it was
-// lifted, but not once the next one has begun.
+// effectsEnd returns the time until which calls are attributed to a fault: Options.Settle after the
+// fault ended, or the start of the next fault if that is earlier.
 func (c *checker) effects(f *history.Fault) int64 {
 	until := f.End + int64(c.o.Settle)
 	for _, g := range c.h.Faults {
@@ -68,7 +68,7 @@ func (c *checker) unserved(k *keyOps, f *history.Fault, w wait) {
 	}
 }
 
-// waits lists the key's waits in the order of time, the longest for each success.
+// waits lists the key's waits in time order, keeping the longest wait for each success.
 func (c *checker) waits(k *keyOps) []wait {
 	var calls, successes []int
 	for _, i := range k.ops {
@@ -101,8 +101,8 @@ func (c *checker) waits(k *keyOps) []wait {
 	return out
 }
 
-// checkPlanned finds calls that failed because of a planned operation, that
-// is, while no fault was going on.
+// checkPlanned reports calls that failed during a planned operation while no unplanned fault was
+// active.
 func (c *checker) checkPlanned(k *keyOps, f *history.Fault, until int64) {
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]

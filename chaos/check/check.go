@@ -9,15 +9,15 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// Options of a check. The zero value is the default.
+// Options configures a check. The zero value selects the defaults.
 type Options struct {
-	// Step is the largest by which bounds were raised; 0 takes the history's, else 10 000.
+	// Step is the largest reservation step in use; 0 means History.Step, or 10,000 if that is
+	// unset.
 	Step int64
-	// Settle is how long after a fault is lifted its effects are still put
-	// down to it; 0 means 3 s.
+	// Settle is how long after a fault ends its effects are still attributed to it; 0 means 3 s.
 	Settle time.Duration
-	// Limits is the longest time that a key may go unserved, by fault name; no
-	// entry, no limit.
+	// Limits is the longest time that a key may be unavailable, by fault name. A fault without an
+	// entry has no limit.
 	Limits map[string]time.Duration
 	// Keep is how many violations the report shows; 0 means 20. All are counted.
 	Keep int
@@ -30,7 +30,7 @@ const (
 	forever       = math.MaxInt64
 )
 
-// Check judges a history.
+// Check verifies a history and returns the report.
 func Check(h *history.History, o Options) *Report {
 	o.Step = cmp.Or(o.Step, h.Step, defaultStep)
 	o.Settle = cmp.Or(o.Settle, defaultSettle)
@@ -55,14 +55,14 @@ func Check(h *history.History, o Options) *Report {
 	return r
 }
 
-// keyOps is all that concerns one key.
+// keyOps holds the operations and recorded gaps of one key.
 type keyOps struct {
 	key  string
 	ops  []int // indices into History.Ops
 	gaps []history.Gap
 }
 
-// byKey splits the history, keys in order so that reports are stable.
+// byKey splits the history by key, sorted so that reports are deterministic.
 func byKey(h *history.History) []*keyOps {
 	m := map[string]*keyOps{}
 	var all []*keyOps
@@ -91,7 +91,7 @@ type checker struct {
 	h   *history.History
 	o   Options
 	r   *Report
-	end int64 // the last stamp of the history
+	end int64 // the latest timestamp in the history
 }
 
 func (c *checker) fail(k Kind, weight int, key, detail string, ops ...int) {
@@ -113,8 +113,8 @@ func (c *checker) checkKey(k *keyOps) {
 	c.checkAvailable(k)
 }
 
-// lossesBetween counts the owners' memories that faults may have cost in a
-// stretch of time: those that began before `to` and were not over before `from`.
+// lossesBetween counts how many times faults may have destroyed the memory of the key's owner
+// between from and to.
 func (c *checker) lossesBetween(l *line, from, to int64) int {
 	n := 0
 	for i := range c.h.Faults {
@@ -125,8 +125,8 @@ func (c *checker) lossesBetween(l *line, from, to int64) int {
 	return n
 }
 
-// mayHaveCost: the fault began before `to` and its effects were not over before `from`,
-// and it may have hit the key's owner.
+// mayAffect reports whether a fault may have hit the key's owner, and whether the fault or its
+// effects overlap the interval between from and to.
 func (c *checker) mayHaveCost(l *line, f *history.Fault, from, to int64) bool {
 	return (len(f.Keys) == 0 || slices.Contains(f.Keys, l.key)) && f.Start < to && f.End+int64(c.o.Settle) >= from
 }

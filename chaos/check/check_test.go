@@ -13,12 +13,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// script reads a history of key k, one operation a line:
+// script parses a history of the key "k", with one operation per line:
 //
-//	1-2 alloc 1..3             called at 1, answered at 2 with 1..3
-//	3-4 alloc 101 hole=4..100  with a discontinuity
+//	1-2 alloc 1..3              called at 1, returned 1..3 at 2
+//	3-4 alloc 101 hole=4..100   declares a gap
 //	5-6 alloc 7 id=a replayed
-//	5-? alloc n=2              no answer
+//	5-? alloc n=2               no reply
 //	5-6 failed n=2 err=busy
 //	7-8 read 3
 //	fault NAME 3-4 losses=1 planned
@@ -253,13 +253,14 @@ func TestBadHistoriesAreRejectedByTheRightGuarantee(t *testing.T) {
 	}
 }
 
-// Whether many different counts can fill a hole exactly is not searched without end.
+// The search for a combination of counts that fills the missing range exactly must stop at its
+// bound.
 func TestSearchForLostCallsIsBounded(t *testing.T) {
 	var text strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&text, "%d-? alloc n=%d\n", i+1, 100+2*i)
 	}
-	text.WriteString("50-51 alloc 1002\n") // 1001 are missing, and all counts are even
+	text.WriteString("50-51 alloc 1002\n") // 1001 numbers are missing, but all counts are even
 	r := Check(script(t, text.String()), Options{})
 	if !r.OK || r.Unproven != 1 {
 		t.Fatalf("unproven %d, %v", r.Unproven, r.Err())
@@ -284,10 +285,10 @@ func TestUnavailabilityIsMeasuredPerFaultAndLimited(t *testing.T) {
 	ok("a", 500, 501, 1)
 	failed("a", 990, 1100)
 	failed("a", 1200, 1300)
-	ok("a", 1400, 1690, 2) // 700 ms after the first call that found it down
-	ok("a", 3001, 5001, 3) // of the loss, though the kill was not long ago
+	ok("a", 1400, 1690, 2) // 700 ms after the first failed call
+	ok("a", 3001, 5001, 3) // attributed to lose-alloc, despite the recent kill
 	ok("a", 20_005, 20_015, 4)
-	ok("b", 900, 901, 1) // idle through the fault: no one waited
+	ok("b", 900, 901, 1) // key b gets no calls during the faults
 	ok("b", 9_000, 9_001, 2)
 
 	r := Check(h, Options{Limits: map[string]time.Duration{"kill-alloc": 800 * time.Millisecond}})
@@ -326,7 +327,6 @@ func TestReportCountsWhatTheContractAsksFor(t *testing.T) {
 	}
 }
 
-// A million operations are checked in seconds, also with many calls in the air.
 func TestMillionOperationsInSeconds(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {

@@ -1,23 +1,23 @@
-// Package check judges a history against the guarantees G1–G5.
+// Package check verifies a history against the guarantees G1–G5.
 //
-// For each key it lays what the clients were given on the line of numbers and
-// asks: does anything overlap (G1)? is the order of the numbers an order in
-// which the operations can have happened, reads included (G2)? is every number
-// that nobody received inside a declared hole, or one that an operation of
-// unknown outcome may have consumed (G3)? is no hole larger than the faults
-// before it allow (G4)? how long was nobody served (G5)?
+// For each key, it sorts the clients' results by number and checks that:
+//   - G1: no two allocations overlap.
+//   - G2: the order of the numbers, including reads, is consistent with real time.
+//   - G3: every number that no client received is in a declared gap, or may have been consumed by
+//     an operation with an unknown outcome.
+//   - G4: no gap is larger than the preceding faults allow.
+//   - G5: the key was not unavailable for longer than allowed.
 //
 // In the spaces of History.Exact, the numbers of each key must also be exactly 1..n.
 //
-// It never raises a false alarm: what it reports cannot have happened in a
-// correct cluster. With the ledger in the history it misses nothing that the
-// clients can see, with one stated exception: when operations of unknown
-// outcome asked for many different counts, whether they can fill the missing
-// numbers exactly is a subset-sum question that is searched up to a bound;
-// past it the numbers are accepted and counted in Report.Unproven.
+// The checker has no false positives: a correct cluster cannot produce what it reports. If the
+// history includes the recorded gaps (History.Ledger), it finds every violation that clients can
+// observe, with one exception. Whether operations with unknown outcomes and many different counts
+// can account exactly for the missing numbers is a subset-sum problem. The search is bounded; past
+// the bound the numbers are accepted and counted in Report.Unproven.
 //
-// Request ids are taken to be answered from the idempotency window: histories
-// are meant to be shorter than the window.
+// Request IDs are assumed not to expire, so a history should be shorter than the retention time of
+// the deduplication cache.
 //
-// Cost: O(n log n) in the number of operations.
+// A check takes O(n log n) time in the number of operations.
 package check

@@ -8,11 +8,11 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// checkExact verifies that the requests of a key in an exact space got the numbers 1..n, each
-// request once. Neither a declared gap nor a shortened window is an excuse. Numbers that no
+// checkExact verifies that the requests for a key in an exact space got the numbers 1..n, with one
+// result per request. Declared gaps and evicted request IDs are violations too. Numbers that no
 // request ID accounts for count as missing.
 func (c *checker) checkExact(k *keyOps) {
-	// An operator who raises the counters after a loss of data creates gaps on purpose.
+	// A restore margin, which an operator adds after data loss, creates gaps on purpose.
 	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {
 		return
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// Whatever a file says, it is judged without a panic, and the verdict agrees with the counts.
+// Check must not panic on any history file, and Report.OK must agree with the violations.
 func FuzzCheck(f *testing.F) {
 	for _, text := range []string{
 		"1-2 alloc 1\n3-? alloc n=2\n4-5 read 3\n6-7 alloc 4 id=a\n8-9 alloc 4 id=a replayed",

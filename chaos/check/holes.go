@@ -8,16 +8,16 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// piece is a run of numbers that nobody received and nothing declared.
+// missingRange is a run of numbers that no client received and no gap declares.
 type piece struct {
 	from, to int64
-	// before is the item that shows it: the next one up the line.
+	// before is the index of the next higher item, which reveals that the numbers are missing.
 	before int
-	// tail: only reads come after it, so that a loss there is not declared yet.
+	// tail is set if only reads follow the range, so no allocation has declared a gap there yet.
 	tail bool
 }
 
-// checkHoles accounts for every number below the highest that was seen (G3).
+// checkGaps accounts for every number below the highest one observed (G3).
 func (c *checker) checkHoles(l *line) {
 	c.checkAnnounced(l)
 	pieces := c.missing(l)
@@ -33,7 +33,8 @@ func (c *checker) checkHoles(l *line) {
 		}
 		it := &l.items[p.before]
 		if p.tail {
-			// The bound of a lost owner: the next allocation will declare the hole.
+			// The read may have returned a lost owner's bound. The next allocation would declare
+			// the gap.
 			tail += p.to - p.from + 1
 			if c.lossesBetween(l, 0, it.ret) > 0 && tail <= c.lossAllowed(l, it.ret) {
 				continue
@@ -48,13 +49,13 @@ func (c *checker) checkHoles(l *line) {
 	}
 }
 
-// checkAnnounced finds holes whose first answer hid them: numbers go on just
-// after a hole, and nobody is known to have got the hole's last one.
+// checkAnnounced reports allocations that directly follow a gap without declaring it, unless a
+// client is known to have received the gap's last number.
 func (c *checker) checkAnnounced(l *line) {
 	if len(l.holes) == 0 {
 		return
 	}
-	high := int64(0) // the highest number that somebody is known to have got
+	high := int64(0) // the highest number known to be received
 	for i := range l.items {
 		it := &l.items[i]
 		if it.read {
@@ -67,9 +68,10 @@ func (c *checker) checkAnnounced(l *line) {
 	}
 }
 
-// declaredLater reports whether the ledger may have got the hole after the item: the stores'
-// data was put back since, from before the item. Then they know nothing of the numbers up to
-// it, and take them for lost. Those above high that nobody received must be of unheard calls.
+// declaredLater reports whether the gap may have been recorded only after the item returned. This
+// happens if the stores were later restored to an earlier state, in which they treat the numbers up
+// to the item as lost. Calls with unknown outcomes must account for the unreceived numbers above
+// high.
 func (c *checker) declaredLater(l *line, h hole, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -84,7 +86,7 @@ func (l *line) holeEnding(at int64) (hole, bool) {
 	return l.holes[i], true
 }
 
-// missing lists what lies between the items and in no hole, in the order of numbers.
+// missing returns, in ascending order, the ranges that lie between items and outside all gaps.
 func (c *checker) missing(l *line) []piece {
 	lastAlloc := -1
 	for i := range l.items {
@@ -106,10 +108,10 @@ func (c *checker) missing(l *line) []piece {
 	return out
 }
 
-// outsideHoles cuts out of what is below the item the holes that end there. One
-// that ends further up does not count: numbers go on only after its end, so that
-// what is missing before a known number inside it must have another reason. Only
-// one of several losses covers all of itself.
+// outsideGaps returns the numbers between from and the item that no gap explains. A gap that ends
+// above the item does not count: allocation resumes only after a gap's end, so numbers missing
+// below a known number inside the gap must have another cause. The exception is a gap that spans
+// several losses, which explains its whole range.
 func (c *checker) outsideHoles(l *line, from int64, it *item) []hole {
 	var out []hole
 	to := it.below()
@@ -130,19 +132,18 @@ func (c *checker) outsideHoles(l *line, from int64, it *item) []hole {
 	return append(out, hole{from: from, to: to})
 }
 
-// ofSeveral reports whether a hole around the item may be of more than one loss:
-// because it is longer than a step, or because the item is between two and shows
-// where the first one's numbers end: a read, or an allocation after one that was
-// told of them and never heard. They were not declared to anybody before the
-// second, which declares all of them.
+// spansSeveralLosses reports whether a gap that contains the item may result from more than one
+// loss. That is so if the gap is longer than a step, or if the item falls between two losses and
+// shows where the first one ended. Such an item is a read, or an allocation that follows one whose
+// reply declared the first gap but was lost. The gap declared after the second loss then covers
+// both.
 func (c *checker) ofSeveral(l *line, h hole, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasHole && l.unheardBefore(it)) &&
 			c.lossesBetween(l, 0, it.ret) > 0 && c.lossesBetween(l, it.call, h.declared) > 0 && c.lossesBetween(l, 0, h.declared) > 1
 }
 
-// unheardBefore reports whether an allocation whose answer nobody got may have
-// come before the item.
+// unknownBefore reports whether an allocation with an unknown outcome may have preceded the item.
 func (l *line) unheardBefore(it *item) bool {
 	return len(l.unknown) > 0 && l.unknown[0].call < it.ret
 }
@@ -150,21 +151,21 @@ func (l *line) unheardBefore(it *item) bool {
 // searchSteps bounds the search of a filler.
 const searchSteps = 100_000
 
-// filler decides whether operations of unknown outcome can have taken exactly
-// the missing numbers: each took all of its n or nothing, before the deadline
-// of the piece that it lies in. Deadlines grow with the pieces, so that who is
-// eligible for one piece is so for all later ones, and counts by n are enough.
+// filler decides whether operations with unknown outcomes can account exactly for the missing
+// ranges. Each operation consumed all of its n numbers or none, and must have been called before
+// the deadline of the range it fills. Deadlines increase with the ranges, so an operation that is
+// eligible for one range is eligible for all later ones, and it suffices to count operations by n.
 type filler struct {
 	unknown []unknown
-	sizes   []int64 // distinct n
+	sizes   []int64 // the distinct values of n, descending
 	pieces  []need
-	// unproven: the search was cut, and the pieces accepted.
+	// unproven is set if the search hit its bound and the ranges were accepted without proof.
 	unproven bool
 }
 
 type need struct {
 	length   int64
-	eligible []int64 // by size: how many were called before the deadline
+	eligible []int64 // per size, the operations called before the deadline
 }
 
 func newFiller(u []unknown) *filler {
@@ -178,8 +179,8 @@ func newFiller(u []unknown) *filler {
 	return f
 }
 
-// add says whether one more piece can be filled besides those already
-// accepted; if not, it is left out.
+// add reports whether one more range can be filled in addition to those already accepted. A range
+// that cannot be filled is discarded.
 func (f *filler) add(length, deadline int64) bool {
 	n := need{length: length, eligible: make([]int64, len(f.sizes))}
 	for _, u := range f.unknown {
@@ -202,7 +203,8 @@ func (f *filler) add(length, deadline int64) bool {
 	return false
 }
 
-// fill searches: `left` numbers of piece p are open, sizes before s are decided.
+// fill searches recursively for an assignment. Range p has left numbers still to fill, and the
+// sizes before index s are already decided for it.
 func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	if *steps--; *steps <= 0 {
 		return false

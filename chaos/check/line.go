@@ -9,24 +9,24 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// line is one key's line of numbers: who was given what, and when.
+// numberLine holds the results for one key, ordered by number.
 type line struct {
 	key string
-	// items are the allocations and reads that were answered, in the order of
-	// their numbers; an allocation before the reads of its last number.
+	// items are the successful allocations and reads, ordered by number. An allocation precedes the
+	// reads of its last number.
 	items []item
-	// deadline[i] is the earliest return of items[i:]: what comes before
-	// items[i] in the order of numbers was called before that.
+	// deadline[i] is the earliest return time in items[i:]. Any operation ordered before items[i]
+	// must have been called before that time.
 	deadline []int64
-	// unknown are operations that may have consumed numbers unseen.
+	// unknown lists the operations that may have consumed numbers without returning them.
 	unknown []unknown
-	// holes are what was declared, each once, by their last number.
+	// gaps are the distinct declared gaps, sorted by last number.
 	holes []hole
-	// allocs are all allocations that were called, whatever came of them.
+	// allocs are the indexes of all allocation calls, regardless of outcome.
 	allocs []int
 }
 
-// item is one effect on the line. An allocation took lo..hi; a read saw hi and took nothing.
+// item is a successful operation: an allocation of lo..hi, or a read that returned hi.
 type item struct {
 	read      bool
 	lo, hi    int64
@@ -35,7 +35,7 @@ type item struct {
 	hasHole   bool
 }
 
-// below is the last number that must not be missing before the item.
+// below returns the highest number that must be accounted for before the item.
 func (it *item) below() int64 {
 	if it.read {
 		return it.hi
@@ -43,30 +43,32 @@ func (it *item) below() int64 {
 	return it.lo - 1
 }
 
-// unknown may have consumed n numbers, or none, at any time after call.
+// unknown is an operation that consumed either n numbers or none, at some time after call.
 type unknown struct {
 	n    int64
 	call int64
 }
 
-// hole is a declared discontinuity, inclusive.
+// declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type hole struct {
 	from, to int64
-	// declared is when it was first known; forever if only the ledger has it.
+	// declared is when a reply first declared the gap, or forever if it appears only in
+	// History.Ledger.
 	declared int64
-	// lossless: an operator's advance, which costs nobody anything.
+	// lossless is set if an operator's advance caused the gap, so it does not count as a loss.
 	lossless bool
-	// op declared it; -1 if only the ledger has it.
+	// op is the index of the operation that declared the gap, or -1 if it appears only in
+	// History.Ledger.
 	op int
 }
 
-// line lays a key's operations out, refusing malformed answers and joining
-// the answers of one request id.
+// line builds a key's numberLine. It reports malformed replies and merges the operations that share
+// a request ID.
 func (c *checker) line(k *keyOps) *line {
 	l := &line{key: k.key}
 	var requests map[history.RequestID][]int
-	// refused is when a request was first called without effect. A copy of it that
-	// the network kept may take effect later, as the one allocation of its id.
+	// refused holds the time of each request ID's first failed call. A delayed copy of that call
+	// may take effect later, as the ID's only allocation.
 	refused := map[history.RequestID]int64{}
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]
@@ -143,7 +145,7 @@ func readsLast(a, b item) int {
 	return -1
 }
 
-// malformed says what is wrong with an answer by itself.
+// malformed returns why a reply is invalid on its own, or "" if it is valid.
 func malformed(o *history.Op) string {
 	if o.Kind == history.Current {
 		if o.Value < 0 {
@@ -168,7 +170,7 @@ func malformed(o *history.Op) string {
 	return ""
 }
 
-// distinct joins the declarations of one hole, and sorts by last number.
+// distinct merges duplicate declarations of a gap, and sorts the gaps by last number.
 func distinct(hs []hole) []hole {
 	slices.SortFunc(hs, func(a, b hole) int {
 		return cmp.Or(cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from), cmp.Compare(a.declared, b.declared))

@@ -6,11 +6,12 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// lossAllowed is the most that may be lost of the key by what was declared at some
-// time (G4), as docs/operate/steps.md promises it: for each loss before, a step, and what
-// the largest call asked for that then waited for a raise, or had given that up;
-// the numbers of calls whose answer nobody received, and what an operator raised
-// the counters by.
+// lossAllowed returns how many numbers the key may have lost in gaps declared by the given time
+// (G4; see docs/operate/steps.md). It is the sum of:
+//   - for each earlier loss, one step plus the largest count among the calls that were waiting for
+//     a reservation or had given up waiting;
+//   - the counts of calls with unknown outcomes;
+//   - the restore margins.
 func (c *checker) lossAllowed(l *line, declared int64) int64 {
 	allowed := int64(0)
 	for i := range c.h.Faults {
@@ -26,8 +27,8 @@ func (c *checker) lossAllowed(l *line, declared int64) int64 {
 	return allowed
 }
 
-// largestWaiting is the most that a call asked for which may have waited for a
-// raise when the fault took the owner along, or had waited in vain before.
+// largestWaiting returns the largest count among the calls that may have been waiting for a
+// reservation when the fault hit the owner, or that had already failed.
 func (c *checker) largestWaiting(l *line, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {
@@ -45,11 +46,11 @@ func (c *checker) largestWaiting(l *line, f *history.Fault, declared int64) int6
 	return n
 }
 
-// checkLoss counts what nobody received of the declared holes. A planned operation
-// may have cost nothing.
+// checkLoss counts the numbers in declared gaps that no client received, and compares the total
+// with lossAllowed. A planned operation allows no loss.
 func (c *checker) checkLoss(l *line) {
 	total := int64(0)
-	done := int64(0) // numbers up to here are counted
+	done := int64(0) // the highest number already counted
 	i := 0
 	for _, h := range l.holes {
 		c.r.DeclaredGaps++
@@ -58,7 +59,7 @@ func (c *checker) checkLoss(l *line) {
 			continue
 		}
 		done = h.to
-		// What was issued before the loss lies in the hole but is not lost.
+		// Numbers issued before the loss lie inside the gap but are not lost.
 		lost := h.to - from + 1
 		for ; i < len(l.items) && l.items[i].hi <= h.to; i++ {
 			if it := &l.items[i]; !it.read && it.hi >= from {

@@ -8,10 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// oracle is a correct service of a few keys, with clients whose calls overlap,
-// answers that get lost, request ids, process crashes and machine losses. It
-// is written for being evidently right: each operation takes effect at one
-// point between its call and its answer.
+// oracle is a reference model of a correct service with a few keys. It simulates overlapping calls,
+// lost replies, request IDs, process crashes and machine losses. It is correct by construction,
+// because each operation takes effect at one point between its call and its reply.
 type oracle struct {
 	t    *rapid.T
 	now  int64
@@ -20,18 +19,18 @@ type oracle struct {
 	open []*oracleOp
 	h    history.History
 	ids  int
-	// says: answers to request ids say since when all of them are remembered.
+	// reportsSince makes replies to requests with an ID include WindowSince.
 	says bool
-	// finished keys have had their last allocation.
+	// finished holds the keys that have had their final allocation.
 	finished map[string]bool
 }
 
 type oracleKey struct {
 	cur, floor, bound int64
-	// hole is not yet told to a caller; to 0 for none.
+	// holeFrom..holeTo is a gap not yet reported to a caller. holeTo is 0 if there is none.
 	holeFrom, holeTo int64
 	window           map[history.RequestID]history.Op
-	since            int64 // is all in the window
+	since            int64 // the cache holds every request ID since this time
 }
 
 type oracleOp struct {
@@ -49,7 +48,7 @@ type oracleParams struct {
 	ledger          bool
 }
 
-// tick is longer than servers are unsure of since when they remember.
+// tick advances the clock by more than the precision of WindowSince.
 func (o *oracle) tick() int64 { o.now += 10 * millisecond; return o.now }
 
 // generate draws a history that a correct service can produce.
@@ -77,8 +76,8 @@ func generate(t *rapid.T, p oracleParams) *history.History {
 	return &o.h
 }
 
-// finish allocates once from each key when all is quiet, as the harness does,
-// so that the last holes are declared and the service is seen to be back.
+// finish allocates once from each key after all other calls, as the harness does. This declares the
+// remaining gaps and shows that the service has recovered.
 func (o *oracle) finish() {
 	for i := range o.h.Ops {
 		key := o.h.Ops[i].Key
@@ -112,7 +111,7 @@ func (o *oracle) call(p oracleParams) {
 	o.h.Ops = append(o.h.Ops, op)
 }
 
-// request gives the operation a new id, or makes it a retry of an earlier one.
+// request gives the operation a new request ID, or makes it a retry of an earlier request.
 func (o *oracle) request(op *history.Op) {
 	if o.ids > 0 && rapid.Bool().Draw(o.t, "retry") {
 		for _, q := range o.h.Ops {
@@ -215,8 +214,8 @@ func (o *oracle) answer() {
 	}
 }
 
-// raiseFor raises a bound for an operation that waits for it, and then may take
-// nothing: by what it asked for, and by up to a step more.
+// reserveFor may reserve a range for a waiting operation that then consumes nothing. The bound
+// grows by the requested count plus up to one step.
 func (o *oracle) raiseFor(op *history.Op) {
 	k := o.key(op.Key)
 	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
@@ -226,8 +225,7 @@ func (o *oracle) raiseFor(op *history.Op) {
 	k.bound = k.cur + max(o.step, int64(op.N)+rapid.Int64Range(0, o.step).Draw(o.t, "beyond"))
 }
 
-// lose makes a client give up on an operation, applied or not; one that is not
-// may be applied later.
+// lose makes a client abandon an operation, which may or may not have taken effect.
 func (o *oracle) lose() {
 	applied := rapid.Bool().Draw(o.t, "applied")
 	x := o.pick(applied)
@@ -237,12 +235,12 @@ func (o *oracle) lose() {
 	op := &o.h.Ops[x.op]
 	op.Return, op.Err = o.tick(), "unknown_result"
 	if !applied && op.Kind == history.Alloc && rapid.Bool().Draw(o.t, "later") {
-		o.apply() // of this or of another
+		o.apply() // applies this or another pending operation
 	}
 	o.close(x)
 }
 
-// machineLoss forgets cur of all keys.
+// machineLoss discards the in-memory counter and deduplication cache of every key.
 func (o *oracle) machineLoss(p oracleParams) {
 	o.h.Faults = append(o.h.Faults, history.Fault{Name: "machine-loss", Start: o.tick(), End: o.tick(), Losses: 1})
 	for _, x := range o.open {
@@ -261,5 +259,5 @@ func (o *oracle) machineLoss(p oracleParams) {
 			o.h.Ledger = append(o.h.Ledger, history.Gap{Key: name, From: k.holeFrom, To: k.holeTo, Cause: "machine loss"})
 		}
 	}
-	// What was being answered has its answer; what was not yet applied goes elsewhere.
+	// Operations already applied keep their results. Pending ones are applied by the next owner.
 }

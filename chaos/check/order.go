@@ -2,10 +2,10 @@ package check
 
 import "fmt"
 
-// checkDuplicates finds numbers that two allocations got (G1).
+// checkDuplicates reports numbers that two allocations received (G1).
 func (c *checker) checkDuplicates(l *line) {
-	// Sorted by last number, an overlap shows against any of the later ones;
-	// walking down with the smallest first number so far finds each.
+	// Items are sorted by last number, so an item may overlap any later one. Iterate downward and
+	// compare each item with the smallest first number seen so far.
 	lowest := -1
 	for i := len(l.items) - 1; i >= 0; i-- {
 		it := &l.items[i]
@@ -24,12 +24,11 @@ func (c *checker) checkDuplicates(l *line) {
 	}
 }
 
-// checkOrder finds pairs whose numbers contradict real time (G2): the order of
-// numbers must be one in which the operations can have happened. The order is
-// total but for reads of the same number, so it is enough that no operation
-// was called after one further up the line had returned.
+// checkOrder reports pairs of operations whose numbers contradict real-time order (G2). The order
+// by number is total except for reads of the same number, so it suffices to check that no operation
+// was called after one with a higher number had returned.
 func (c *checker) checkOrder(l *line) {
-	later := -1 // which of all above returned first
+	later := -1 // the higher item that returned first
 	lowest := int64(forever)
 	var lowestOp int
 	for end := len(l.items); end > 0; {
@@ -37,7 +36,7 @@ func (c *checker) checkOrder(l *line) {
 		for begin > 0 && l.items[begin-1].hi == l.items[begin].hi {
 			begin--
 		}
-		reads := -1 // which of the reads of this same number returned first
+		reads := -1 // the read of this number that returned first
 		for i := begin; i < end; i++ {
 			it := &l.items[i]
 			if !it.read {
@@ -64,7 +63,7 @@ func (c *checker) checkOrder(l *line) {
 	}
 }
 
-// earlier gives which of two items returned first; -1 is none.
+// earlier returns the index of the item that returned first. An index of -1 means no item.
 func earlier(l *line, i, j int) int {
 	if i < 0 || (j >= 0 && l.items[j].ret < l.items[i].ret) {
 		return j

@@ -14,12 +14,11 @@ import (
 // counter is the state of porcupine's model of one key.
 type counter struct {
 	at int64
-	// known: the number `at` was given to somebody who is known to have it.
+	// known is set if a client is known to have received the number at.
 	known bool
 }
 
-// model is the same specification as this package's, told in the other way:
-// as a machine that each operation moves.
+// model expresses this package's specification as a Porcupine state machine.
 func model(holes []hole) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return counter{known: true} },
@@ -40,7 +39,7 @@ func model(holes []hole) porcupine.Model {
 				next := s.at + int64(o.N)
 				for _, h := range holes {
 					if s.at < h.from-1 && h.from-1 < next || s.at < h.to && h.to < next {
-						return false, s // no allocation spans the edge of a hole
+						return false, s // no allocation crosses the edge of a gap
 					}
 				}
 				return true, counter{at: next}
@@ -71,7 +70,7 @@ func porcupineAccepts(h *history.History) bool {
 		case o.Outcome == history.Failed, o.Outcome == history.Unknown && o.Kind == history.Current:
 			continue
 		case o.Outcome == history.Unknown:
-			// It may come last, where it disturbs nobody.
+			// The operation may be linearized last, where it affects no other.
 			ret = math.MaxInt64
 		}
 		ops = append(ops, porcupine.Operation{ClientId: i, Input: o, Call: o.Call, Output: o, Return: ret})
@@ -84,8 +83,8 @@ func accepts(h *history.History) (bool, *Report) {
 	return r.Duplicates+r.OrderViolations+r.UndeclaredGaps == 0, r
 }
 
-// Both must say the same of good histories, and of bad ones made by changing
-// a few answers at random.
+// The checker and Porcupine must agree on valid histories, and on histories with a few randomly
+// changed results.
 func TestAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -113,7 +112,7 @@ func TestAgreesWithPorcupineOnHistoriesWithHoles(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
-		h.Faults = nil // the allowance for holes that are not declared yet is not part of the model
+		h.Faults = nil // the Porcupine model does not allow for gaps that are not yet declared
 		for range rapid.IntRange(0, 2).Draw(t, "changes") {
 			change(t, h)
 		}
@@ -131,7 +130,7 @@ func TestAgreesWithPorcupineOnHistoriesWithHoles(t *testing.T) {
 	t.Logf("%d accepted, %d rejected by both", good, bad)
 }
 
-// change alters one answer a little.
+// change slightly alters the timing or the result of one operation.
 func change(t *rapid.T, h *history.History) {
 	o := choose(t, h, func(o *history.Op) bool { return o.Outcome == history.OK })
 	if o == nil {

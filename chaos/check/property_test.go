@@ -28,7 +28,8 @@ func dump(h *history.History) string {
 	return s
 }
 
-// mutation breaks a good history in one place; it gives false where it finds no place.
+// mutation introduces one violation into a valid history. apply returns false if the history has no
+// suitable operation.
 type mutation struct {
 	name   string
 	params oracleParams
@@ -44,7 +45,7 @@ func TestEachSingleBreachIsCaught(t *testing.T) {
 		},
 		{
 			name: "two answers exchanged", params: everything,
-			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // whichever pair shows it first
+			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // the kind depends on which pair is found first
 		},
 		{
 			name: "a stale read", params: everything,
@@ -81,7 +82,7 @@ func TestEachSingleBreachIsCaught(t *testing.T) {
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			applied := 0
-			// Not every history has a place for the breach, and -short makes few of them.
+			// Retry, because not every history can be mutated and -short generates only a few.
 			for tries := 0; tries < 20 && applied == 0; tries++ {
 				rapid.Check(t, func(t *rapid.T) {
 					h := generate(t, m.params)
@@ -103,7 +104,7 @@ func TestEachSingleBreachIsCaught(t *testing.T) {
 	}
 }
 
-// choose draws one of the operations that fit.
+// choose draws one of the operations that satisfy fits, or returns nil if there is none.
 func choose(t *rapid.T, h *history.History, fits func(*history.Op) bool) *history.Op {
 	var c []*history.Op
 	for i := range h.Ops {
@@ -166,7 +167,7 @@ func readStale(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// readFuture makes a read see what was only asked for after it had returned.
+// readFuture makes a read return a number that was requested only after the read returned.
 func readFuture(t *rapid.T, h *history.History) bool {
 	r := choose(t, h, read)
 	if r == nil {
@@ -182,8 +183,8 @@ func readFuture(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// skipNumbers moves everything from some number on up by more than calls of
-// unknown outcome can explain.
+// skipNumbers shifts all numbers from some point upward, by more than calls with unknown outcomes
+// can explain.
 func skipNumbers(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, answered)
 	if a == nil {
@@ -233,7 +234,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory lets the server of a second answer say that it has forgotten nothing.
+// claimMemory makes a request's second, different result claim that the deduplication cache is
+// complete.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {
@@ -247,7 +249,7 @@ func claimMemory(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// loseMore widens a hole beyond what the faults before it allow.
+// loseMore widens a gap beyond what the preceding faults allow.
 func loseMore(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool { return o.HoleTo != 0 && o.Outcome == history.OK })
 	if a == nil {

@@ -8,11 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// joinRequest makes one item of all operations with one request id: they are
-// one allocation, which happened after the first of them was called and before
-// the first of its answers. Two different answers are excused only if the window
-// of request ids may have been lost between them (see mayHaveForgotten). asked is
-// when a copy of it was first sent in vain; forever if none was.
+// joinRequest merges all operations with one request ID into one item. They are a single allocation
+// that took effect between the first call and the first reply. Two different results are allowed
+// only if the deduplication cache may have lost the ID in between (see mayHaveForgotten). asked is
+// the time of the ID's first failed call, or forever if there was none.
 func (c *checker) joinRequest(l *line, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
@@ -28,8 +27,9 @@ func (c *checker) joinRequest(l *line, ops []int, asked int64) {
 			end = forever
 		}
 	}
-	// Each lost window may have let one copy consume numbers that nobody saw. Until an
-	// answer that says that nothing was forgotten since the call, none was lost.
+	// Each loss of the deduplication cache may have let one copy of the request consume numbers
+	// that no client saw. A reply whose cache reaches back to the first call rules out any loss
+	// before that reply.
 	remembered, lost := call, 0
 	for _, i := range answered {
 		o := &c.h.Ops[i]
@@ -84,16 +84,16 @@ func (c *checker) joinRequest(l *line, ops []int, asked int64) {
 	}
 }
 
-// millisecond is how exactly a server says since when it remembers.
+// millisecond is the precision of WindowSince, in nanoseconds.
 const millisecond = 1_000_000
 
-// mayHaveForgotten says whether a request that was called then, and had an answer,
-// may have had another one as this answer tells. Numbers grow, so it is the one with
-// the larger numbers that somebody must have forgotten the other for: its server at
-// first, and whoever remembers it has its window. An answer that says since when its
-// server remembers is taken at its word, whatever was lost: a loss of another owner,
-// or before, or after, excuses nothing. To others any loss is an excuse between the
-// call and the answer, since clients do not know whose the key was.
+// mayHaveForgotten reports whether the server that sent answer may have lacked the result of the
+// same request, first called at the given time. Numbers increase, so of two different results the
+// caller passes the higher one; its replays come from the same cache.
+//
+// If the reply has a WindowSince, that alone decides, and no fault excuses a second result.
+// Otherwise any loss between the call and the reply is an excuse, because clients do not know which
+// node owned the key.
 func (c *checker) mayHaveForgotten(l *line, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0
@@ -101,8 +101,8 @@ func (c *checker) mayHaveForgotten(l *line, answer *history.Op, call int64) bool
 	return saysForgotten(answer, call)
 }
 
-// saysForgotten: the server which gave the answer may not have remembered what was
-// called then.
+// cacheStartsAfter reports whether the reply's deduplication cache may not reach back to the given
+// call time.
 func saysForgotten(answer *history.Op, call int64) bool {
 	return answer.WindowSince != 0 && answer.WindowSince+millisecond > call
 }

@@ -10,39 +10,44 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// Kind of a violation.
+// Kind classifies a violation.
 type Kind string
 
 const (
-	// Duplicate: a number was given to two operations (G1).
+	// Duplicate means that a number was issued to two operations (G1).
 	Duplicate Kind = "duplicate"
-	// Replay: one request id was answered in two ways (G1).
+	// Replay means that one request ID got two different results (G1).
 	Replay Kind = "replay"
-	// Reorder: an allocation got a smaller number than one that had returned before it was called (G2).
+	// Reorder means that an allocation got a lower number than one that returned before it was
+	// called (G2).
 	Reorder Kind = "reorder"
-	// StaleRead: a read gave less than what had been answered before it was called (G2).
+	// StaleRead means that a read returned less than a number returned before the read was called
+	// (G2).
 	StaleRead Kind = "stale read"
-	// FutureRead: a read gave a number that can only have been issued after it, or not at all (G2).
+	// FutureRead means that a read returned a number that was issued only later, or never (G2).
 	FutureRead Kind = "read from the future"
-	// TornRead: a read gave a number from the middle of one allocation (G2).
+	// TornRead means that a read returned a number from the middle of one allocation (G2).
 	TornRead Kind = "torn read"
-	// Undeclared: numbers are missing that no discontinuity and no operation of unknown outcome explains (G3).
+	// Undeclared means that numbers are missing that neither a gap nor an operation with an unknown
+	// outcome explains (G3).
 	Undeclared Kind = "undeclared hole"
-	// Unannounced: the first answer after a declared hole does not say so (G3).
+	// Unannounced means that the first allocation after a recorded gap did not report the gap (G3).
 	Unannounced Kind = "unannounced hole"
-	// Inexact: the numbers of a key in an exact space are not 1..n, with one answer for each request (G3).
+	// Inexact means that the numbers of a key in an exact space are not 1..n, with one result per
+	// request (G3).
 	Inexact Kind = "not 1..n"
-	// ExcessLoss: more numbers were lost than the faults allow (G4).
+	// ExcessLoss means that more numbers were lost than the faults allow (G4).
 	ExcessLoss Kind = "excess loss"
-	// Unavailable: a key was not served for longer than allowed, or never again (G5).
+	// Unavailable means that a key was unavailable for longer than allowed, or never recovered
+	// (G5).
 	Unavailable Kind = "unavailable"
-	// FailedCall: a planned operation made a call fail (G5).
+	// FailedCall means that a planned operation made a call fail (G5).
 	FailedCall Kind = "failed call"
-	// Malformed: an answer that no correct server gives (G7).
+	// Malformed means that a reply is invalid regardless of the other operations (G7).
 	Malformed Kind = "malformed answer"
 )
 
-// Guarantee that the kind breaks.
+// Guarantee returns the name of the guarantee that this kind of violation breaks.
 func (k Kind) Guarantee() string {
 	switch k {
 	case Duplicate, Replay:
@@ -77,18 +82,19 @@ func (v Violation) String() string {
 	return b.String()
 }
 
-// Report is the verdict, in the form that seqchaos prints.
+// Report is the result of a check, in the form that seqchaos prints.
 type Report struct {
 	Seed       uint64         `json:"seed"`
 	Operations int            `json:"operations"`
 	Faults     map[string]int `json:"faults"`
 	Skipped    []string       `json:"skipped"`
-	// Duplicates counts numbers issued twice and request ids answered in two ways.
+	// Duplicates counts numbers issued twice and request IDs with two different results.
 	Duplicates int `json:"duplicates"`
 	// OrderViolations counts pairs out of real-time order, reads included.
 	OrderViolations int `json:"order_violations"`
 	UndeclaredGaps  int `json:"undeclared_gaps"`
-	// DeclaredGaps counts distinct declared holes, NumbersLost what nobody received of them.
+	// DeclaredGaps counts the distinct declared gaps, and NumbersLost the numbers in them that no
+	// client received.
 	DeclaredGaps     int              `json:"declared_gaps"`
 	NumbersLost      int64            `json:"numbers_lost"`
 	MaxUnavailableMS map[string]int64 `json:"max_unavailable_ms"`
@@ -107,7 +113,7 @@ type Report struct {
 	MalformedAnswers int `json:"malformed_answers"`
 	// Unproven counts keys whose missing numbers were accepted without a full search.
 	Unproven int `json:"unproven"`
-	// Violations holds the first ones found, by key.
+	// Violations holds the first Options.Keep violations, ordered by key.
 	Violations []Violation `json:"violations,omitempty"`
 	// Incomplete is set by seqchaos if nothing was violated but a requested fault was not injected.
 	Incomplete bool `json:"incomplete"`
@@ -115,12 +121,12 @@ type Report struct {
 	Simulation *history.Simulation `json:"simulation,omitempty"`
 }
 
-// Has says whether a violation of this kind was kept.
+// Has reports whether Violations contains a violation of the given kind.
 func (r *Report) Has(k Kind) bool {
 	return slices.ContainsFunc(r.Violations, func(v Violation) bool { return v.Kind == k })
 }
 
-// Err is nil if the history is good, else an error that shows what is not.
+// Err returns nil if the history passed, and otherwise an error that lists the violations.
 func (r *Report) Err() error {
 	if r.OK {
 		return nil
@@ -142,7 +148,7 @@ func (e *ViolationError) Error() string {
 	return b.String()
 }
 
-// add counts a violation and keeps it if there is room.
+// add counts a violation, and stores it if fewer than keep are stored.
 func (r *Report) add(keep int, weight int, v Violation) {
 	v.Guarantee = v.Kind.Guarantee()
 	switch v.Guarantee {

@@ -1,12 +1,12 @@
-// Package faults does harm to a cluster of processes while clients use it, and
-// notes in the history what was done and what it may cost.
+// Package faults injects faults into a cluster of processes while clients use it, and records in
+// the history each fault and the loss it may cause.
 //
-// One fault at a time: it is injected, lasts, is lifted, and the cluster gets
-// time to recover before the next, so that what the checker measures can be put
-// down to one of them. The seed decides which fault hits which node when.
+// Faults are injected one at a time, and the cluster gets time to recover after each, so that the
+// checker can attribute its measurements to a single fault. The seed determines the order of the
+// faults and their target nodes.
 //
-// What it does not do: judge, or hide. A fault that needs something that is not
-// there is reported as skipped, by name and with the reason.
+// The package does not check results. A fault that the environment cannot support is reported as
+// skipped, with its name and the reason.
 package faults
 
 import (
@@ -14,16 +14,16 @@ import (
 	"time"
 )
 
-// Cluster is what faults are done to; nodes go by name.
+// Cluster is the target of fault injection. Nodes are identified by name.
 type Cluster interface {
 	Sets() []string
 	Allocs() []string
 	Stores() []string
-	// Leader is the StoreSvr that leads; LeaderOf that of a Set.
+	// Leader returns the name of the leading store. LeaderOf does the same for the given Set.
 	Leader(context.Context) (string, error)
 	LeaderOf(ctx context.Context, set string) (string, error)
-	// Move moves the half of the keys that is for that from one Set to another, and
-	// waits for the end of it.
+	// Move migrates a designated half of the keys from one Set to another, and waits for the
+	// migration to end.
 	Move(ctx context.Context, from, to string) error
 	// Kill ends a process with SIGKILL and waits until it is gone.
 	Kill(node string) error
@@ -31,14 +31,14 @@ type Cluster interface {
 	Stop(ctx context.Context, node string) error
 	// Start starts a process again, and waits until it is ready.
 	Start(ctx context.Context, node string) error
-	// LoseMemory removes what a dead AllocSvr left in shared memory.
+	// LoseMemory removes the arena of a dead AllocSvr.
 	LoseMemory(node string) error
 	// Pause and Continue are SIGSTOP and SIGCONT.
 	Pause(node string) error
 	Continue(node string) error
-	// Drain moves everything off an AllocSvr; Undrain lets it be given sections again.
+	// Drain moves all sections off an AllocSvr. Undrain makes it eligible for sections again.
 	Drain(ctx context.Context, node string) error
 	Undrain(ctx context.Context, node string) error
-	// LeaseTTL is how long an owner that is not heard of keeps its sections.
+	// LeaseTTL is how long an owner keeps its sections without a heartbeat.
 	LeaseTTL() time.Duration
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// puppet is a cluster that notes what is done to it.
+// fakeCluster is a Cluster that records the calls made to it.
 type puppet struct {
 	did     []string
 	startup time.Duration
@@ -111,7 +111,7 @@ func TestEachFaultIsLiftedAndRecorded(t *testing.T) {
 
 func TestEndOfTheRunLeavesNothingBroken(t *testing.T) {
 	p := &puppet{}
-	// The run ends in the middle of the pause.
+	// The run ends while the node is paused.
 	if _, err := play(t, p, Config{Names: []string{"pause-alloc"}}, 3*time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,6 @@ func TestPlanSkipsByNameAndRefusesTheUnknown(t *testing.T) {
 	}
 }
 
-// The half of the keys that moves is always taken from where it is.
 func TestMovesGoOnFromWhereTheLastOneEnded(t *testing.T) {
 	p := &puppet{}
 	if _, err := play(t, p, Config{Names: []string{"migrate"}, Count: 12, Seed: 5}, time.Hour); err != nil {

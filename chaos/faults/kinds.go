@@ -10,19 +10,20 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// kind is one way to do harm.
+// kind is one type of fault.
 type kind struct {
 	name string
-	// losses and planned as in history.Fault.
+	// losses and planned are copied to history.Fault.
 	losses  int
 	planned bool
-	// target picks the node.
+	// target picks the node to inject the fault into.
 	target func(*run) (string, error)
-	// strike does it and lifts it again.
+	// inject injects the fault and then ends it.
 	strike func(*run, string) error
-	// sets: it takes several Sets.
+	// sets is true if the fault needs more than one Set.
 	sets bool
-	// skip is why it cannot be done to a plain Cluster; empty if it can.
+	// skip is why a Cluster that does not implement Machines cannot support the fault, or empty if
+	// it can.
 	skip string
 }
 
@@ -44,11 +45,11 @@ var kinds = []kind{
 	{name: "migrate", planned: true, sets: true, target: theHalf, strike: migrate},
 }
 
-// SlowRestart is recorded beside kill-alloc when the process was back too
-// late for its lease: its sections may have been given away, as after a machine loss.
+// SlowRestart is recorded in addition to kill-alloc if the process restarted too late to be sure of
+// its lease. Its sections may have been reassigned, as after a machine loss.
 const SlowRestart = "slow-restart"
 
-// Names of all kinds.
+// Names returns the names of all kinds of fault.
 func Names() []string {
 	var out []string
 	for _, k := range kinds {
@@ -57,9 +58,8 @@ func Names() []string {
 	return out
 }
 
-// Plan splits the names that were asked for into those that can be done to a
-// cluster of so many Sets and those that are skipped ("NAME: why"); an unknown name
-// is an error.
+// Plan splits the requested fault names into those that a cluster with the given number of Sets
+// supports and those that are skipped ("NAME: reason"). An unknown name is an error.
 func Plan(names []string, sets int) (can, skipped []string, err error) {
 	for _, n := range names {
 		i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == n })
@@ -87,7 +87,7 @@ func pick(rng *rand.Rand, nodes []string) (string, error) {
 func anAlloc(r *run) (string, error) { return pick(r.rng, r.c.Allocs()) }
 func aStore(r *run) (string, error)  { return pick(r.rng, r.c.Stores()) }
 
-// theLeader is that of any Set.
+// theLeader picks the leader of a random Set.
 func theLeader(r *run) (string, error) {
 	if all := r.c.Sets(); len(all) > 1 {
 		return r.c.LeaderOf(r.ctx, all[r.rng.IntN(len(all))])
@@ -95,11 +95,11 @@ func theLeader(r *run) (string, error) {
 	return r.c.Leader(r.ctx)
 }
 
-// theHalf is the Set that has the half of the keys that is moved about.
+// migrationSource returns the Set that currently owns the migrating half of the keys.
 func theHalf(r *run) (string, error) { return r.c.Sets()[r.half], nil }
 
-// migrate takes the half to another Set. The next time it goes on from there, so
-// that the faults in between find keys in each.
+// migrate moves the migrating half of the keys to another Set and leaves it there, so that later
+// faults find keys in more than one Set.
 func migrate(r *run, from string) error {
 	all := r.c.Sets()
 	to := (r.half + 1 + r.rng.IntN(len(all)-1)) % len(all)
@@ -122,8 +122,8 @@ func killAlloc(r *run, node string) error {
 	return err
 }
 
-// loseAlloc is the loss of a machine: the process and its memory. Another one
-// of the same name comes up after the lease has run out.
+// loseAlloc simulates a machine loss by killing the process and removing its arena. A node with the
+// same name starts after the lease has expired.
 func loseAlloc(r *run, node string) error {
 	if err := r.c.Kill(node); err != nil {
 		return err

@@ -30,7 +30,7 @@ func NeedsMachines(name string) bool {
 	return slices.ContainsFunc(kinds, func(k kind) bool { return k.name == name && k.skip == needsMachines })
 }
 
-// allocOrLeader alternates between the two.
+// allocOrLeader alternates between picking an AllocSvr and picking a leader.
 func allocOrLeader(r *run) (string, error) {
 	if r.partitions++; r.partitions%2 == 1 {
 		return anAlloc(r)
@@ -38,13 +38,13 @@ func allocOrLeader(r *run) (string, error) {
 	return theLeader(r)
 }
 
-// aWritingStore is a store of the first Set, which always has keys.
+// aWritingStore picks a store of the first Set, which always has keys and therefore writes.
 func aWritingStore(r *run) (string, error) {
 	stores, _ := r.machines.NodesOf(r.c.Sets()[0])
 	return pick(r.rng, stores)
 }
 
-// anAllocAndItsLeader names both, joined by "+".
+// anAllocAndItsLeader picks an AllocSvr and the leader of its Set, and joins their names with "+".
 func anAllocAndItsLeader(r *run) (string, error) {
 	set := r.c.Sets()[r.half]
 	_, allocs := r.machines.NodesOf(set)

@@ -12,11 +12,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// moveLook is how often the end of a move, which nobody announces, is looked for.
+// movePollInterval is how often Move polls for the end of a migration.
 const moveLook = 20 * time.Millisecond
 
-// Move starts a move at the directory's leader, or a node that passes it on there, and
-// looks for its end.
+// Move starts a migration through any running node, and polls until it ends.
 func (c processes) Move(ctx context.Context, from, to string) error {
 	q := &seqpb.SetMoveRequest{From: from, To: to}
 	for _, r := range c.half {
@@ -37,7 +36,7 @@ func (c processes) Move(ctx context.Context, from, to string) error {
 		if !notify.Pause(ctx, moveLook) {
 			return fmt.Errorf("move %d from %s to %s has not ended, it is %s (%s): %w", m.Id, from, to, m.State, m.Reason, ctx.Err())
 		}
-		// Whoever leads may have been lost this moment; the move goes on all the same.
+		// Ignore errors: the leader may have just failed, and the migration continues regardless.
 		_ = c.askAny(ctx, slices.Concat(c.p.Stores, c.p.Allocs), func(conn *rpc.AdminConn) error {
 			rep, err := conn.SetMoves(ctx, &seqpb.SetMovesRequest{Id: m.Id})
 			if err == nil && len(rep.Moves) == 1 {

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Processes makes a cluster of processes a Cluster; ttl is its lease's, and half
-// what Move moves.
+// Processes adapts a cluster of processes to Cluster. ttl is the cluster's lease duration, and half
+// lists the ranges that Move migrates.
 func Processes(p *cluster.Processes, ttl time.Duration, half ...sets.Range) Cluster {
 	return processes{p, ttl, half}
 }
@@ -45,7 +45,7 @@ func names(ps []*cluster.Process) (out []string) {
 	return out
 }
 
-// with does something to the node of a name.
+// with calls do on the process with the given node name.
 func (c processes) with(node string, do func(*cluster.Process) error) error {
 	for _, ps := range [][]*cluster.Process{c.p.Allocs, c.p.Stores} {
 		for _, p := range ps {
@@ -86,7 +86,7 @@ func (c processes) Start(ctx context.Context, node string) error {
 	return c.with(node, func(p *cluster.Process) error { return p.StartReady(ctx) })
 }
 
-// admin asks the nodes of the Set of a node until one takes the call.
+// admin tries the nodes in the given node's Set until one accepts the call.
 func (c processes) admin(ctx context.Context, node string, ask func(*rpc.AdminConn) error) error {
 	set := ""
 	if err := c.with(node, func(p *cluster.Process) error { set = p.Set; return nil }); err != nil {
@@ -95,7 +95,7 @@ func (c processes) admin(ctx context.Context, node string, ask func(*rpc.AdminCo
 	return c.askAny(ctx, slices.Concat(c.p.StoresOf(set), c.p.AllocsOf(set)), ask)
 }
 
-// askAny asks nodes until one takes the call.
+// askAny tries the running nodes in turn until one accepts the call.
 func (c processes) askAny(ctx context.Context, nodes []*cluster.Process, ask func(*rpc.AdminConn) error) error {
 	err := errors.New("no node runs")
 	for _, p := range nodes {

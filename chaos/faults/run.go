@@ -14,37 +14,39 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Config of a run.
+// Config configures Run.
 type Config struct {
-	// Names of the faults to draw from; each must be one that Plan allows; see also NeedsMachines.
+	// Names lists the faults to draw from. Each must be allowed by Plan; see also NeedsMachines.
 	Names []string
 	Seed  uint64
 	// Calm is how long the cluster is left alone between two faults; 0 means 2 s.
 	Calm time.Duration
-	// Count ends the run after so many faults; 0: when the context is done.
+	// Count is the number of faults to inject; 0 means to continue until the context is done.
 	Count  int
 	Logger *zap.Logger
 }
 
-// liftTimeout is how long lifting a fault may take once the run is over.
+// liftTimeout limits how long injecting and ending one fault may take, in addition to three lease
+// durations.
 const liftTimeout = 30 * time.Second
 
-// run is one run over one cluster.
+// run is the state of one call to Run.
 type run struct {
-	// running ends with the run; ctx outlives it, so that what was broken is mended.
+	// running is canceled when the run ends. ctx outlives it, so that the active fault can still be
+	// ended.
 	running, ctx context.Context
 	c            Cluster
 	rec          *history.Recorder
 	rng          *rand.Rand
-	// half is the number of the Set that has the half of the keys which is moved about.
+	// half is the index of the Set that owns the migrating half of the keys.
 	half int
-	// machines is c, if it implements that.
+	// machines is c as a Machines, or nil if c does not implement that interface.
 	machines   Machines
 	partitions int
 }
 
-// Run injects faults until the context is done, and returns with all of them
-// lifted. Each kind comes up once before any comes up again.
+// Run injects faults until the context is done, and leaves no fault active when it returns. Every
+// kind is injected once before any kind is repeated.
 func Run(ctx context.Context, cfg Config, c Cluster, rec *history.Recorder) error {
 	if cfg.Calm == 0 {
 		cfg.Calm = 2 * time.Second

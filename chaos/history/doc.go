@@ -1,13 +1,12 @@
-// Package history is what the clients of a cluster saw: every operation with
-// when it was called, when it was answered and what the answer was, plus the
-// faults that were injected meanwhile and the gap ledger read at the end.
+// Package history records what the clients of a cluster observed: every operation with its call
+// time, return time and result, the faults injected meanwhile, and the gaps read at the end.
+// Package chaos/check verifies a history.
 //
-// Guarantees. A Recorder stamps with one strictly growing clock: if one
-// operation was answered before another was called, anywhere in the process,
-// its stamp is smaller, also in simulated time where many things happen in the
-// same instant. An operation that was never answered is in the history with
-// outcome Unknown. Saving and loading gives the same history back; a file that
-// is cut, damaged or of another version is refused with the line that is wrong.
+// A Recorder takes timestamps from one strictly increasing clock. If one operation returned before
+// another was called, anywhere in the process, its timestamp is smaller. This also holds in
+// simulated time, where many events share an instant. An operation that never returned has the
+// outcome Unknown.
 //
-// What it does not do: judge. That is chaos/check.
+// Saving and loading preserve a history exactly. A file that is truncated, corrupt or of another
+// version is rejected with the number of the offending line.
 package history

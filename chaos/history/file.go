@@ -10,8 +10,8 @@ import (
 	"os"
 )
 
-// Version of the file format: JSON lines. The first line is the header, the
-// last one says how many lines lie between them.
+// Version is the version of the file format, which is JSON lines. The first line is the header, and
+// the last line holds the number of lines in between.
 const Version = 1
 
 // lineBytesMax bounds a line of a history file.
@@ -30,7 +30,7 @@ type trailer struct {
 	End int `json:"end"`
 }
 
-// BadFileError says which line of a history file cannot be used, and why.
+// BadFileError reports which line of a history file is invalid, and why.
 type BadFileError struct {
 	Line   int
 	Reason string
@@ -92,7 +92,7 @@ func Load(path string) (*History, error) {
 	return h, nil
 }
 
-// Read reads what Write wrote. It refuses anything else with a *BadFileError.
+// Read parses a history written by Write. It rejects any other input with a *BadFileError.
 func Read(r io.Reader) (*History, error) {
 	sc := bufio.NewScanner(r)
 	sc.Buffer(make([]byte, 0, 1<<16), lineBytesMax)
@@ -120,11 +120,11 @@ type reader struct {
 	h     *History
 	line  int
 	ended bool
-	// keys interns key texts: a history names few keys many times.
+	// keys interns key strings, since a history repeats a few keys many times.
 	keys map[string]string
 }
 
-// take reads one line and gives the reason if it is bad.
+// take parses one line and returns why it is invalid, or "" if it is valid.
 func (r *reader) take(b []byte) string {
 	if r.h == nil {
 		return r.takeHeader(b)
@@ -203,8 +203,8 @@ func strict(b []byte, v any) error {
 	return nil
 }
 
-// valid refuses what no recorder writes. Wrong *answers* are not refused here:
-// they are for the checker to find.
+// valid rejects an operation that no Recorder could have written. Incorrect results are accepted,
+// because finding them is the checker's job.
 func (o *Op) valid() error {
 	switch {
 	case o.Kind == 0:

@@ -7,34 +7,34 @@ import (
 	"strings"
 )
 
-// Kind is what a client asked for.
+// Kind is the type of an operation.
 type Kind uint8
 
 const (
-	// Alloc asks for N consecutive numbers of a key.
+	// Alloc requests N consecutive numbers of a key.
 	Alloc Kind = 1
-	// Current asks for the last number issued, allocating nothing.
+	// Current reads the last number issued, without allocating.
 	Current Kind = 2
 )
 
-// Outcome is what the client may conclude from what it got.
+// Outcome is what the client can conclude about an operation's effect.
 type Outcome uint8
 
 const (
-	// Unknown: no answer, or one that does not say whether the operation took
-	// effect. It may take effect at any time after its call. The zero value, so
-	// that an operation that nobody completed is unknown.
+	// Unknown means that there was no reply, or that the reply does not show whether the operation
+	// took effect. The operation may take effect at any time after its call. Unknown is the zero
+	// value, so an operation that never completes has this outcome.
 	Unknown Outcome = 0
-	// OK: answered.
+	// OK means that the operation succeeded.
 	OK Outcome = 1
-	// Failed: definitely without effect.
+	// Failed means that the operation definitely had no effect.
 	Failed Outcome = 2
 )
 
 // RequestID is the idempotency token of an Alloc; the zero value means none.
 type RequestID [16]byte
 
-// IsZero says that the operation had no request id.
+// IsZero reports whether the request ID is unset.
 func (r RequestID) IsZero() bool { return r == RequestID{} }
 
 func (r RequestID) String() string {
@@ -55,8 +55,8 @@ func (r *RequestID) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// Op is one operation of one client on one key. Call and Return are stamps in
-// nanoseconds since the history began.
+// Op is one operation of one client on one key. Call and Return are timestamps in nanoseconds since
+// the history began.
 type Op struct {
 	Client  int     `json:"client"`
 	Kind    Kind    `json:"op"`
@@ -65,25 +65,26 @@ type Op struct {
 	Call    int64   `json:"call"`
 	Return  int64   `json:"return,omitempty"`
 	Outcome Outcome `json:"outcome"`
-	// First and Count of an answered Alloc.
+	// First and Count are the result of a successful Alloc.
 	First int64  `json:"first,omitempty"`
 	Count uint32 `json:"count,omitempty"`
-	// Value of an answered Current.
+	// Value is the result of a successful Current.
 	Value int64 `json:"value,omitempty"`
-	// HoleFrom and HoleTo (inclusive) of the discontinuity that the answer declared; HoleTo 0 for none.
+	// HoleFrom and HoleTo are the inclusive ends of the gap that the reply declared. HoleTo is 0 if
+	// there was none.
 	HoleFrom int64 `json:"hole_from,omitempty"`
 	HoleTo   int64 `json:"hole_to,omitempty"`
 	Replayed bool  `json:"replayed,omitempty"`
-	// WindowSince is the stamp since when the answering server remembered all
-	// request ids; 0 if it did not say. In an answer to be recorded it is
-	// Unix nanoseconds.
+	// WindowSince is the timestamp since which the server's deduplication cache held all request
+	// IDs, or 0 if the reply did not report it. In a result passed to Log.Return, it is in Unix
+	// nanoseconds.
 	WindowSince int64     `json:"window_since,omitempty"`
 	Request     RequestID `json:"request,omitzero"`
-	// Err is the kind of the error, e.g. "busy"; empty when answered.
+	// Err is the kind of error, such as "busy", or empty on success.
 	Err string `json:"err,omitempty"`
 }
 
-// Last is the last number that an answered Alloc got.
+// Last returns the last number of a successful Alloc.
 func (o *Op) Last() int64 { return o.First + int64(o.Count) - 1 }
 
 func (o Op) String() string {
@@ -110,27 +111,28 @@ func (o Op) String() string {
 	return b.String()
 }
 
-// Fault is one thing that was done to the cluster while the clients ran.
+// Fault is a fault injection or planned operation that occurred while the clients ran.
 type Fault struct {
 	Name string `json:"fault"`
 	Node string `json:"node,omitempty"`
-	// Start and End are stamps: when it was injected, and when it was lifted
-	// (equal for an instant such as a kill).
+	// Start and End are the timestamps at which the fault began and ended. They are equal for an
+	// instantaneous fault such as a kill.
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
-	// Losses is how many owners' memories it may have cost: 0 for a planned
-	// operation or a process crash, 1 for a machine loss or for a pause longer
-	// than the lease. Each may lose up to one step per key (G4).
+	// Losses is how many owners may have lost their memory: 0 for a planned operation or a process
+	// crash, 1 for a machine loss or a pause longer than the lease. Each loss may skip up to one
+	// step per key (G4).
 	Losses int `json:"losses,omitempty"`
-	// Keys are those that it may have cost numbers; none: any.
+	// Keys lists the keys that may have lost numbers. Empty means any key.
 	Keys []string `json:"keys,omitempty"`
-	// Raised is by how much an operator raised every counter, above data that was lost.
+	// Raised is the restore margin: the amount that an operator added to every counter after data
+	// loss.
 	Raised int64 `json:"raised,omitempty"`
-	// Planned operations must not make a call fail.
+	// Planned marks a planned operation, which must not make any call fail.
 	Planned bool `json:"planned,omitempty"`
 }
 
-// Gap is a hole of a key's ledger as read after the run.
+// Gap is a recorded gap of a key, as read from the cluster after the run.
 type Gap struct {
 	Key   string `json:"gap"`
 	From  int64  `json:"from"`
@@ -138,19 +140,19 @@ type Gap struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// CauseAdvance is the ledger's cause for a counter that an operator raised:
-// such a hole is no loss.
+// CauseAdvance is the Gap.Cause of a gap created by an operator's advance. Such a gap does not
+// count as a loss.
 const CauseAdvance = "advance"
 
-// History is a whole run.
+// History is the record of a whole run.
 type History struct {
 	Seed uint64
-	// Step is by how much the cluster raises bounds; 0 means the default.
+	// Step is the cluster's reservation step; 0 means the default.
 	Step int64
-	// Skipped names faults that were asked for but could not be injected here.
+	// Skipped names the requested faults that could not be injected.
 	Skipped []string
-	// Exact names the spaces that were exact throughout. Their allocations have request IDs,
-	// and each was repeated until it was answered.
+	// Exact names the spaces that were exact throughout the run. Their allocations have request
+	// IDs, and each was retried until it succeeded.
 	Exact  []string
 	Ops    []Op
 	Faults []Fault
@@ -198,14 +200,14 @@ func parse[T ~uint8](what string, names []string, b []byte) (T, error) {
 	return 0, fmt.Errorf("unknown %s %q", what, b)
 }
 
-// MarshalText and UnmarshalText write the kind by its name.
+// MarshalText and UnmarshalText encode a Kind as its name.
 func (k Kind) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
 func (k *Kind) UnmarshalText(b []byte) (err error) {
 	*k, err = parse[Kind]("op", kindText[:], b)
 	return err
 }
 
-// MarshalText and UnmarshalText write the outcome by its name.
+// MarshalText and UnmarshalText encode an Outcome as its name.
 func (o Outcome) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 func (o *Outcome) UnmarshalText(b []byte) (err error) {
 	*o, err = parse[Outcome]("outcome", outcomeText[:], b)

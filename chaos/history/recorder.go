@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Recorder collects a run. Each client has a Log of its own, so that recording
-// costs a client one uncontended lock and one shared atomic per stamp.
+// Recorder collects the history of a run. Each client has its own Log, so recording costs one
+// uncontended lock and one shared atomic operation per timestamp.
 type Recorder struct {
 	start time.Time
 	last  atomic.Int64
@@ -19,17 +19,17 @@ type Recorder struct {
 	ledger []Gap
 }
 
-// NewRecorder starts the clock.
+// NewRecorder returns a Recorder whose clock starts now.
 func NewRecorder() *Recorder { return &Recorder{start: time.Now()} }
 
 // Exact names the spaces for History.Exact. It must be called before the clients start.
 func (r *Recorder) Exact(spaces ...string) { r.exact = spaces }
 
-// IsExact reports whether a key is in one of those spaces.
+// IsExact reports whether a key is in one of the spaces passed to Exact.
 func (r *Recorder) IsExact(key string) bool { return InSpaces(r.exact, key) }
 
-// Stamp is the time since the start, made strictly growing: it is larger than
-// any stamp that was given out before.
+// Stamp returns the nanoseconds since the start, adjusted to be greater than every earlier
+// timestamp.
 func (r *Recorder) Stamp() int64 {
 	now := int64(time.Since(r.start))
 	for {
@@ -41,7 +41,7 @@ func (r *Recorder) Stamp() int64 {
 	}
 }
 
-// Client makes the log of one client. Clients are numbered from 0.
+// Client creates the log of a new client. Clients are numbered from 0.
 func (r *Recorder) Client() *Log {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,7 +50,7 @@ func (r *Recorder) Client() *Log {
 	return l
 }
 
-// Fault begins a fault and gives what ends it. Until it is ended, it lasts.
+// Fault records the start of a fault, and returns a function that records its end.
 func (r *Recorder) Fault(f Fault) (end func()) {
 	f.Start = r.Stamp()
 	r.mu.Lock()
@@ -65,22 +65,22 @@ func (r *Recorder) Fault(f Fault) (end func()) {
 	}
 }
 
-// Add records a fault whose stamps are known, e.g. one that is only recognised afterwards.
+// Add records a fault whose timestamps are already known, such as one detected afterward.
 func (r *Recorder) Add(f Fault) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.faults = append(r.faults, f)
 }
 
-// Ledger adds the declared holes of a key, as read from the cluster.
+// Ledger adds a key's recorded gaps, as read from the cluster.
 func (r *Recorder) Ledger(gaps ...Gap) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ledger = append(r.ledger, gaps...)
 }
 
-// History is a copy of what was recorded so far. Operations without an answer
-// are in it as unknown; faults that still last end now.
+// History returns a copy of what has been recorded so far. Pending operations have the outcome
+// Unknown, and active faults end at the current time.
 func (r *Recorder) History() *History {
 	now := r.Stamp()
 	r.mu.Lock()
@@ -103,7 +103,7 @@ func (r *Recorder) History() *History {
 	return h
 }
 
-// Log is what one client did. It may be used by several goroutines of that client.
+// Log records the operations of one client. It is safe for concurrent use.
 type Log struct {
 	rec    *Recorder
 	client int
@@ -115,8 +115,8 @@ type Log struct {
 // Number is the client's number.
 func (l *Log) Number() int { return l.client }
 
-// Call records that an operation begins, just before it is sent. The result
-// names it for Return.
+// Call records the start of an operation, and must be called just before the request is sent. It
+// returns the ID to pass to Return.
 func (l *Log) Call(op Op) (id int) {
 	op.Client, op.Outcome, op.Return = l.client, Unknown, 0
 	op.Call = l.rec.Stamp()
@@ -126,8 +126,8 @@ func (l *Log) Call(op Op) (id int) {
 	return len(l.ops) - 1
 }
 
-// Return records how an operation ended, just after its answer arrived. Only
-// the fields of the answer are taken from `answer`.
+// Return records the end of an operation, and must be called just after the reply arrives. It uses
+// only the result fields of answer.
 func (l *Log) Return(id int, answer Op) {
 	at := l.rec.Stamp()
 	l.mu.Lock()

@@ -1,12 +1,12 @@
-// Package load drives a service with many clients and records what they saw.
+// Package load drives a service with many clients and records what they observe. Package
+// chaos/check verifies the result.
 //
-// It knows the service only as a Target, so that the same drivers run against
-// the SDK on real processes and inside a simulation; all waiting is on timers
-// and contexts. Everything that is random comes from the seed; which client
-// makes which calls is repeatable, how they interleave is up to the service.
+// The service is reached only through Target, and all waiting uses timers and contexts, so the same
+// drivers run against real processes and inside a simulation. The seed determines which calls each
+// client makes, but not how the calls interleave.
 //
-// What it does not do: judge (chaos/check), or retry. A retry is recorded as
-// an operation of its own, with the same request id.
+// Run does not retry a failed call. When it resends a request, it records a separate operation with
+// the same request ID.
 package load
 
 import (
@@ -19,18 +19,18 @@ import (
 type Request struct {
 	Key string
 	N   uint32
-	// ID makes the request repeatable; zero for none.
+	// ID makes the request idempotent. The zero value means no ID.
 	ID history.RequestID
 }
 
-// Target is the service as one client reaches it. An answer is a history.Op of
-// which only the fields of the answer count: Outcome, Err, and by kind First,
-// Count, HoleFrom, HoleTo, Replayed, or Value.
+// Target is one client's connection to the service. In the history.Op values that it returns, only
+// the result fields are used: Outcome, Err and, depending on the kind, First, Count, HoleFrom,
+// HoleTo, Replayed or Value.
 type Target interface {
 	Alloc(context.Context, Request) history.Op
-	// AllocMany and Current answer in the order of what was asked.
+	// AllocMany and Current return results in request order.
 	AllocMany(context.Context, []Request) []history.Op
 	Current(context.Context, []string) []history.Op
-	// Gaps reads the ledger of a key.
+	// Gaps returns the recorded gaps of a key.
 	Gaps(context.Context, string) ([]history.Gap, error)
 }

@@ -12,14 +12,14 @@ import (
 
 const (
 	finishers = 8
-	// betweenTries is the pause between two tries of finishing a key.
+	// finishRetryDelay is the pause before Finish retries a failed call.
 	betweenTries = 20 * time.Millisecond
 )
 
-// Finish brings a run to its end when the faults are over: it allocates once
-// from each key, which declares any hole at the end and shows that the service
-// is back, reads it, and adds its ledger to the history. It repeats what fails
-// until the context is done. In exact spaces it first repeats each unanswered request.
+// Finish completes a run after the faults have ended. It allocates once from each key, which
+// declares any trailing gap and shows that the service has recovered. It then reads the key and
+// adds its recorded gaps to the history. Failed calls are retried until the context is done. In
+// exact spaces, Finish first retries each unanswered request.
 func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Target) error {
 	open := unanswered(rec.History())
 	work := make(chan string)
@@ -57,7 +57,7 @@ func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Ta
 	}
 }
 
-// unanswered has, by key, the requests in exact spaces that have no answer yet.
+// unanswered returns, by key, the requests in exact spaces that have not succeeded yet.
 func unanswered(h *history.History) map[string][]Request {
 	open, seen := map[string][]Request{}, map[Request]bool{}
 	for _, answered := range []bool{true, false} {
@@ -92,7 +92,7 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 	}
 	last := Request{Key: key, N: 1}
 	if rec.IsExact(key) {
-		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp())) // stamps are unique
+		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp())) // timestamps are unique
 	}
 	for _, r := range append(open, last) {
 		if err := until("allocate", func(ctx context.Context) bool { return one(ctx, log, target, r) }); err != nil {

@@ -17,13 +17,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// memory is a correct service that takes its time and sometimes fails.
+// memory is a correct in-memory Target with some latency and occasional failures.
 type memory struct {
 	mu     sync.Mutex
 	at     map[string]int64
 	window map[history.RequestID]history.Op
 	calls  int
-	// skip makes it hide a number now and then, to show that a run is looked at.
+	// skip makes the service occasionally skip a number, which the checker must detect.
 	skip bool
 }
 
@@ -147,7 +147,7 @@ func TestRunOnABadServiceIsABadHistory(t *testing.T) {
 
 func TestRateLimitsEachClient(t *testing.T) {
 	h := run(t, newMemory(), Config{Keys: keys(1), Clients: 3, Rate: 10, Mix: Mix{Alloc: 1}}, 10*time.Second+time.Millisecond)
-	if n := len(h.Ops); n < 300 || n > 306 { // and what Finish adds
+	if n := len(h.Ops); n < 300 || n > 306 { // Finish adds a few calls
 		t.Fatalf("%d calls of 3 clients in 10 s at 10 a second", n)
 	}
 }

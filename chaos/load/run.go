@@ -11,27 +11,31 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// Mix weighs the kinds of calls against each other.
+// Mix holds the relative weights of the kinds of calls.
 type Mix struct{ Alloc, AllocN, AllocMany, Current int }
 
-// Config of a run. Zero fields take the defaults beside them.
+// Config configures Run. A zero field takes its default.
 type Config struct {
-	Clients int // 8
+	Clients int // default 8
 	Keys    []string
 	Seed    uint64
-	// Ops is how many calls each client makes; 0: until the context is done.
+	// Ops is how many calls each client makes; 0 means to continue until the context is done.
 	Ops int
-	// Rate is the calls per second of each client; 0: the next as soon as the last is answered.
+	// Rate is the calls per second of each client; 0 means that each call starts when the previous
+	// one returns.
 	Rate float64
-	// Timeout of a call.
-	Timeout time.Duration // 5 s
-	Mix     Mix           // 12 : 2 : 1 : 3
-	// NMax is the most numbers that an AllocN asks for, ManyMax the most keys of an AllocMany.
-	NMax    uint32 // 50
-	ManyMax int    // 8
-	// WithID is the share of allocations with a request id, Repeat the share of those that are sent again later.
+	// Timeout limits each call. The default is 5 s.
+	Timeout time.Duration
+	Mix     Mix // default weights 12:2:1:3
+	// NMax is the largest count of an AllocN, and ManyMax the largest number of keys in an
+	// AllocMany.
+	NMax    uint32 // default 50
+	ManyMax int    // default 8
+	// WithID is the fraction of allocations that have a request ID, and Repeat the fraction of
+	// those that are resent later.
 	WithID, Repeat float64
-	// Skew > 1 makes keys popular by Zipf's law; else they are equally so.
+	// Skew, if greater than 1, is the exponent of a Zipf distribution over the keys. Otherwise keys
+	// are chosen uniformly.
 	Skew float64
 }
 
@@ -58,9 +62,8 @@ func (c Config) filled() (Config, error) {
 	return c, nil
 }
 
-// Run drives the clients until each has made its calls, or the context is
-// done; calls in flight then are still waited for, so that no outcome is
-// unknown only because the test ended.
+// Run drives the clients until each has made its calls or the context is done. It waits for calls
+// in flight, so that the end of the test causes no unknown outcomes.
 func Run(ctx context.Context, cfg Config, rec *history.Recorder, target func(client int) Target) error {
 	cfg, err := cfg.filled()
 	if err != nil {
@@ -85,15 +88,15 @@ type worker struct {
 	zipf   *rand.Zipf
 	// exact reports whether each allocation of a key needs a request ID.
 	exact func(key string) bool
-	// sent are requests with an id that may be sent again; bounded.
+	// sent holds up to sentMax requests with an ID, which may be resent.
 	sent []Request
 }
 
-// sentMax bounds what a client remembers for repeating.
+// sentMax limits how many requests a client keeps for resending.
 const sentMax = 64
 
-// afterFailure is the pause of a closed loop after a call that failed, so
-// that a service that is down is not called in a busy loop.
+// afterFailure is how long a closed-loop client pauses after a failed call, so that it does not
+// spin while the service is down.
 const afterFailure = 5 * time.Millisecond
 
 func newWorker(cfg Config, number int, log *history.Log, target Target) *worker {
@@ -134,7 +137,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// call makes one call of the mix and says whether all of it was answered.
+// call makes one call drawn from the mix, and reports whether it succeeded for all its keys.
 func (w *worker) call(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), w.cfg.Timeout)
 	defer cancel()
@@ -195,7 +198,7 @@ func (w *worker) newID() (id history.RequestID) {
 	return id
 }
 
-// one makes a single recorded allocation.
+// allocOne makes and records a single allocation.
 func one(ctx context.Context, log *history.Log, target Target, r Request) bool {
 	id := log.Call(history.Op{Kind: history.Alloc, Key: r.Key, N: r.N, Request: r.ID})
 	a := target.Alloc(ctx, r)

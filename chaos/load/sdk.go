@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// SDK is a client of the Go SDK as a Target.
+// SDK adapts a Go SDK client to Target.
 func SDK(c *client.Client) Target { return sdk{c} }
 
 type sdk struct{ c *client.Client }
 
-// Key is the SDK's key of "SPACE/TEXT".
+// Key converts "SPACE/TEXT" to an SDK key.
 func Key(key string) client.Key {
 	space, text, _ := strings.Cut(key, "/")
 	return client.In(space, text)
@@ -93,8 +93,8 @@ func answer(r *client.Result, err error) history.Op {
 	return o
 }
 
-// failure says what may be concluded from an error: every kind but
-// UnknownResult promises that nothing was allocated.
+// failure converts an error to an outcome. Every error kind except UnknownResult guarantees that
+// nothing was allocated.
 func failure(err error) history.Op {
 	var e *client.Error
 	switch {

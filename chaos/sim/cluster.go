@@ -17,17 +17,18 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Bugs of all packages; the zero value is the correct system.
+// Bugs selects deliberate defects in all packages. The zero value is the correct system.
 type Bugs struct {
 	Store state.Bugs
 	Alloc allocsvr.Bugs
-	// AskOneStore has each AllocSvr know of one store only, and believe it.
+	// AskOneStore makes each AllocSvr know and trust only a single store.
 	AskOneStore bool
-	// ForgetSync has the stores answer before their disks have what they wrote (onPower only).
+	// ForgetSync makes the stores reply before their writes are synced. It applies only to
+	// power-loss runs.
 	ForgetSync bool
-	// LostIsNotSent: clients are told that a call was not sent when its answer is lost.
+	// LostIsNotSent reports a call to the client as not sent when its reply is lost.
 	LostIsNotSent bool
-	// AnyCluster: clients accept numbers from whichever cluster is at an address.
+	// AnyCluster makes clients accept numbers from whichever cluster is at an address.
 	AnyCluster bool
 }
 
@@ -38,7 +39,7 @@ const (
 
 // Cluster is a whole cluster inside one bubble of simulated time.
 type Cluster struct {
-	evicted  atomic.Uint64 // keys that processes handed back one by one
+	evicted  atomic.Uint64 // keys that AllocSvrs have evicted
 	opt      Options
 	net      *network.Network
 	events   *journal.Ring
@@ -46,20 +47,20 @@ type Cluster struct {
 	monitor  *monitor
 	begun    time.Time
 
-	// drives counts the disks that were ever made.
+	// drives counts the disks created so far.
 	drives int
-	// sets has one or two; the first has the directory. storeIDs are the stores of all,
-	// also those that are no members yet.
+	// sets holds one or two Sets, of which the first keeps the directory. storeIDs lists the stores
+	// of all Sets, including spares that are not yet members.
 	sets     []*simSet
 	storeIDs []string
 	custody  *custody // nil with one Set
-	owners   *owners  // nil in a play, whose script may do to owners what it likes
+	owners   *owners  // nil in scripted scenarios, which may inject any fault into owners
 	mu       sync.Mutex
 	stores   map[string]*storeHost
 	allocs   map[string]*allocHost
 }
 
-// allocHost is a machine with shared memory, on which an AllocSvr runs or not.
+// allocHost is a machine with shared memory, on which an AllocSvr may run.
 type allocHost struct {
 	id     string
 	set    *simSet
@@ -79,11 +80,11 @@ func over() chan struct{} {
 	return c
 }
 
-// newCluster makes the machines; nothing runs yet.
+// newCluster creates the machines without starting any process.
 func newCluster(opt Options) *Cluster {
 	size := 20_000
 	if opt.Crowd > 0 {
-		size = 2_000 // messages are large
+		size = 2_000 // keep fewer events, because these runs have large messages
 	}
 	events := journal.New(size)
 	rec := history.NewRecorder()
@@ -165,7 +166,7 @@ func (c *Cluster) everyone() []string {
 	return slices.Concat(c.storeIDs, c.allocIDs(), c.clientHosts())
 }
 
-// startAlloc starts an AllocSvr on what its machine's shared memory holds.
+// startAlloc starts an AllocSvr on its machine's existing shared memory, if any.
 func (c *Cluster) startAlloc(id string) {
 	h := c.allocs[id]
 	<-h.ended
@@ -200,7 +201,8 @@ func (c *Cluster) startAlloc(id string) {
 	c.net.Listen(p, srv)
 }
 
-// crashAlloc ends an AllocSvr as kill -9 does. lose: the machine goes too, with its arena.
+// crashAlloc kills an AllocSvr as kill -9 does. If lose is set, the machine and its arena are lost
+// too.
 func (c *Cluster) crashAlloc(id string, lose bool) {
 	c.endAlloc(id, func(h *allocHost) {
 		c.net.Kill(h.proc, lose)
@@ -212,7 +214,7 @@ func (c *Cluster) crashAlloc(id string, lose bool) {
 	}
 }
 
-// stopAlloc ends an AllocSvr in an orderly way and waits for it.
+// stopAlloc stops an AllocSvr gracefully and waits for it.
 func (c *Cluster) stopAlloc(id string) {
 	c.endAlloc(id, func(h *allocHost) {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -244,15 +246,15 @@ func (c *Cluster) endAlloc(id string, end func(*allocHost)) {
 	}()
 }
 
-// copyArena is what a snapshot of the machine's memory would hold now.
+// copyArena returns a snapshot of the machine's shared memory.
 func (c *Cluster) copyArena(id string) *region.Heap {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.allocs[id].region.Clone()
 }
 
-// replaceArena puts other memory into a machine whose process is gone; reboot
-// gives it another boot id.
+// replaceArena replaces a machine's shared memory after its process has exited. If reboot is set,
+// the machine also gets a new boot ID.
 func (c *Cluster) replaceArena(id string, region *region.Heap, reboot bool) {
 	h := c.allocs[id]
 	<-h.ended
@@ -264,8 +266,8 @@ func (c *Cluster) replaceArena(id string, region *region.Heap, reboot bool) {
 	}
 }
 
-// flipBit damages one word in use of a machine's memory: the one at the given
-// share of them.
+// flipBit flips a bit in one nonzero word of a machine's shared memory. The fraction at selects the
+// word.
 func (c *Cluster) flipBit(id string, at float64, bit int) {
 	h := c.allocs[id]
 	<-h.ended
@@ -284,7 +286,7 @@ func (c *Cluster) flipBit(id string, at float64, bit int) {
 	}
 }
 
-// pageBytes divides every part of an arena.
+// pageBytes is a size of which every region of an arena is a multiple.
 const pageBytes = 4096
 
 type allocStoreConn struct{ network.StoreConn }
@@ -293,12 +295,12 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 	return a.StoreConn.Session(ctx)
 }
 
-// skewed is a machine's clock. It runs at a rate of its own, and may jump
-// forward, never back: what CLOCK_BOOTTIME may do across a suspend.
+// skewedClock is a machine's clock. It runs at its own rate and may jump forward but never
+// backward, as CLOCK_BOOTTIME may across a suspend.
 type skewed struct {
 	start time.Time
 	mu    sync.Mutex
-	// base is what the clock showed at since; from there it runs at rate.
+	// base is the clock's reading at the simulated time since, from which it advances at rate.
 	base  time.Duration
 	since time.Duration
 	rate  float64

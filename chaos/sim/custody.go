@@ -9,32 +9,31 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// custody watches that no two Sets have a key at one time, by two measures:
+// ownershipChecker verifies that two Sets never hold a key at the same time. It makes two checks:
 //
-//   - After every entry that a StoreSvr applies: at most one Set's state may speak
-//     for the key, which is that it owns it and has not sealed it. Of each Set the
-//     newest state counts that any of its StoreSvrs has gone through. A Set gives a
-//     key up in an entry that its leader has applied before it answers, and what
-//     the other Set does about it comes after that answer; so this is no matter of
-//     who was seen first.
-//   - Every custodyEvery: at most one Set has an AllocSvr that could issue a number of
-//     the key just now.
+//   - After a store applies an entry, at most one Set may be authoritative for the key, which means
+//     that it owns the key and has not sealed it. Each Set is represented by the newest state that
+//     any of its stores has reached. A leader applies the entry that gives up a key before it
+//     replies, and the other Set acts only after that reply, so the order of observation cannot
+//     cause a false alarm.
+//   - Every ownershipCheckInterval, at most one Set may have an AllocSvr that could issue a number
+//     for the key.
 type custody struct {
 	c     *Cluster
 	names []string
 	keys  []terms.Key
 
 	mu     sync.Mutex
-	speaks map[string]*spoken // by Set
+	speaks map[string]*spoken // keyed by Set name
 }
 
-// spoken is for which keys a Set speaks in the newest of its states.
+// setAuthority records the keys for which a Set is authoritative in its newest state.
 type spoken struct {
 	index uint64
 	keys  []bool
 }
 
-// custodyEvery is how often the AllocSvrs are looked at.
+// ownershipCheckInterval is how often the AllocSvrs are checked.
 const custodyEvery = 20 * time.Millisecond
 
 func newCustody(c *Cluster) *custody {
@@ -45,7 +44,7 @@ func newCustody(c *Cluster) *custody {
 	return w
 }
 
-// mind has one more key looked at; nothing has begun to run yet.
+// addKey adds a key to check. It must be called before any process starts.
 func (w *custody) mind(key string) {
 	k, err := parseKey(key)
 	if err != nil {
@@ -54,7 +53,7 @@ func (w *custody) mind(key string) {
 	w.names, w.keys = append(w.names, key), append(w.keys, k)
 }
 
-// maySpeak: a Set with this state speaks for the key.
+// isAuthoritative reports whether a Set in the given state owns the key and has not sealed it.
 func maySpeak(m *state.Meta, k terms.Key) bool {
 	if !sets.Has(m.Ranges, k.Space, k.Position()) {
 		return false
@@ -67,7 +66,7 @@ func maySpeak(m *state.Meta, k terms.Key) bool {
 	return true
 }
 
-// applied looks at a state that a StoreSvr of a Set has reached.
+// applied checks a state that one of a Set's stores has reached.
 func (w *custody) applied(set string, index uint64, m *state.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -77,7 +76,7 @@ func (w *custody) applied(set string, index uint64, m *state.Meta) {
 		w.speaks[set] = s
 	}
 	if index <= s.index {
-		return // another replica was here before
+		return // another replica already reached this entry
 	}
 	s.index = index
 	for i, k := range w.keys {
@@ -94,7 +93,7 @@ func (w *custody) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// look finds keys of which two Sets could issue numbers now.
+// inspect reports the keys for which two Sets could currently issue numbers.
 func (w *custody) look() {
 	for i := range w.keys {
 		w.lookAt(i)
@@ -120,7 +119,7 @@ func (w *custody) lookAt(i int) {
 	}
 }
 
-// watch looks now and then until stop is closed.
+// watch checks the AllocSvrs periodically until stop is closed.
 func (w *custody) watch(stop <-chan struct{}) {
 	t := time.NewTicker(custodyEvery)
 	defer t.Stop()

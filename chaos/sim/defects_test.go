@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// defect is a protection against disasters that is switched off. Runs with the faults
-// against which it protects must notice.
+// defect disables one safeguard. Random runs with the faults that the safeguard protects against
+// must then find a violation.
 type defect struct {
 	name, want string
 	bugs       Bugs
@@ -44,11 +44,11 @@ var defects = []defect{
 	},
 }
 
-// disasterTraps are played step by step, since the moment matters.
+// disasterTraps are scripted scenarios, because these failures depend on exact timing.
 var disasterTraps = []trap{
 	{
-		// Leases become shorter while an owner is cut off, which goes on for the rest of its
-		// longer one. The next leader knows only what is replicated.
+		// The lease is shortened while an owner is partitioned, so the owner keeps serving until
+		// its longer lease expires. The next leader knows only the replicated state.
 		name: "count with the shorter lease at once",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{ForgetLongLease: true}},
@@ -65,7 +65,7 @@ var disasterTraps = []trap{
 		},
 	},
 	{
-		// A majority comes up with empty disks, without the store that has everything.
+		// A majority starts with empty disks while the only store with the data is down.
 		name: "found a Set anew beside the old one",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{FoundAlone: true}},
@@ -89,7 +89,7 @@ var disasterTraps = []trap{
 		},
 	},
 	{
-		// The peers of each store name only itself, so that there are three Sets of one name.
+		// Each store lists only itself as a peer, which creates three Sets with the same name.
 		name: "believe a single store",
 		want: "duplicate",
 		bugs: Bugs{AskOneStore: true},
@@ -108,7 +108,8 @@ var disasterTraps = []trap{
 	},
 }
 
-// tryAlloc asks a node for a while; it need not serve.
+// tryAlloc retries an allocation on a node until it succeeds or times out. A timeout is not an
+// error.
 func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		if _, err := p.alloc(node, uid, 5, 500*time.Millisecond); err == nil {
@@ -120,7 +121,8 @@ func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 func TestEachGuardAgainstDisastersIsNeeded(t *testing.T) { needGuards(t, disasterTraps) }
 func TestEachTrapOfDisastersIsSurvived(t *testing.T)     { survive(t, disasterTraps) }
 
-// defectSeeds is how many runs may miss a defect: whether it does harm is a matter of moments.
+// defectSeeds is how many seeds are tried, since timing decides whether a defect causes a
+// violation.
 const defectSeeds = 8
 
 func TestEachDefenceAgainstDisastersIsNeeded(t *testing.T) { findDefects(t, defects) }

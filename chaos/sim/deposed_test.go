@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// A leader loses its quorum, and a majority then starts on stale data. Had the
-// stale stores accepted entries from the deposed leader, it would have rejected
-// their latest disks when those were put back, and no leader could be elected.
+// A leader loses its quorum, and a majority then starts on stale data. If the stale stores accepted
+// entries from the deposed leader, it would reject their latest disks when those are put back, and
+// no leader could be elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{

@@ -13,12 +13,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Faults of several machines at once. No protocol heals all of them by itself: where data
-// is gone or old nobody may be served, until the operator has done what
-// docs/operate/recovery.md says. That is done here, and the run goes on.
+// This file has the faults that hit several machines at once. The cluster cannot recover from all
+// of them by itself: after data is lost or rolled back, a Set must not serve until an operator has
+// followed docs/operate/recovery.md. The simulator performs those steps and continues the run.
 
-// An old copy of an AllocSvr's shared memory is put back, some after a reboot. It is found
-// out by whoever remembers more: the leader that heard the last heartbeats, so it must live.
+// injectStaleArena restores an old copy of an AllocSvr's shared memory, sometimes after a reboot.
+// Only the leader that received the last heartbeats can detect the stale arena, so that leader must
+// stay alive.
 func injectStaleArena(x *nemesis) bool {
 	age, down := x.r.Between(x.c.opt.TTL, 2*x.c.opt.TTL), x.r.Between(10*time.Millisecond, time.Second)
 	reboot := x.r.Chance(0.4)
@@ -33,7 +34,7 @@ func injectStaleArena(x *nemesis) bool {
 	end := x.begin(history.Fault{Name: "stale-arena", Node: id, Losses: 1}, busy...)
 	x.wg.Go(func() {
 		defer end()
-		x.sleep(x.c.opt.TTL) // until it has a session with the present leader
+		x.sleep(x.c.opt.TTL) // wait for a session with the current leader
 		copied := x.c.copyArena(id)
 		x.sleep(age)
 		x.c.crashAlloc(id, false)
@@ -45,7 +46,7 @@ func injectStaleArena(x *nemesis) bool {
 	return true
 }
 
-// Every AllocSvr of a Set goes down at once, with its arena or without.
+// injectLoseAllocs crashes all AllocSvrs of a Set at once, with or without losing their arenas.
 func injectLoseAllocs(x *nemesis) bool {
 	set, down, lose := x.set(), x.r.Between(10*time.Millisecond, 4*time.Second), x.r.Chance(0.5)
 	if !x.awaitQuiet(set.allocs) {
@@ -68,15 +69,17 @@ func injectLoseAllocs(x *nemesis) bool {
 	return true
 }
 
-// Any of a Set's disks but not all are empty at once, or old copies of themselves. Some
-// are started with peers that name nobody else, so that each founds a Set of its own.
-// What a majority has lost only its last disks can bring back; a minority is refilled.
+// injectLoseDisks replaces some, but not all, of a Set's disks with empty disks or stale copies.
+// The affected stores may be configured with no peers, so that each bootstraps its own Set. A
+// minority catches up from the others, while a majority recovers only when its original disks are
+// put back.
 func injectLoseDisks(x *nemesis) bool {
 	set := x.set()
 	first, n := x.r.Below(x.c.opt.Stores), 1+x.r.Below(x.c.opt.Stores-1)
 	old, alone := x.r.Chance(0.4), x.r.Chance(0.3)
 	age, d := x.r.Between(time.Second, 10*time.Second), x.r.Between(time.Second, 6*time.Second)
-	// Whoever begins to serve now knows of no founding, and cannot tell the right one.
+	// Keep the AllocSvrs free of other faults: one that started now would not know which bootstrap
+	// ID is the right one.
 	busy := slices.Concat(set.machines, set.allocs)
 	if !x.awaitQuiet(busy) {
 		return false
@@ -107,8 +110,8 @@ func injectLoseDisks(x *nemesis) bool {
 	return true
 }
 
-// All stores of a Set are put back as they were a while ago. Only the AllocSvrs know
-// better: the Set closes, and is reopened above all that was issued.
+// injectOldStores rolls all stores of a Set back to an earlier state. Only the AllocSvrs can detect
+// this. The Set closes, and is reopened above all issued numbers.
 func injectOldStores(x *nemesis) bool {
 	set := x.set()
 	age := x.r.Between(2*time.Second, 20*time.Second)
@@ -130,16 +133,16 @@ func injectOldStores(x *nemesis) bool {
 	return true
 }
 
-// powered is a disk that keeps what was synced, and nothing else, when the power fails.
+// powerLossDrive is a disk that keeps only synced data when the power fails.
 type powered interface {
 	drive
-	// cut is when it fails, left what the disk has from then on.
+	// cut cuts the power, and left returns the disk as it remains afterward.
 	cut()
 	left() drive
 }
 
-// All stores of a Set lose their power at once: what they have acknowledged must be on
-// their disks.
+// injectPowerCut cuts the power to all stores of a Set at once. Everything they acknowledged must
+// be on their disks.
 func injectPowerCut(x *nemesis) bool {
 	set, down := x.set(), x.r.Between(100*time.Millisecond, 2*time.Second)
 	if !x.awaitQuiet(set.machines) {
@@ -172,8 +175,8 @@ func injectPowerCut(x *nemesis) bool {
 	return true
 }
 
-// A bit flips in a file of a stopped store. Either that has no effect, or the store says so,
-// at its start or when it reads the page, and its disk is replaced.
+// injectRot flips a bit in a file of a stopped store. Either the flip has no effect, or the store
+// fails at startup or when it reads the page, and its disk is replaced.
 func injectRot(x *nemesis) bool {
 	file, at, bit, leader := []string{files.StateFile, files.RaftFile}[x.r.Below(2)], x.r.Within(0, 1), x.r.Below(8), x.r.Chance(0.5)
 	id, ok := x.store(leader)
@@ -205,9 +208,9 @@ func injectRot(x *nemesis) bool {
 	return true
 }
 
-// awaitJoined waits until stores whose disks are empty or old have caught up.
+// awaitJoined waits until stores with empty or stale disks have caught up.
 func (x *nemesis) awaitJoined(ids []string) {
-	x.sleep(time.Second) // until those with old copies have been told
+	x.sleep(time.Second) // let stale replicas learn that they are stale
 	for _, id := range ids {
 		for !x.c.joined(id) && x.sleep(50*time.Millisecond) {
 		}
@@ -239,12 +242,12 @@ func (c *Cluster) copyDrives(ids []string) map[string]drive {
 	return all
 }
 
-// swapTime is the least that it takes to put other disks into machines. Nothing that the
-// last processes sent is on its way any more.
+// swapTime is the minimum downtime for swapping disks. After it, no message from the previous
+// processes is still in flight.
 const swapTime = 1500 * time.Millisecond
 
-// restartOn crashes stores and starts them on other disks, and gives the last ones.
-// alone: their configuration names no other store.
+// restartOn crashes stores, restarts them on the disks in put, and returns their previous disks. If
+// alone is set, each store is configured with no peers.
 func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (last map[string]drive) {
 	last = map[string]drive{}
 	for _, id := range ids {
@@ -263,18 +266,18 @@ func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (las
 	return last
 }
 
-// reopen has a Set served again that has closed, above all that was issued. One that does
-// not close knows all that matters.
+// reopen reopens a closed Set above all issued numbers. A Set that does not close has lost nothing
+// important, and is left alone.
 func (c *Cluster) reopen(set *simSet) {
 	closed := func(st *state.State) bool { return st.Meta.Closed != "" }
-	opened := func(st *state.State) bool { return !closed(st) } // also by a try whose answer was lost
+	opened := func(st *state.State) bool { return !closed(st) } // an attempt whose reply was lost may have reopened it
 	if !c.await(set, 3*c.opt.TTL, closed) {
 		return
 	}
-	// No lease is out any more, and none is given.
+	// Wait for all leases to expire. A closed Set grants no new ones.
 	time.Sleep(2 * c.opt.TTL)
-	// One more than that: a margin of 0 would raise nothing, and a key could go on below a
-	// bound up to which its last owner has issued.
+	// Add 1, because a margin of 0 would change no counter, and a key could then continue below the
+	// bound up to which its last owner issued numbers.
 	margin := c.issuedBeyond(set) + 1
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()
@@ -292,7 +295,7 @@ func (c *Cluster) reopen(set *simSet) {
 	c.monitor.violation("set %s cannot be reopened", set.name)
 }
 
-// await waits until the state of whoever leads a Set is as wanted.
+// await waits until the state of a Set's leader satisfies the condition.
 func (c *Cluster) await(set *simSet, patience time.Duration, is func(*state.State) bool) (found bool) {
 	for end := time.Now().Add(patience); !found && time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		c.look(set, func(st *state.State) { found = is(st) })
@@ -300,7 +303,7 @@ func (c *Cluster) await(set *simSet, patience time.Duration, is func(*state.Stat
 	return found
 }
 
-// look shows the state of whoever leads a Set; false if nobody does.
+// inspect calls f with the state of a Set's leader. It returns false if there is no leader.
 func (c *Cluster) look(set *simSet, f func(*state.State)) bool {
 	l := c.leaderOf(set)
 	if l == "" {
@@ -312,7 +315,8 @@ func (c *Cluster) look(set *simSet, f func(*state.State)) bool {
 	return node != nil && node.Inspect(func(_ uint64, st *state.State) { f(st) }) == nil
 }
 
-// issuedBeyond is by how much the last number of any key is above what its Set knows.
+// issuedBeyond returns the largest amount by which a key's last issued number exceeds what its Set
+// has recorded.
 func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 	last := c.monitor.last()
 	compare := func(st *state.State) {
@@ -327,7 +331,7 @@ func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 		}
 	}
 	for !c.look(set, compare) {
-		time.Sleep(20 * time.Millisecond) // until there is a leader
+		time.Sleep(20 * time.Millisecond) // wait for a leader
 	}
 	return most
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// memoryDrive is a disk that exists only in memory. It has all that was written to it.
+// memoryDrive is an in-memory disk that never loses a write.
 type memoryDrive struct{ durable.Storage }
 
-// newDrive is an empty disk.
+// newDrive returns an empty disk.
 func (c *Cluster) newDrive() drive {
 	if c.opt.Files == "" {
 		return memoryDrive{durable.MemoryStorage()}
@@ -34,17 +34,17 @@ func (c *Cluster) newDrive() drive {
 func (d memoryDrive) open(storesvr.Config) (durable.Storage, error) { return d.Storage, nil }
 func (d memoryDrive) joined() bool                                  { return d.Identity.Identity().Joined }
 
-// copied leaves the state out: the next process repeats it from the snapshot and the log.
+// copied omits the state machine, which the next process rebuilds from the snapshot and the log.
 func (d memoryDrive) copied() drive {
 	c := durable.MemoryStorage()
 	if err := errors.Join(copyVotes(c, d.Storage), copySnapshot(c, d.Storage), copyLog(c, d.Storage),
 		c.Identity.SaveIdentity(func(id *disk.Identity) { *id = d.Identity.Identity() })); err != nil {
-		panic(err) // memory does not fail
+		panic(err) // in-memory storage cannot fail
 	}
 	return memoryDrive{c}
 }
 
-// copyVotes copies the values that Raft keeps beside its log.
+// copyVotes copies Raft's term and vote from the stable store.
 func copyVotes(to, from durable.Storage) error {
 	for _, k := range []string{"CurrentTerm", "LastVoteTerm"} {
 		v, err := from.Stable.GetUint64([]byte(k))
@@ -55,7 +55,7 @@ func copyVotes(to, from durable.Storage) error {
 			return err
 		}
 	}
-	if v, err := from.Stable.Get([]byte("LastVoteCand")); err == nil { // else it has never voted
+	if v, err := from.Stable.Get([]byte("LastVoteCand")); err == nil { // an error means that the store has never voted
 		return to.Stable.Set([]byte("LastVoteCand"), v)
 	}
 	return nil
@@ -100,11 +100,11 @@ func copySnapshot(to, from durable.Storage) error {
 	return errors.Join(err, sink.Close())
 }
 
-// fileDrive is a directory with the files of a real store. A crash leaves what was written
-// to them: what only the process knew, as the records that were not flushed, is lost.
+// fileDrive is a directory with the files of a real store. A crash keeps what was written to the
+// files, and loses unflushed records.
 type fileDrive string
 
-// flushKeys is small, so that a crash finds the state file behind the log, but not far.
+// flushKeys is small, so that after a crash the state file lags the log only slightly.
 const flushKeys = 10
 
 func (d fileDrive) open(cfg storesvr.Config) (durable.Storage, error) {
@@ -128,7 +128,7 @@ func (d fileDrive) copied() drive {
 	return fileDrive(to)
 }
 
-// flip damages one bit of a file, at a share of what is written in it.
+// flip flips one bit of a file, at the fraction at of its used length.
 func (d fileDrive) flip(name string, at float64, bit int) {
 	path := filepath.Join(string(d), name)
 	b, err := os.ReadFile(path)

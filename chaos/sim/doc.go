@@ -1,84 +1,84 @@
-// Package sim runs whole clusters — StoreSvrs on real Raft, AllocSvrs, the
-// SDK — inside a testing/synctest bubble, under faults, and judges them.
+// Package sim runs whole clusters (stores on real Raft, AllocSvrs and the SDK) inside a
+// testing/synctest bubble, injects faults, and checks the results.
 //
-// Guarantees:
-//   - Nothing but the network, the clocks and the machines is simulated. No
-//     memory is shared over the network: each message is encoded and decoded.
-//   - A request whose fate is open is never reported as not sent. Only a dead
-//     process refuses.
-//   - A process that was killed is gone, with every handler it ran, before the
-//     next one starts on its machine's disk or shared memory.
-//   - Every number that leaves an AllocSvr is looked at, also in replies that are
-//     lost (monitor.go); each must be of a call that was told of it, or that it may
-//     have got some. The clients' history goes through chaos/check; at the
-//     end the replicas must be equal, keep the invariants of storesvr/state, and
-//     have no bound below a number that was issued (examine.go).
-//   - A loss is excused only for keys whose own owner was lost: an epoch that ends without
-//     a hand-back must have had an owner to whom something had happened (owners.go).
-//   - A process that logs an error which no fault brings about has contradicted itself, and
-//     that fails the run (journal/logs.go).
-//   - With two Sets, at no time do both have a key: neither by the state that their
-//     StoreSvrs have reached, nor by what their AllocSvrs could issue (custody.go). At
-//     the end every key is one Set's, as the directory says, and no move is left open.
+// # Guarantees
 //
-// Faults also hit several machines at once: disks that are empty or old, stores that would
-// found a Set of their own, all AllocSvrs of a Set (disasters.go); stores are replaced and
-// leases change their length meanwhile (operator.go). Where a closed Set is the right outcome,
-// the run does what docs/operate/recovery.md tells the operator, and goes on.
+//   - Only the network, the clocks and the machines are simulated. Every message is encoded and
+//     decoded, so no memory is shared over the network.
+//   - A request that may have been delivered is never reported as not sent. Only a dead process
+//     refuses connections.
+//   - A killed process and all its handlers have exited before the next process starts on the same
+//     disk or shared memory.
+//   - Every number that an AllocSvr sends is checked, even in a lost reply (monitor.go). It must
+//     belong to a call that received it or whose outcome was unknown. The clients' history is
+//     verified by chaos/check. At the end, the replicas must be equal, satisfy the invariants of
+//     storesvr/state, and have no bound below an issued number (examine.go).
+//   - A key may lose numbers only if its own owner was lost: an epoch may end without a release
+//     only if a fault hit the owner (owners.go).
+//   - The run fails if a process logs an error that no fault can cause (journal/logs.go).
+//   - Two Sets never own a key at the same time, neither according to their stores' state nor
+//     according to what their AllocSvrs could issue (custody.go). At the end, every key belongs to
+//     the Set that the directory names, and no migration is in progress.
 //
-// Single ports are blocked in one direction (faults.go), and another cluster of the same
-// name takes a lost AllocSvr's address (foreign.go).
+// # Faults
 //
-// Every fourth seed of the random runs is a cluster of two Sets, with StoreSvrs and
-// AllocSvrs each, between which ranges go there and back beside all other faults
-// (sets.go), some moves being called off.
+// Some faults hit several machines at once: empty or stale disks, stores that would bootstrap a
+// separate Set, or all AllocSvrs of a Set (disasters.go). Meanwhile stores are replaced and the
+// lease duration changes (operator.go). Where a Set correctly closes, the run follows
+// docs/operate/recovery.md and continues.
 //
-// Some runs also have an exact space, whose keys must get exactly the numbers 1..n, and
-// switch the other spaces in both directions (exact.go).
+// Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
+// a lost AllocSvr's address (foreign.go).
 //
-// Every sixth seed has its stores on real files (disks.go). A crash leaves there what was
-// committed to them; records that were not flushed are lost, and bits flip. All others
-// have disks in memory, which keep everything. Where the kernel says what of a file is on
-// the disk, runs of their own cut the power of all stores at once (power_linux_test.go).
+// Every fourth seed runs two Sets, and migrates ranges back and forth between them during all other
+// faults. Some migrations are aborted (sets.go).
 //
-// A run is planned by its seed: which faults come when, and the fate of the nth
-// message of each link, are drawn from it (package random). How goroutines interleave
-// within one instant of simulated time, and Raft's own election timers, are not;
-// so a seed reproduces the plan, and a failure mostly, not always. Repeat it with
-// -count, and read the events that a failed run leaves in a file.
+// Some runs also have an exact space, whose keys must get exactly the numbers 1..n, and switch the
+// other spaces in both directions (exact.go).
 //
-//	go test ./chaos/sim                                        1500 failovers (150 with -short), and the traps
+// Every sixth seed keeps its stores in real files (disks.go), where a crash loses unflushed records
+// and bits may flip. Other seeds use in-memory disks, which keep everything. Where the kernel can
+// report which parts of a file are on disk, separate runs cut the power to all stores at once
+// (power_linux_test.go).
+//
+// # Reproducing a run
+//
+// The seed determines the fault schedule and what happens to the nth message of each link (package
+// random). It does not determine how goroutines interleave within one instant of simulated time, or
+// Raft's election timers. A seed therefore always reproduces the schedule, and usually a failure.
+// Repeat the seed with -count, and read the event log that a failed run writes.
+//
+//	go test ./chaos/sim                                        150 failovers, and the traps
 //	go test ./chaos/sim -run ViolateNothing -failovers=10000   the full count
 //	go test ./chaos/sim -run ViolateNothing -seed=N -count=10  one seed again
 //	go test ./chaos/sim -run ViolateNothing -sets              every seed with two Sets
 //	go test ./chaos/sim -run ViolateNothing -exact             every seed with exact spaces
 //
-// The traps (traps_test.go, movetraps_test.go, settraps_test.go, defects_test.go) are scenarios played step by step,
-// each with one rule switched off, which the checkers must notice, and with it on.
-// Where a play needs what no process sends of itself, the script sends it in the
-// name of one: the StoreSvrs must withstand any owner and any driver of moves.
+// # Traps
 //
-// Some switches have no play, since what they would break cannot be brought about
-// from outside the processes, or shows in nothing that a client could see. Unit
-// tests play them:
+// A trap is a scripted scenario that tests one safety rule (traps_test.go, movetraps_test.go,
+// settraps_test.go, defects_test.go). It runs once with the rule disabled, where the checkers must
+// find a violation, and once with the rule enabled. If a scenario needs a message that no process
+// would send, the script forges it, since the stores must withstand any owner and any migration
+// driver.
 //
-//   - state.Bugs.SkipVerifyLeader (storesvr/lease_test.go). What a deposed leader
-//     acknowledges does harm only if it goes on for longer than two margins of a lease.
-//     Raft's leader steps down by itself before that; verifying is for one whose
-//     process stood still. A pause here holds a process's messages and not its
-//     timers, so that a leader wakes up knowing how late it is.
-//   - arena.Bugs.CloseWithoutBit (allocsvr/arena). An answer that comes after its key
-//     was closed would open it. The AllocSvr does not pass such answers on to the
-//     arena: its section, or the key's hand-back, is looked at first. The bit is the
-//     second wall.
-//   - arena.Bugs.KeepSectionOpenable (allocsvr/arena). Nobody asks the arena to open a
-//     section at an epoch in which it was closed: the keeper does not, and the
-//     process after it reads the closed flag. The arena refuses all the same.
-//   - state.Bugs.KeepLeftovers, SettleLeftovers, ForgetVacated (storesvr/state, in
-//     TestEachMechanismOfMovesIsMissedWhenSwitchedOff). The checksums of both sides
-//     would differ, or a hole would be declared that the loss of the owner excuses: a
-//     move that is tried again for ever, or one loss that looks like another.
+// Some rules have no trap, because the failure cannot be provoked from outside the processes or is
+// invisible to clients. Unit tests cover them:
 //
-// What it does not do: measure speed, or have writes fail; that is for tests on real
-// processes.
+//   - state.Bugs.SkipVerifyLeader (storesvr/lease_test.go). A deposed leader's acknowledgments are
+//     unsafe only if they continue for more than two lease margins. A Raft leader steps down before
+//     that unless its process was stalled. A simulated pause delays a process's messages but not
+//     its timers, so it cannot produce such a stall.
+//   - arena.Bugs.CloseWithoutBit (allocsvr/arena). A reply that arrives after its key was closed
+//     would reopen the key. The AllocSvr drops such replies before they reach the arena, by
+//     checking the section and the key's release. The bit is a second line of defense.
+//   - arena.Bugs.KeepSectionOpenable (allocsvr/arena). No caller asks the arena to open a section
+//     at an epoch in which it was closed: the keeper does not, and the next process reads the
+//     closed flag. The arena rejects such a request anyway.
+//   - state.Bugs.KeepLeftovers, SettleLeftovers and ForgetVacated (storesvr/state, in
+//     TestEachMechanismOfMovesIsMissedWhenSwitchedOff). Either the checksums of the two Sets would
+//     differ and the migration would be retried forever, or a gap would be declared that cannot be
+//     distinguished from the loss of the owner.
+//
+// The simulator does not measure speed or inject write failures. The tests on real processes do.
 package sim

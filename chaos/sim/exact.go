@@ -13,7 +13,8 @@ import (
 // exactSpace is added to a run with Options.ExactKeys, and is never switched.
 var exactSpace = terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true}
 
-// withExact adds an exact space to a run, and switches of the other spaces to its faults.
+// withExact adds an exact space to a run, and a fault that switches the other spaces between
+// ordinary and exact.
 func (o Options) withExact() Options {
 	o.ExactKeys, o.snapshotEvery = 6, 3*time.Second
 	o.Faults["switch-space"] = 20

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The seeds have stores on files (1), in memory (2), and in two Sets (4).
+// Seed 1 keeps the stores in files, seed 2 keeps them in memory, and seed 4 runs two Sets.
 func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{1, 2, 4} {
@@ -18,7 +18,7 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // it discards commits, so that 1..n would not be checked
+			delete(opt.Faults, "old-stores") // this fault discards commits, which disables the 1..n check
 			rep := Run(t, opt)
 			judge(t, rep)
 			t.Log(summary([]Report{rep}))

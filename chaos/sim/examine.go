@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// replica is what one StoreSvr holds at the end.
+// replica is one store's state at the end of a run.
 type replica struct {
 	applied uint64
 	meta    state.Meta
@@ -20,13 +20,12 @@ type replica struct {
 	gaps    map[terms.Key][]state.Gap
 }
 
-// restTime is how long the durable tier gets to come to rest, and its replicas
-// to hold the same entries.
+// convergeTimeout is how long the replicas may take to apply the same entries.
 const restTime = 15 * time.Second
 
-// examine looks at the durable tier once all owners have handed back: every
-// replica must keep the invariants, all of a Set must be equal, every key must be
-// one Set's, and no bound there may be below a number that was issued.
+// examine checks the stores after all owners have released their keys. Every replica must satisfy
+// the invariants, the replicas of a Set must be equal, every key must belong to one Set, and no
+// bound may be below an issued number.
 func (c *Cluster) examine() {
 	var found []*replica
 	for _, set := range c.sets {
@@ -49,7 +48,8 @@ func (c *Cluster) examine() {
 	c.compareIssued(found)
 }
 
-// examineSet gives what all replicas of a Set hold; nil if it cannot tell.
+// examineSet checks that a Set's replicas are equal and returns their state, or nil if it cannot be
+// read.
 func (c *Cluster) examineSet(set *simSet) *replica {
 	var replicas map[string]*replica
 	for end := time.Now().Add(restTime); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -89,7 +89,7 @@ func atRest(rs map[string]*replica) bool {
 	return len(applied) == 1
 }
 
-// replicaOf copies what a store holds; nil if it cannot tell.
+// replicaOf copies a store's state. It returns nil if the state cannot be read.
 func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 	r := &replica{records: map[terms.Key]state.Record{}, gaps: map[terms.Key][]state.Gap{}}
 	err := node.Inspect(func(applied uint64, st *state.State) {
@@ -119,7 +119,7 @@ func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 	return r
 }
 
-// compareIssued holds the records of each key's Set against what left the AllocSvrs.
+// compareIssued checks each key's durable bound against the numbers that the AllocSvrs issued.
 func (c *Cluster) compareIssued(found []*replica) {
 	c.monitor.mu.Lock()
 	defer c.monitor.mu.Unlock()

@@ -8,11 +8,12 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// actions are the kinds of faults. Those of several machines at once are in disasters.go.
+// actions holds every kind of fault. Those that hit several machines are implemented in
+// disasters.go.
 var actions = map[string]action{
 	"kill-alloc": {weight: 16, inject: func(x *nemesis) bool {
 		down := x.r.Between(10*time.Millisecond, 800*time.Millisecond)
-		if !x.c.opt.Lossless && x.r.Chance(0.2) { // longer than its lease: it comes back to find its sections gone
+		if !x.c.opt.Lossless && x.r.Chance(0.2) { // stay down past the lease, so the sections are reassigned
 			down = x.r.Between(time.Second, 5*time.Second)
 		}
 		return x.crashAlloc("kill-alloc", down, false)
@@ -21,7 +22,7 @@ var actions = map[string]action{
 		return x.crashAlloc("lose-alloc", x.r.Between(10*time.Millisecond, 4*time.Second), true)
 	}},
 	"stale-arena": {weight: 3, inject: injectStaleArena},
-	// A bit of the shared memory has flipped while the process was down.
+	// A bit of the shared memory flips while the process is down.
 	"flipped-bit": {weight: 3, inject: func(x *nemesis) bool {
 		at, bit, down := x.r.Within(0, 1), x.r.Below(64), x.r.Between(10*time.Millisecond, time.Second)
 		id, ok := x.alloc()
@@ -51,7 +52,8 @@ var actions = map[string]action{
 	"kill-store": {weight: 3, inject: func(x *nemesis) bool {
 		return x.crashStore("kill-store", false)
 	}},
-	// A StoreSvr comes back with an empty disk. It must not vote away what it acknowledged.
+	// A store restarts with an empty disk. Its vote must not elect a leader that lacks entries it
+	// had acknowledged.
 	"wipe-store": {weight: 2, inject: func(x *nemesis) bool {
 		down, leader := x.r.Between(50*time.Millisecond, 2*time.Second), x.r.Chance(0.3)
 		id, ok := x.store(leader)
@@ -63,8 +65,8 @@ var actions = map[string]action{
 		x.later(down, func() {
 			x.c.swapDisk(id, x.c.newDrive())
 			x.c.startStore(id)
-			// Until it has caught up, its group lives on the disks of the others: a
-			// second fault would be the loss of a majority, which nothing survives.
+			// Until the store has caught up, only the other disks hold the data. A second fault
+			// would lose a majority, which Raft cannot tolerate.
 			for !x.c.joined(id) && x.sleep(50*time.Millisecond) {
 			}
 			end()
@@ -79,7 +81,8 @@ var actions = map[string]action{
 		}
 		return ok
 	}},
-	// The leader keeps its AllocSvrs, but not its peers: it must not go on answering heartbeats.
+	// The leader is cut off from its Raft peers but not from its AllocSvrs. It must stop
+	// acknowledging heartbeats.
 	"isolate-leader": {weight: 8, inject: func(x *nemesis) bool {
 		d, dir := x.r.Between(600*time.Millisecond, 4*time.Second), x.r.Below(directions)
 		id, ok := x.store(true)
@@ -123,7 +126,7 @@ var actions = map[string]action{
 	"block-leader-port": {weight: 3, inject: func(x *nemesis) bool {
 		d := x.r.Between(time.Second, 10*time.Second)
 		id, ok := x.store(true)
-		if ok { // Leases expire unless the leader hands over first.
+		if ok { // Leases expire unless the leader transfers leadership first.
 			x.blockPort(history.Fault{Name: "block-leader-port", Node: id}, rpcAddr(id), x.c.setOf(id).allocs, d)
 		}
 		return ok
@@ -148,7 +151,7 @@ var actions = map[string]action{
 		end := x.begin(history.Fault{Name: "loss-burst"}, "weather")
 		cleared := func() {}
 		if d+w.StraggleMax > x.c.opt.TTL/2 {
-			// No heartbeat may get through for so long that a lease runs out.
+			// The burst may block heartbeats for long enough to expire a lease.
 			cleared = x.c.owners.suffer(x.c.allocIDs())
 		}
 		x.c.net.SetWeather(w)
@@ -166,9 +169,8 @@ var actions = map[string]action{
 		x.c.clockOf(id).set(rate, 0)
 		return true
 	}},
-	// A suspended AllocSvr finds that its lease is older than it thought. A
-	// StoreSvr's clock does not jump while the world stands still: that would be
-	// a drift without bound, which leases do not promise to survive.
+	// An AllocSvr's clock jumps forward, as after a suspend. Store clocks never jump, because that
+	// would be unbounded drift, which leases do not tolerate.
 	"clock-jump": {weight: 4, inject: func(x *nemesis) bool {
 		jump := x.r.Between(x.c.opt.TTL/4, 3*x.c.opt.TTL)
 		id, ok := x.alloc()
@@ -269,11 +271,11 @@ var actions = map[string]action{
 	"lose-allocs":    {weight: 2, inject: injectLoseAllocs},
 	"lose-disks":     {weight: 3, inject: injectLoseDisks},
 	"rot":            {weight: 4, inject: injectRot},
-	"power-cut":      {inject: injectPowerCut}, // only some disks tell what is left
+	"power-cut":      {inject: injectPowerCut}, // weight 0, because it needs a powerLossDrive
 	"old-stores":     {weight: 1, alone: true, inject: injectOldStores},
 	"replace-store":  {weight: 3, inject: injectReplaceStore},
 	"set-lease":      {weight: 2, inject: injectSetLease},
-	"switch-space":   {inject: injectSwitchSpace}, // see Options.withExact
+	"switch-space":   {inject: injectSwitchSpace}, // enabled by Options.withExact
 	"migrate":        {weight: 30, sets: true, inject: injectMigrate},
 	"partition-sets": {weight: 6, sets: true, inject: injectPartitionSets},
 	"restart-everything": {weight: 1, inject: func(x *nemesis) bool {
@@ -342,7 +344,7 @@ func (x *nemesis) pauseHost(name, id string, d time.Duration) {
 	})
 }
 
-// direction of a partition as seen from the host.
+// The directions of a partition, as seen from the partitioned host.
 const (
 	bothWays = iota
 	inbound
@@ -360,7 +362,8 @@ func (x *nemesis) partition(name, id string, others []string, direction int, d t
 	})
 }
 
-// blockPort drops what any node or client sends to one port. atRisk may lose their leases.
+// blockPort drops everything that nodes and clients send to one port. The hosts in atRisk may lose
+// their leases.
 func (x *nemesis) blockPort(f history.Fault, addr string, atRisk []string, d time.Duration) {
 	end, safe := x.begin(f, f.Node), x.c.owners.suffer(atRisk)
 	for _, host := range x.c.everyone() {

@@ -18,7 +18,8 @@ import (
 // foreignStore is the host of the other cluster's only store.
 const foreignStore = "foreign"
 
-// injectForeignNode loses an AllocSvr's machine, and gives its address to another cluster for a while.
+// injectForeignNode simulates the loss of an AllocSvr's machine, and temporarily gives its address
+// to another cluster.
 func injectForeignNode(x *nemesis) bool {
 	d := x.r.Between(x.c.opt.TTL, 3*x.c.opt.TTL)
 	id, ok := x.alloc()

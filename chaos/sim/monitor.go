@@ -13,9 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// monitor watches every reply that leaves an AllocSvr, also those that the
-// network then loses: a number that was issued twice is a violation whether or
-// not a client came to see it.
+// monitor inspects every reply that an AllocSvr sends, including those that the network then drops.
+// A number issued twice is a violation even if no client sees it.
 type monitor struct {
 	mu     sync.Mutex
 	issued map[string][]span
@@ -23,12 +22,12 @@ type monitor struct {
 	events *journal.Ring
 	// failed is closed at the first violation.
 	failed chan struct{}
-	// ghosts is the log of what was issued without any client asking for it:
-	// by duplicated requests, and by attempts whose reply was lost and which the
-	// SDK repeated under the same request id.
+	// ghosts logs the allocations that no client received: those of requests duplicated by the
+	// network, and of attempts whose reply was lost and which the SDK retried with the same request
+	// ID.
 	ghosts *history.Log
-	// repeatable answers are settled at the end, when it is known which of them
-	// their callers took, and answered ones when it is known what they were told.
+	// repeatable and answered are checked by settle at the end of the run, when the results that
+	// the callers received are known.
 	repeatable []repeatable
 	answered   []issue
 	stamp      func() int64
@@ -38,7 +37,7 @@ func newMonitor(events *journal.Ring, rec *history.Recorder) *monitor {
 	return &monitor{issued: map[string][]span{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
 }
 
-// arrived follows an Alloc through its server; everything else is not looked at.
+// arrived starts tracking an Alloc request at its server. It ignores all other messages.
 func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.Answerer {
 	req, ok := msg.Body.(*seqpb.AllocRequest)
 	if !ok || msg.From == crowdHost {
@@ -48,17 +47,17 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 	for i := range max(len(req.Uids), len(req.Names)) {
 		repeatable := i < len(req.RequestIds) && len(req.RequestIds[i]) > 0
 		if !msg.Copy && !repeatable {
-			continue // the client's own record covers it
+			continue // the client's own log already records this call
 		}
 		id := m.ghosts.Call(history.Op{Kind: history.Alloc, Key: keyText(req, i), N: count(req, i)})
-		// Unless it comes to more: it may have taken numbers, and nobody waited for it.
+		// Until a reply is seen, the call may have consumed numbers that no caller is waiting for.
 		m.ghosts.Return(id, history.Op{Outcome: history.Unknown, Err: "canceled"})
 		f.ghosts = append(f.ghosts, ghost{id: id, index: i, repeatable: repeatable})
 	}
 	return f
 }
 
-// following is one Alloc request at its server.
+// trackedAlloc is an Alloc request that its server is processing.
 type following struct {
 	m      *monitor
 	by     string
@@ -67,13 +66,13 @@ type following struct {
 	ghosts []ghost
 }
 
-// ghost is a key of the request that may take numbers nobody will know of.
+// ghost is a key of a request that may consume numbers that no client receives.
 type ghost struct {
 	id, index  int
 	repeatable bool
 }
 
-// unasked is a ghost that turned out to be none.
+// noEffect is the result recorded for a ghost that consumed no additional numbers.
 var unasked = history.Op{Outcome: history.Failed, Err: "canceled"}
 
 func (f *following) Leaves(reply *network.Message) {
@@ -115,7 +114,8 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, first := range rep.First {
-		// The stores may have committed numbers that only a replay makes known.
+		// Record replays too, because the stores may have committed numbers that only a replay
+		// reveals.
 		replayed := slices.Contains(rep.Replayed, uint32(i))
 		if idle[uint32(i)] && !replayed {
 			continue
@@ -133,7 +133,8 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	}
 }
 
-// issue keeps a key's spans sorted; they come nearly in order.
+// issue inserts a span into the key's sorted list and reports any overlap. Spans arrive nearly in
+// order.
 func (m *monitor) issue(key string, s span) {
 	spans := m.issued[key]
 	at := sort.Search(len(spans), func(i int) bool { return spans[i].first > s.first })
@@ -157,12 +158,12 @@ func (m *monitor) issue(key string, s span) {
 	m.issued[key] = spans
 }
 
-// span is first..last of one issue, by whom.
+// span is the range first..last of one allocation, and the node that issued it.
 type span struct {
 	first, last uint64
 	by          string
 	id          history.RequestID
-	// replayed: so far it has been seen in replays only.
+	// replayed is set while the span has been seen only in replays.
 	replayed bool
 }
 
@@ -172,20 +173,20 @@ func (m *monitor) answers(issues []issue) {
 	m.answered = append(m.answered, issues...)
 }
 
-// issue is what one attempt of a client's call was given when its server answered,
-// whether or not the client came to hear it. Copies that the network made are none.
+// issue is the result that a server sent for one attempt of a client's call, whether or not the
+// client received it. Requests duplicated by the network are excluded.
 type issue struct {
 	key   string
 	id    history.RequestID
 	first int64
 	n     uint32
 	by    string
-	at    int64 // a stamp of the history
-	// added: the id is the SDK's, and the caller gave none.
+	at    int64 // history timestamp of the reply
+	// added is set if the SDK generated the request ID because the caller gave none.
 	added bool
 }
 
-// issuesOf are the keys of an answer that took numbers.
+// issuesOf returns an issue for each key of a reply that consumed numbers.
 func issuesOf(by string, at int64, req *seqpb.AllocRequest, rep *seqpb.AllocReply) (all []issue) {
 	idle := idleKeys(rep)
 	for i, first := range rep.First {
@@ -201,7 +202,7 @@ func issuesOf(by string, at int64, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	return all
 }
 
-// repeatable is what one attempt of a request with an id was given.
+// repeatable is the result of one attempt of a request that has an ID.
 type repeatable struct {
 	ghost  int
 	key    string
@@ -209,9 +210,9 @@ type repeatable struct {
 	answer history.Op
 }
 
-// settle looks whether callers were told the truth, and decides which answers to
-// requests with an id are ghosts: those that no caller took, since it had given that
-// attempt up and repeated it elsewhere.
+// settle checks that the outcomes reported to callers match what the servers issued. It also
+// records as ghosts the results of requests with an ID that no caller received, because the SDK
+// abandoned that attempt and retried elsewhere.
 func (m *monitor) settle(h *history.History) {
 	clients := *h
 	clients.Ops = slices.DeleteFunc(slices.Clone(h.Ops), func(o history.Op) bool { return o.Client == m.ghosts.Number() })
@@ -251,14 +252,13 @@ func (m *monitor) settle(h *history.History) {
 	}
 }
 
-// untold are the issues that cannot be of a call that was told the truth: it was
-// told these numbers, or that it may have got some. The check of the history would
-// take some of them for those of other calls whose outcome is open.
+// unreportedIssues returns the issues that match no call. A matching call either received those
+// numbers or had an unknown outcome. The history checker alone could wrongly attribute such numbers
+// to other calls with unknown outcomes.
 //
-// A call without a request id makes one attempt whose outcome is open, its last. One
-// with an id may make many, so that here it only must not have been told that it got
-// nothing; what it was told besides is the window's business. If the SDK added the id,
-// any earlier call without one may be its caller.
+// A call without a request ID has at most one attempt with an unknown outcome, its last. A call
+// with an ID may have many, so it only must not have been reported as failed; the history checker
+// verifies its deduplication. If the SDK added the ID, any earlier call without an ID may match.
 func untold(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
@@ -270,8 +270,8 @@ func untold(issues []issue, h *history.History) (all []issue) {
 		first int64
 	}
 	told := map[numbers]bool{}
-	open := map[call][]int64{}   // when they were called
-	accepted := map[call]int64{} // when the first was called that did not fail
+	open := map[call][]int64{}   // call times of the calls that may have consumed numbers
+	accepted := map[call]int64{} // earliest call time among the calls that did not fail
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		c := call{o.Key, o.Request, o.N}
@@ -306,7 +306,7 @@ func untold(issues []issue, h *history.History) (all []issue) {
 		case len(calls) == 0 || calls[0] > x.at:
 			all = append(all, x)
 		case x.id.IsZero():
-			open[c] = calls[1:] // the first, so that later issues find one that was called before them
+			open[c] = calls[1:] // use up the earliest call; later issues can match later calls
 		}
 	}
 	return all
@@ -335,7 +335,7 @@ func (m *monitor) violations() []string {
 	return m.found
 }
 
-// last has the last number of each key that left an AllocSvr.
+// last returns the last number that an AllocSvr issued for each key.
 func (m *monitor) last() map[terms.Key]terms.Seq {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -348,7 +348,7 @@ func (m *monitor) last() map[terms.Key]terms.Seq {
 	return all
 }
 
-// idleKeys are those for which a reply issued nothing.
+// idleKeys returns the indexes of the keys for which a reply issued no new numbers.
 func idleKeys(rep *seqpb.AllocReply) map[uint32]bool {
 	if len(rep.Failures) == 0 && len(rep.Replayed) == 0 {
 		return nil
@@ -363,7 +363,7 @@ func idleKeys(rep *seqpb.AllocReply) map[uint32]bool {
 	return idle
 }
 
-// inDoubt reports whether a reply leaves open if its key i took numbers.
+// inDoubt reports whether the outcome of key i in a reply is unknown.
 func inDoubt(rep *seqpb.AllocReply, i int) bool {
 	for _, f := range rep.Failures {
 		if int(f.Index) == i {

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Ranges go to another Set and back while processes of both crash and leaders
-// change: no number is lost.
+// Ranges migrate between two Sets while processes of both crash and leaders change. No number may
+// be lost.
 func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
 	testenv.Slow(t)
 	w := network.Rough()
@@ -24,7 +24,7 @@ func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
 	})
 }
 
-// Moves are planned operations, and so are those beside them: no call fails.
+// Migrations run together with other planned operations, so no call may fail.
 func TestMovesBetweenSetsFailNoCall(t *testing.T) {
 	testenv.Slow(t)
 	several(t, Options{

@@ -21,7 +21,8 @@ func briefFreeze(o *Options) {
 	o.FreezeTimeout = 300 * time.Millisecond
 }
 
-// commandOf decodes what one Set has another one commit; nil for any other message.
+// commandOf decodes the command that one Set asks another to commit. It returns nil for any other
+// message.
 func commandOf(m *network.Message) state.Command {
 	if m == nil {
 		return nil
@@ -42,10 +43,10 @@ func is[C state.Command](m *network.Message) bool {
 	return ok
 }
 
-// uids are all of them.
+// uids returns the range of all uids.
 func uids() sets.Range { return sets.Whole(terms.DefaultSpaces()[0]) }
 
-// migrateAll moves all uids to a Set, and waits for the end of that.
+// migrateAll migrates all uids to a Set and waits for completion.
 func (p *play) migrateAll(to string) {
 	p.t.Helper()
 	from := map[string]string{home: away, away: home}[to]
@@ -55,7 +56,7 @@ func (p *play) migrateAll(to string) {
 	p.must(m.To == to && m.State == sets.MoveDone, "move %d to %s ended %v: %s", m.ID, m.To, m.State, m.Reason)
 }
 
-// mustAllocIn repeats at the AllocSvrs of a Set until a call succeeds.
+// mustAllocIn retries an allocation on a Set's AllocSvrs until it succeeds.
 func (p *play) mustAllocIn(set string, uid uint64, n uint32, patience time.Duration) (node string) {
 	p.t.Helper()
 	var err error
@@ -70,14 +71,14 @@ func (p *play) mustAllocIn(set string, uid uint64, n uint32, patience time.Durat
 	return ""
 }
 
-// deaf has the AllocSvrs of a Set hear nothing new of routes.
+// isRouteUpdate reports whether a message carries a route update to an AllocSvr of the given Set.
 func (p *play) deaf(m *network.Message, set string) bool {
 	d, ok := m.Body.(*seqpb.SessionDown)
 	return ok && d.Routes != nil && p.setOf(m.From).name == set
 }
 
-// forge sends a command to the leader of a Set, as if a driver of moves had, and
-// answers whether it was carried out.
+// forge sends a command to a Set's leader as if it came from the migration driver, and reports
+// whether it was accepted.
 func (p *play) forge(set string, c state.Command) bool {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -91,7 +92,7 @@ func (p *play) forge(set string, c state.Command) bool {
 	return out.Refusal == state.OK
 }
 
-// await waits until the newest state of a Set is as wanted.
+// await waits until the state of a Set's leader satisfies the condition.
 func (p *play) await(set, what string, is func(*state.Meta) bool) {
 	p.t.Helper()
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
@@ -108,7 +109,7 @@ func (p *play) await(set, what string, is func(*state.Meta) bool) {
 
 var moveTraps = []trap{
 	{
-		// The source's owner says that it holds nothing of the range, and goes on.
+		// The source's owner reports that it has released the range, but keeps serving it.
 		name: "serve what is frozen",
 		want: "duplicate", also: "two sets serve",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ServeFrozen: true}},
@@ -123,7 +124,7 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// An owner with an old Set map acquires a key anew whose range is another Set's by now.
+		// An owner with a stale Set map reacquires a key whose range has migrated to another Set.
 		name: "acquire what is another set's",
 		want: "duplicate", also: "two sets serve",
 		bugs: Bugs{Store: state.Bugs{ExtendOutsideRanges: true}},
@@ -138,8 +139,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The word that the source has sealed is late. A source that may still thaw by
-		// itself does so, and then the part is committed.
+		// The source's reply to Seal is delayed. With the bug, the source unfreezes on its timeout,
+		// and the chunk is then committed.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
@@ -166,7 +167,7 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A part is committed that its source has only frozen, and may take back.
+		// A chunk is committed although its source has only frozen it, and may still unfreeze it.
 		name: "commit before the seal",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{SkipSeal: true}},
@@ -178,7 +179,7 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// What an owner has issued is on its way back when its range is sealed without it.
+		// The range is sealed while an owner's release of its final counters is still in flight.
 		name: "seal before all have vacated",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SealWhileWaiting: true}},
@@ -204,7 +205,7 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A copy of an import comes when the range is served already.
+		// A duplicate of an import arrives after the target has started serving the range.
 		name: "accept a delayed import",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{ImportStalePart: true}},
@@ -228,7 +229,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A copy of what was read before the freeze comes after what was read behind it.
+		// A duplicate of the records copied before the freeze arrives after the newer records
+		// copied during it.
 		name: "let the last import win",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{OverwriteFloors: true}},
@@ -258,7 +260,7 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// Somebody says that a part was committed which is still to be frozen.
+		// A forged Activate claims that a chunk is committed before it has even been frozen.
 		name: "activate before the commit",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ActivateBeforeCommit: true}},
@@ -282,14 +284,15 @@ var moveTraps = []trap{
 	},
 }
 
-// tenSeconds is closed after so long: a move that a switched-off rule has spoilt need not end.
+// tenSeconds returns a channel that closes after ten seconds. A migration broken by a disabled
+// safeguard may never end.
 func tenSeconds() <-chan struct{} {
 	c := make(chan struct{})
 	time.AfterFunc(10*time.Second, func() { close(c) })
 	return c
 }
 
-// Moves between Sets have guards of their own. That two Sets have a key shows in
-// who could issue its numbers, and in what the clients saw.
+// With a migration safeguard disabled, two Sets hold a key. Both the ownership checker and the
+// clients' history can reveal this.
 func TestEachGuardOfMovesIsNeeded(t *testing.T)  { needGuards(t, moveTraps) }
 func TestEachTrapOfMovesIsSurvived(t *testing.T) { survive(t, moveTraps) }

@@ -9,10 +9,10 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 )
 
-// Faults says how often each kind of fault is picked, relative to the others.
+// Faults holds the relative weight of each kind of fault, by name.
 type Faults map[string]int
 
-// AllFaults is the mix of a random run.
+// AllFaults returns the fault weights of a random run with one Set.
 func AllFaults() Faults {
 	f := Faults{}
 	for name, a := range actions {
@@ -23,7 +23,7 @@ func AllFaults() Faults {
 	return f
 }
 
-// withMoves adds those that take several Sets.
+// withMoves adds the faults that need several Sets, and removes those that need a single Set.
 func withMoves(f Faults) Faults {
 	for name, a := range actions {
 		if a.sets {
@@ -36,8 +36,8 @@ func withMoves(f Faults) Faults {
 	return f
 }
 
-// LosslessFaults are those that cost no number, with Options.Lossless: planned
-// operations, crashes of processes that come back at once, and elections.
+// LosslessFaults returns the faults that lose no numbers under Options.Lossless: planned
+// operations, crashes with an immediate restart, and elections.
 func LosslessFaults() Faults {
 	return Faults{
 		"kill-alloc": 8, "flap": 1, "kill-leader": 4, "kill-store": 2, "partition-clients": 2,
@@ -45,33 +45,34 @@ func LosslessFaults() Faults {
 	}
 }
 
-// PlannedFaults are what an operator does; with Options.Planned no call may fail.
+// PlannedFaults returns the planned operations. Under Options.Planned, they must not make any call
+// fail.
 func PlannedFaults() Faults {
 	return Faults{"drain": 4, "scale-out": 3, "scale-in": 3, "restart-alloc": 4, "rolling-restart": 2}
 }
 
-// action is one kind of fault. Its inject picks a target and begins; what ends
-// it later goes through nemesis.later. It reports false if it found no target.
+// action is one kind of fault. Its inject function picks a target, starts the fault, and schedules
+// its end with nemesis.later. It returns false if there is no suitable target.
 type action struct {
 	weight int
-	// sets: it takes several Sets; alone: it is only for one.
+	// sets marks a fault that needs several Sets, and alone one that needs a single Set.
 	sets, alone bool
 	inject      func(*nemesis) bool
 }
 
-// nemesis injects faults. All its choices come from one source, drawn in one
-// goroutine, so that the plan of a run depends on its seed alone.
+// nemesis injects faults. It draws all its choices from one source in one goroutine, so the fault
+// schedule depends only on the seed.
 type nemesis struct {
 	c    *Cluster
 	r    random.Source
 	stop chan struct{}
-	// end is when the last fault is injected.
+	// end is the time after which no new fault is injected.
 	end time.Time
 	wg  sync.WaitGroup
 
 	mu     sync.Mutex
 	counts map[string]int
-	// busy hosts are under a fault already.
+	// busy holds the hosts that have an active fault.
 	busy map[string]bool
 }
 
@@ -135,7 +136,7 @@ func (x *nemesis) later(d time.Duration, f func()) {
 	})
 }
 
-// begin records a fault and keeps its host for it until the returned function is called.
+// begin records a fault and marks its hosts busy until the returned function is called.
 func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	x.mu.Lock()
 	for _, h := range hosts {
@@ -146,7 +147,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	if f.Losses > 0 && !x.c.opt.Lossless {
 		healed = x.c.owners.suffer(append(hosts, f.Node))
 	}
-	f.Losses = 0 // owners tells what it did cost
+	f.Losses = 0 // Cluster.owners records the actual losses
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)
@@ -162,7 +163,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	}
 }
 
-// idle picks a host of the list that is under no fault.
+// idle picks one of the hosts that has no active fault.
 func (x *nemesis) idle(hosts []string) (string, bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -172,22 +173,23 @@ func (x *nemesis) idle(hosts []string) (string, bool) {
 			free = append(free, h)
 		}
 	}
-	n := x.r.Below(max(len(free), 1)) // drawn even if unused, to keep the plan in step
+	n := x.r.Below(max(len(free), 1)) // always draw, to keep the schedule deterministic
 	if len(free) == 0 {
 		return "", false
 	}
 	return free[n], true
 }
 
-// quiet reports that no StoreSvr is under a fault: one at a time keeps a majority.
+// quiet reports whether none of the hosts has an active fault. Faulting one store at a time
+// preserves the quorum.
 func (x *nemesis) quiet(hosts []string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return !slices.ContainsFunc(hosts, func(h string) bool { return x.busy[h] })
 }
 
-// awaitQuiet injects nothing else until no host of the list is under a fault: what takes
-// many of them would seldom find them so.
+// awaitQuiet pauses injection until none of the hosts has an active fault. Without the pause, a
+// fault that needs many hosts would rarely find them all free.
 func (x *nemesis) awaitQuiet(hosts []string) bool {
 	for !x.quiet(hosts) {
 		if time.Now().After(x.end) || !x.sleep(50*time.Millisecond) {
@@ -208,7 +210,8 @@ func (x *nemesis) set() *simSet {
 	return x.c.sets[x.r.Below(len(x.c.sets))]
 }
 
-// store picks a StoreSvr, the leader if asked for, while no other of its Set is in trouble.
+// store picks a store, or the leader if requested. It fails if any store of the same Set has an
+// active fault.
 func (x *nemesis) store(leader bool) (string, bool) {
 	set := x.set()
 	members := x.c.members(set)

@@ -11,10 +11,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// operatorPatience bounds how long an operator's command is repeated.
+// operatorTimeout limits how long an operator's command is retried.
 const operatorPatience = 10 * time.Second
 
-// operateAt tries something at whoever leads a Set until it succeeds.
+// operateAt retries an operation on a Set's current leader until it succeeds, stop is closed or
+// operatorTimeout expires.
 func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, addr string, op *network.Process) bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), operatorPatience)
 	defer cancel()
@@ -41,8 +42,8 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 
 func refused(r *seqpb.Refusal) bool { return r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE }
 
-// drain moves everything off a node, as an operator would: at whoever leads,
-// again when that fails. It gives up when stop is closed or nobody answers.
+// drain moves all sections off a node through the current leader, retrying on failure. It gives up
+// when stop is closed or operatorTimeout expires.
 func (c *Cluster) drain(node string, stop <-chan struct{}) {
 	c.operateAt(c.setOf(node), stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		s, err := network.AdminConn(c.net.Dial(op, addr)).Drain(ctx, &seqpb.DrainRequest{Node: node})
@@ -69,7 +70,7 @@ func (c *Cluster) undrain(node string) {
 	})
 }
 
-// A new store takes the place of another one. Meanwhile a third may crash.
+// injectReplaceStore replaces a store with a new one. A third store may crash meanwhile.
 func injectReplaceStore(x *nemesis) bool {
 	set := x.set()
 	i, j := x.r.Below(x.c.opt.Stores), x.r.Below(x.c.opt.Stores)
@@ -102,13 +103,13 @@ func injectReplaceStore(x *nemesis) bool {
 		if crashed != nil {
 			<-crashed
 		}
-		x.awaitJoined([]string{in}) // again: the one that crashed may have known another by that name
+		x.awaitJoined([]string{in}) // wait again: the crashed store may remember an earlier store of this name
 	})
 	return true
 }
 
-// replaceStore does what docs/operate/recovery.md says: the new store has no peers in its
-// configuration and is let in, and the old one goes, with its disk.
+// replaceStore follows docs/operate/recovery.md. It starts the new store with no peers, adds it to
+// the Set, and removes the old store.
 func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	c := x.c
 	c.swapDisk(in, c.newDrive())
@@ -120,13 +121,13 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
-	// Whoever knew another store by its name takes it for an old copy until a leader has
-	// brought it up to date, and without its vote the leader is still needed.
+	// Peers that knew an earlier store of this name treat the new one as a stale replica until a
+	// leader has caught it up. Until it can vote, the current leader must not be removed.
 	x.awaitJoined([]string{in})
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
 		if err != nil && strings.Contains(err.Error(), "stop this store") {
-			c.stopStore(out) // it leads, and cannot hand that on
+			c.stopStore(out) // the store is the leader and cannot transfer leadership
 		}
 		return rep, err
 	})
@@ -134,7 +135,7 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	c.stopStore(out)
 }
 
-// operatorTries bounds how often an operator repeats what must be done.
+// operatorTries limits how often the simulated operator retries a required step.
 const operatorTries = 6
 
 func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Context, network.AdminConn) (*seqpb.StoreChangeReply, error)) {
@@ -142,7 +143,7 @@ func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Co
 	for range operatorTries {
 		c.operateAt(set, nil, func(ctx context.Context, addr string, op *network.Process) bool {
 			rep, err := change(ctx, network.AdminConn(c.net.Dial(op, addr)))
-			// Or the answer to an earlier try was lost.
+			// "There is no store" means that an earlier attempt succeeded but its reply was lost.
 			done = err == nil && (!refused(rep.Refusal) || strings.HasPrefix(rep.Refusal.Message, "there is no store"))
 			if !done {
 				c.events.Add("%s: %v %v", what, rep.GetRefusal().GetMessage(), err)
@@ -156,8 +157,8 @@ func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Co
 	c.monitor.violation("set %s: %s: it cannot be done", set.name, what)
 }
 
-// The length of leases changes, and so does what the stores' files say about it, which
-// must not count.
+// injectSetLease changes a Set's lease duration. The replicated value must take precedence over the
+// one in the stores' configuration.
 func injectSetLease(x *nemesis) bool {
 	set := x.set()
 	ttl := x.c.opt.TTL * time.Duration(2+x.r.Below(3)) / 2

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Options of one run. The zero value of a field means its default.
+// Options configures one run. A zero field takes its default.
 type Options struct {
 	Seed uint64
 	// Duration is how long faults are injected, in simulated time.
@@ -19,54 +19,56 @@ type Options struct {
 	Faults         Faults
 	Weather        network.Weather
 	Bugs           Bugs
-	// Lossless keeps the faults to those that must not cost a number: no
-	// process stays away for as long as its lease.
+	// Lossless restricts faults so that no number may be lost: no process stays down for as long as
+	// its lease.
 	Lossless bool
-	// Planned says that no call may fail: the network is calm and every fault is
-	// an operator's doing. Then no request id may be forgotten either.
+	// Planned requires that no call fails and no request ID is forgotten. It is for runs with a
+	// reliable network and only planned operations.
 	Planned bool
-	// Limits is the longest time that a key may go unserved, by fault name.
+	// Limits is the longest time that a key may be unavailable, by fault name.
 	Limits map[string]time.Duration
 
-	// Files is an empty directory for stores on real files; empty: they are in memory.
+	// Files is an empty directory for the stores' files. If it is "", the stores are kept in
+	// memory.
 	Files string
-	// Sets is one or two; Stores, Allocs and Spares are how many each has. SpareStores
-	// are machines of which one may take a store's place.
+	// Sets is 1 or 2. Stores, Allocs and Spares are counts per Set. SpareStores is the number of
+	// extra machines that may replace a store.
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32
-	// ExactKeys is how many keys there are in a further space, which is exact throughout.
+	// ExactKeys is the number of keys in an additional space, which is exact throughout the run.
 	ExactKeys int
-	// Crowd is how many keys more there are, of which each gets one number at first: what
-	// moves with a section is then not a handful.
+	// Crowd is the number of additional keys that each get one number at the start, so that a
+	// section handover transfers many keys.
 	Crowd int
-	// Step is by how much bounds are raised: small, so that raises are many.
+	// Step is the reservation step. It is small, so that reservations are frequent.
 	Step uint64
-	// Adaptive: raises by steps up to Step, by how fast a key's numbers go.
+	// Adaptive sizes each reservation by the key's allocation rate, up to Step.
 	Adaptive bool
 	TTL      time.Duration
-	// PartKeys is about how many keys of a move are frozen at a time, and
-	// FreezeTimeout for how long at most, unless they are sealed.
+	// PartKeys is the approximate number of keys in a migration chunk. FreezeTimeout is the longest
+	// that an unsealed chunk stays frozen.
 	PartKeys      int
 	FreezeTimeout time.Duration
-	// IdleAfter is after how long an AllocSvr hands an unused key back; 0 is long after the run.
+	// IdleAfter is how long a key may be unused before its AllocSvr evicts it. The default is
+	// longer than the run.
 	IdleAfter time.Duration
-	// Rate is the calls per second of each client, CallTimeout their patience.
+	// Rate is the calls per second of each client, and CallTimeout the timeout of each call.
 	Rate        float64
 	CallTimeout time.Duration
-	// WithID is the share of allocations with a request id, which the SDK repeats
-	// by itself; Repeat is the share of those that a client sends again later. Both
-	// must be answered alike unless the later answer says that it may be another.
+	// WithID is the fraction of allocations with a request ID, which the SDK retries automatically.
+	// Repeat is the fraction of those that a client resends later. A retry must get the same
+	// result, unless its reply reports that the ID may have been forgotten.
 	WithID, Repeat float64
-	// Patience is how long the cluster may take to serve every key again once
-	// the faults are over.
+	// Patience is the recovery timeout: how long the cluster may take to serve every key again
+	// after the faults end.
 	Patience time.Duration
 
 	// snapshotEvery is how often the stores consider a snapshot; 0 for their default.
 	snapshotEvery time.Duration
 	// newDrive, if set, makes the stores' disks, each in a directory of Files.
 	newDrive func(dir string) drive
-	// atEnd, if set, is called before every key is asked for once more.
+	// atEnd, if set, is called before the final allocation from every key.
 	atEnd func(*Cluster)
 }
 
@@ -75,7 +77,7 @@ func (o Options) withDefaults() Options {
 		if *v == 0 {
 			*v = d
 		}
-		*v = max(*v, 0) // a negative number asks for none
+		*v = max(*v, 0) // a negative value means zero
 	}
 	setTime := func(v *time.Duration, d time.Duration) {
 		if *v == 0 {
@@ -112,7 +114,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// steps is the policy of the AllocSvrs: none goes further than Step.
+// steps returns the AllocSvrs' step policy, whose steps never exceed Step.
 func (o Options) steps() sections.Steps {
 	if !o.Adaptive {
 		return sections.Fixed(terms.Seq(o.Step))
@@ -120,41 +122,41 @@ func (o Options) steps() sections.Steps {
 	return sections.Steps{Adaptive: true, Min: max(1, terms.Seq(o.Step)/10), Max: terms.Seq(o.Step), Target: time.Second, Keys: 64}
 }
 
-// Report is what a run did and found.
+// Report holds the statistics and violations of a run.
 type Report struct {
 	Seed uint64
-	// Failovers is how many take-overs there were: Resumed, Expired and Elected.
+	// Failovers is the sum of Resumed, Expired and Elected.
 	Failovers int
-	// Resumed sessions were continued by the next process of a crashed one;
-	// Expired ones lost their sections to others; Elected counts Raft leaders.
+	// Resumed counts the sessions resumed after a crash, Expired the sessions whose lease expired,
+	// and Elected the Raft leaders elected.
 	Resumed, Expired, Elected int
 	// Faults counts what was injected, by name.
 	Faults map[string]int
-	// Operations of the clients, and how many of them were answered.
+	// Operations counts the clients' operations, and Answered those that succeeded.
 	Operations, Answered int
-	// Evicted keys were handed back for being idle.
+	// Evicted counts the idle keys that were evicted.
 	Evicted uint64
-	// Moves between Sets that came to their end, and the parts that were moved.
+	// Moves counts the completed migrations, and Parts the chunks transferred.
 	Moves, Parts int
-	// ExactKeys were checked for the numbers 1..n.
+	// ExactKeys counts the keys that were checked for the numbers 1..n.
 	ExactKeys int
-	// NumbersLost were declared lost.
+	// NumbersLost counts the numbers in declared gaps that no client received.
 	NumbersLost int64
-	// Unserved is the longest that a key went without success, by fault.
+	// Unserved is the longest time that a key was unavailable, by fault name.
 	Unserved map[string]time.Duration
 	// Recovery is how long the cluster took to serve every key after the last fault.
 	Recovery   time.Duration
 	Simulated  time.Duration
 	Violations []string
-	// Log is the file with the last events of a run that violated something.
+	// Log is the file with the last events of a run that had a violation.
 	Log string
 }
 
-// OK reports that nothing was violated.
+// OK reports whether the run had no violations.
 func (r *Report) OK() bool { return len(r.Violations) == 0 }
 
-// Varied are the options of a random run: sizes, steps, patience and weather
-// differ from seed to seed, so that no one shape of cluster is all that is tried.
+// Varied returns the options of a random run. Sizes, steps, timeouts and network conditions vary
+// with the seed, so that many cluster shapes are tested.
 func Varied(seed uint64) Options {
 	r := random.New(seed, random.Hash("options"), 0)
 	pick := func(of ...int) int { return of[r.Below(len(of))] }
@@ -179,11 +181,11 @@ func Varied(seed uint64) Options {
 	return o
 }
 
-// setsEvery: of so many seeds one has a cluster of two Sets. They take twice the
-// time of others, and the rules of one Set are tried in them too.
+// setsEvery makes one seed in this many run two Sets. Such runs take twice as long, and also
+// exercise the rules of a single Set.
 const setsEvery = 4
 
-// inTwoSets are the options of a random run with a second Set, and moves between them.
+// inTwoSets adds a second Set and migrations to the options of a random run.
 func (o Options) inTwoSets() Options {
 	r := random.New(o.Seed, random.Hash("sets"), 0)
 	pick := func(of ...int) int { return of[r.Below(len(of))] }

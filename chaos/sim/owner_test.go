@@ -13,9 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// owner is an AllocSvr played by the script: it has a real session with the
-// real StoreSvrs, but sends exactly the batches that the script says. It shows
-// what the StoreSvrs' fence must withstand from any owner.
+// owner is a scripted AllocSvr. It has a real session with the stores but sends only the batches
+// that the script specifies, to test the stores' fencing against a misbehaving owner.
 type owner struct {
 	p       *play
 	conn    network.StoreConn
@@ -129,13 +128,13 @@ func (o *owner) key(uid uint64) terms.Key {
 	return k
 }
 
-// issue records that the owner gave numbers to a client.
+// issue records that the owner issued numbers to a client.
 func (o *owner) issue(uid uint64, first int64, n uint32) {
 	id := o.p.log.Call(history.Op{Kind: history.Alloc, Key: uidKey(uid), N: n})
 	o.p.log.Return(id, history.Op{Outcome: history.OK, First: first, Count: n})
 }
 
-// die ends the owner without a word.
+// die kills the owner without closing its connections.
 func (o *owner) die() {
 	o.cancel()
 	o.p.net.Kill(o.conn.From, true)

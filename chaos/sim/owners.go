@@ -9,29 +9,30 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// owners knows who had each section, and what happened to them. An epoch may end without
-// a hand-back only if something happened to its owner in that time. That, and nothing
-// else, excuses a loss of the section's keys, and of no others.
+// owners tracks each section's owner and the faults that hit it. An epoch may end without a release
+// only if a fault hit its owner during that time. Only then may the section's keys, and no other
+// keys, lose numbers.
 type owners struct {
 	c    *Cluster
 	keys map[terms.Section][]string
 
 	mu   sync.Mutex
 	sets map[string]*tenures
-	// blows are what owners suffered that may have cost their memory, or their lease.
+	// faults lists the faults that may have destroyed an owner's memory or expired its lease.
 	blows []*blow
 }
 
-// tenures are those of one Set, by the newest state that any of its stores has gone through.
+// tenures holds one Set's section assignments, according to the newest state that any of its stores
+// has reached.
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// acted are the sessions that have had a batch applied. Another one may not even have
-	// heard of its sections, and has nothing to lose.
+	// acted holds the sessions that have had a batch applied. Any other session may not know its
+	// sections yet, and has no numbers to lose.
 	acted map[terms.SessionID]bool
 }
 
-// tenure is the present epoch of a section. since is a stamp of the history.
+// tenure is a section's current assignment. since is the history timestamp at which it began.
 type tenure struct {
 	node    string
 	session terms.SessionID
@@ -40,7 +41,7 @@ type tenure struct {
 	since   int64
 }
 
-// blow lasted from begun to ended; ended is 0 while it does.
+// ownerFault is a fault that hit the given nodes. ended is 0 while the fault is active.
 type blow struct {
 	nodes        []string
 	begun, ended int64
@@ -59,7 +60,7 @@ func newOwners(c *Cluster) *owners {
 	return o
 }
 
-// suffer notes a blow, and gives what ends it.
+// beginFault records a fault on the nodes, and returns a function that ends it.
 func (o *owners) suffer(nodes []string) (end func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,7 +73,7 @@ func (o *owners) suffer(nodes []string) (end func()) {
 	}
 }
 
-// applied looks at a state that a store of a Set has reached.
+// applied checks a state that one of a Set's stores has reached.
 func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -82,7 +83,7 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 		o.sets[set] = t
 	}
 	if index <= t.index {
-		return // another replica was here before
+		return // another replica already reached this entry
 	}
 	t.index = index
 	for id, ses := range m.Sessions {
@@ -108,8 +109,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// lost: a section's epoch has ended, and its owner has handed nothing back. The section may
-// have been given to it when it was gone already, and the leader did not know.
+// lost handles an epoch that ended without a release, which is a violation unless a fault hit the
+// owner. The fault may precede the epoch, because the leader can assign a section before it notices
+// that the owner is gone.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.blows, func(b *blow) bool {
@@ -122,15 +124,15 @@ func (o *owners) lost(sec terms.Section, t *tenure) {
 	o.c.recorder.Add(history.Fault{Name: "lost section", Node: t.node, Start: o.blows[i].begun, End: o.c.recorder.Stamp(), Losses: 1, Keys: o.keys[sec]})
 }
 
-// index is of the newest state that a Set's stores have gone through.
+// index returns the highest log index that any of a Set's stores has applied.
 func (o *owners) index(set string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.sets[set].index
 }
 
-// rewound: the stores of a Set are as they were after an entry. Who owned what then is
-// not known; all that ends when the Set closes.
+// rewound records that a Set's stores were rolled back to the given index. The assignments at that
+// index are unknown, but they all end when the Set closes.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

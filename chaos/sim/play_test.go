@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// play is a scripted scenario: a calm network, no random fault, and calls that
-// go to a chosen AllocSvr without the SDK's retries, so that each step is certain.
+// play runs a scripted scenario. The network is reliable, there are no random faults, and calls go
+// to a chosen AllocSvr without the SDK's retries, so each step is predictable.
 type play struct {
 	*Cluster
 	t    *testing.T
@@ -33,7 +33,7 @@ func (c *Cluster) play(t *testing.T) *play {
 	return &play{Cluster: c, t: t, from: c.net.Start("c1"), log: c.recorder.Client()}
 }
 
-// alloc asks one AllocSvr for n numbers of a uid, and records what came of it.
+// alloc requests n numbers of a uid from one AllocSvr, and records the outcome.
 func (p *play) alloc(node string, uid uint64, n uint32, patience time.Duration) (first int64, err error) {
 	id := p.log.Call(history.Op{Kind: history.Alloc, Key: uidKey(uid), N: n})
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -64,7 +64,7 @@ func (p *play) alloc(node string, uid uint64, n uint32, patience time.Duration) 
 	return first, err
 }
 
-// sdkAlloc asks for a number of a uid through the SDK, and records what came of it.
+// sdkAlloc allocates one number of a uid through the SDK, and records the outcome.
 func (p *play) sdkAlloc(c *client.Client, uid uint64, patience time.Duration) history.Op {
 	id := p.log.Call(history.Op{Kind: history.Alloc, Key: uidKey(uid), N: 1})
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -74,7 +74,7 @@ func (p *play) sdkAlloc(c *client.Client, uid uint64, patience time.Duration) hi
 	return a
 }
 
-// mustAlloc repeats until the call succeeds at whoever serves the key now.
+// mustAlloc retries an allocation on all running AllocSvrs until it succeeds.
 func (p *play) mustAlloc(uid uint64, n uint32, patience time.Duration) (node string, first int64) {
 	p.t.Helper()
 	last := errors.New("nobody is running")
@@ -91,7 +91,7 @@ func (p *play) mustAlloc(uid uint64, n uint32, patience time.Duration) (node str
 	return "", 0
 }
 
-// must fails the scenario: it could not be played as written.
+// must dumps the events and fails the test if a precondition of the scenario does not hold.
 func (p *play) must(ok bool, format string, args ...any) {
 	p.t.Helper()
 	if !ok {
@@ -100,7 +100,7 @@ func (p *play) must(ok bool, format string, args ...any) {
 	}
 }
 
-// batchOf decodes an Execute request; nil for any other message.
+// batchOf decodes the batch of an Execute request. It returns nil for any other message.
 func batchOf(m *network.Message) *state.Batch {
 	if m == nil {
 		return nil
@@ -133,10 +133,10 @@ func has(b *state.Batch, kind state.OpKind) bool {
 	return false
 }
 
-// background runs something beside the script; the scenario waits for it at its end.
+// background runs f concurrently with the script. The scenario waits for f before it ends.
 func (p *play) background(f func()) { p.wg.Go(f) }
 
-// runPlay plays a trap and says what the checkers found.
+// runPlay runs a trap's scenario and returns the violations found.
 func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	t.Helper()
 	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000}
@@ -175,7 +175,7 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	return rep.Violations
 }
 
-// mustAllocAt repeats at one node until the call succeeds.
+// mustAllocAt retries an allocation on one node until it succeeds.
 func (p *play) mustAllocAt(node string, uid uint64, n uint32, patience time.Duration) (first int64) {
 	p.t.Helper()
 	var err error
@@ -188,7 +188,7 @@ func (p *play) mustAllocAt(node string, uid uint64, n uint32, patience time.Dura
 	return 0
 }
 
-// other is an AllocSvr that is not this one.
+// other returns an AllocSvr other than node.
 func (p *play) other(node string) string {
 	for _, id := range p.allocIDs() {
 		if id != node {
@@ -198,7 +198,7 @@ func (p *play) other(node string) string {
 	return ""
 }
 
-// cutOff stops everything between a host and others, both ways.
+// cutOff partitions a host from the others in both directions.
 func (p *play) cutOff(host string, others []string) { p.Cluster.cutOff(host, others, bothWays) }
 
 // expectLoss tells the checker that an owner's memory was lost.
@@ -206,7 +206,7 @@ func (p *play) expectLoss(node string) {
 	p.recorder.Fault(history.Fault{Name: "loss", Node: node, Losses: 1})()
 }
 
-// ownerOf is the AllocSvr that owns a section, once there is one.
+// ownerOf waits until a section has an owner, and returns the owner's name.
 func (p *play) ownerOf(sec terms.Section) (node string) {
 	p.t.Helper()
 	for range 500 {
@@ -226,7 +226,7 @@ func (p *play) ownerOf(sec terms.Section) (node string) {
 	return ""
 }
 
-// tell sends an AllocSvr a message on its session as if it came from the leader.
+// tell sends a message on an AllocSvr's session as if it came from the leader.
 func (p *play) tell(node string, d *seqpb.SessionDown) {
 	p.t.Helper()
 	p.must(p.net.Tell(node, d), "%s has no session", node)

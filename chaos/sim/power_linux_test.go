@@ -21,15 +21,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// poweredDrive is a store's directory on a real disk, of which is known what a power cut
-// would leave. The kernel says which pages of a file are not on the disk yet: whenever
-// there are none, the file's content is noted.
+// poweredDrive is a store's directory on a real disk that tracks what would survive a power cut. It
+// records a file's contents whenever the kernel reports that the file has no unsynced pages.
 type poweredDrive struct {
 	fileDrive
 	bugs Bugs
 
 	mu sync.Mutex
-	// synced are the contents of the files, by their names.
+	// synced holds the last fully synced contents of each file, by name.
 	synced map[string][]byte
 	off    bool
 }
@@ -77,7 +76,7 @@ func (d *poweredDrive) left() drive {
 	return after
 }
 
-// note notes a file if all of it is on the disk.
+// note records a file's contents if the file is fully synced.
 func (d *poweredDrive) note(name string) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -100,17 +99,18 @@ func (d *poweredDrive) note(name string) (ok bool) {
 	return true
 }
 
-// awaitNote is for a file that is written beside: it is caught between two writes.
+// awaitNote retries note on a file that is being written concurrently, to catch it between two
+// writes.
 func (d *poweredDrive) awaitNote(name string) {
 	for range 1000 {
 		if d.note(name) {
 			return
 		}
-		_ = unix.Nanosleep(&unix.Timespec{Nsec: int64(time.Millisecond)}, nil) // real time
+		_ = unix.Nanosleep(&unix.Timespec{Nsec: int64(time.Millisecond)}, nil) // sleeps in real, not simulated, time
 	}
 }
 
-// noteAll notes all files, and which are gone.
+// noteAll records all fully synced files, and forgets the deleted ones.
 func (d *poweredDrive) noteAll() {
 	found := map[string]bool{}
 	_ = filepath.WalkDir(string(d.fileDrive), func(path string, e fs.DirEntry, err error) error {
@@ -130,7 +130,7 @@ func (d *poweredDrive) noteAll() {
 	}
 }
 
-// unsynced is how many pages of a file are not on the disk.
+// unsynced returns how many pages of a file are not yet on disk.
 func unsynced(path string) (pages uint64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -142,13 +142,13 @@ func unsynced(path string) (pages uint64, err error) {
 	return s.Dirty + s.Writeback, err
 }
 
-// poweredLog is a Raft log after each change of which the file is looked at.
+// poweredLog is a Raft log that records its file's synced contents after each change.
 type poweredLog struct {
 	*raftlog.Log
 	d *poweredDrive
 }
 
-// changed is after a change that will be acknowledged.
+// changed records the log file after a change that will be acknowledged.
 func (l *poweredLog) changed(err error) error {
 	l.d.awaitNote(files.RaftFile)
 	return err
@@ -156,8 +156,8 @@ func (l *poweredLog) changed(err error) error {
 
 func (l *poweredLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs has the disk know of entries only when the next ones come, if the store does not
-// wait for it.
+// StoreLogs appends entries. With Bugs.ForgetSync, they count as synced only when the next entries
+// arrive.
 func (l *poweredLog) StoreLogs(logs []*raft.Log) error {
 	if l.d.bugs.ForgetSync {
 		l.d.awaitNote(files.RaftFile)
@@ -171,7 +171,8 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 	return l.changed(l.Log.SetUint64(k, v))
 }
 
-// DeleteRange deletes what the state has by now. Its file is written at any time.
+// DeleteRange first records the state file, which is flushed independently and must already contain
+// the entries being deleted.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
 	l.d.awaitNote(files.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))
@@ -209,7 +210,7 @@ func (s poweredSink) Close() error {
 	return err
 }
 
-// onPower has the stores of a run on disks that lose what was not synced.
+// withPowerCuts configures a run with power cuts, on disks that lose unsynced data.
 func onPower(t *testing.T, opt Options) Options {
 	t.Helper()
 	opt.Files = t.TempDir()

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Run simulates one cluster under faults and judges what it did. Violations
-// are in the report; they do not fail t.
+// Run simulates one cluster under faults and checks the results. Violations are returned in the
+// report and do not fail t.
 func Run(t *testing.T, opt Options) Report {
 	t.Helper()
 	opt = opt.withDefaults()
@@ -61,13 +61,15 @@ func (c *Cluster) run(rep *Report) {
 }
 
 const (
-	// crowdHost calls for the crowd. Nobody keeps a record of what it gets.
+	// crowdHost is the client host that allocates from the Options.Crowd keys. Its results are not
+	// recorded.
 	crowdHost = "crowd"
-	// crowdFirst is the first uid of the crowd, crowdBatch how many are asked for together.
+	// crowdFirst is the first uid of the Options.Crowd keys, and crowdBatch the number of them per
+	// request.
 	crowdFirst, crowdBatch = 1 << 20, 10_000
 )
 
-// fill has each key of the crowd get a number.
+// fill allocates one number from each of the Options.Crowd keys.
 func (c *Cluster) fill() {
 	from := c.net.Start(crowdHost)
 	for next := uint64(0); next < uint64(c.opt.Crowd); {
@@ -86,14 +88,14 @@ func (c *Cluster) fill() {
 	}
 }
 
-// What the processes log when one takes over from another.
+// The log messages by which failovers are counted.
 const (
 	saidResumed = "session resumed, no number is lost"
 	saidExpired = "lease ran out"
 	saidLeading = "leading"
 )
 
-// drive runs the workload under faults, and then sees to it that every key is served again.
+// drive runs the workload under faults, and then checks that every key is served again.
 func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -143,16 +145,15 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	c.askAgain(load.SDK(clients[0]))
 }
 
-// askPatience is what every key has to be answered within when nothing goes on.
+// finalCheckTimeout is the time within which an idle, healthy cluster must serve all keys.
 const askPatience = time.Second
 
-// askAgain asks for every key once more, when no lease can run any more of a
-// process that is gone, and nobody else asks. What the workload asked for while
-// another key was waited for may have been in vain for good reason: a machine
-// that was lost keeps its sections for as long as its lease. Whether a key is
-// ever served again is judged by this.
+// checkFinalAvailability allocates from every key once more, after the workload has stopped and the
+// leases of all dead processes have expired. Earlier calls may have failed legitimately, because a
+// lost machine keeps its sections until its lease expires. This check decides whether each key has
+// recovered.
 func (c *Cluster) askAgain(target load.Target) {
-	// An election that has not ended yet, then that leader's wait for owners that it does not hear from.
+	// Allow for an election in progress, and for the new leader's wait for unresponsive owners.
 	ttl := c.opt.TTL
 	if c.opt.Faults["set-lease"] > 0 {
 		ttl *= 2
@@ -177,7 +178,7 @@ func (c *Cluster) firstAllocs() (all []string) {
 	return all
 }
 
-// wind stops everything in order, and looks at what is left.
+// stopAndCheck stops all processes and checks the final state and the history.
 func (c *Cluster) wind(rep *Report) {
 	for _, id := range c.runningAllocs() {
 		c.stopAlloc(id)
@@ -198,7 +199,8 @@ func (c *Cluster) wind(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// No window is lost, so saying that one begins anew is no excuse.
+		// Planned operations lose no deduplication cache, so a reply that reports a restarted cache
+		// excuses nothing.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}
@@ -252,7 +254,7 @@ func (c *Cluster) dialClients() ([]*client.Client, error) {
 	return clients, errors.Join(errs...)
 }
 
-// dial makes the SDK's client no of a run, trying until somebody is there.
+// dial creates the run's SDK client number no, retrying until a server responds.
 func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	var servers []string
 	for _, id := range c.allocIDs() {
@@ -271,7 +273,7 @@ func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	}
 }
 
-// dump writes the last events to a file and names it.
+// dump writes the last events to a file and returns its name.
 func (c *Cluster) dump() string {
 	name := filepath.Join(os.TempDir(), fmt.Sprintf("seqsvr-sim-%d.log", c.opt.Seed))
 	f, err := os.Create(name)
@@ -283,7 +285,7 @@ func (c *Cluster) dump() string {
 	return name
 }
 
-// uidOf is the i-th uid of a run: over several sections, some sharing a block.
+// uidOf returns the i-th uid of a run. The uids span several sections, and some share a block.
 func uidOf(i int) uint64 { return uint64(i) * 97 }
 
 func uidKey(uid uint64) string { return fmt.Sprintf("uid/%d", uid) }

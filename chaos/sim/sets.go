@@ -20,19 +20,19 @@ import (
 // simSet is one Set: its name and its machines.
 type simSet struct {
 	name string
-	// machines are those with a disk, on which a StoreSvr may run.
+	// machines lists the hosts that can run a store, and allocs those that can run an AllocSvr.
 	machines, allocs []string
-	// stores are the members: see Cluster.members. No slice of them is changed in place.
+	// stores lists the current members; see Cluster.members. The slice is never modified in place.
 	stores []string
 }
 
-// The Set that has the directory, and owns everything at first, and the other one.
+// The names of the two Sets. The first keeps the directory and initially owns all keys.
 const (
 	home = "home"
 	away = "away"
 )
 
-// newSet names the machines of a Set: s1 and a1 at home, t1 and b1 away.
+// newSet names a Set's machines: s1, a1, ... in the first Set, and t1, b1, ... in the second.
 func newSet(i int, opt Options) *simSet {
 	set := &simSet{name: []string{home, away}[i]}
 	for n := range opt.Stores + opt.SpareStores {
@@ -69,7 +69,7 @@ func (c *Cluster) setOf(host string) *simSet {
 	return c.allocs[host].set
 }
 
-// amongSets makes a StoreSvr one of several Sets.
+// configureMultiSet adds the settings that a store needs in a cluster of several Sets.
 func (c *Cluster) amongSets(cfg *storesvr.Config, h *storeHost, p *network.Process) {
 	if h.set != c.sets[0] {
 		cfg.Directory = rpcAddrs(c.sets[0].machines)
@@ -78,7 +78,7 @@ func (c *Cluster) amongSets(cfg *storesvr.Config, h *storeHost, p *network.Proce
 	cfg.DialSets = func(addr string) (moves.Conn, error) { return network.SetsConn(c.net.Dial(p, addr)), nil }
 }
 
-// foundSets makes the second Set known to the directory.
+// registerSets registers the second Set with the directory.
 func (c *Cluster) foundSets() {
 	for _, set := range c.sets[1:] {
 		known := false
@@ -99,7 +99,7 @@ func (c *Cluster) foundSets() {
 	}
 }
 
-// A range goes to the other Set; the next time that it is picked it goes back.
+// injectMigrate migrates a range to the other Set. If the range is picked again, it migrates back.
 func injectMigrate(x *nemesis) bool {
 	slice, abort := x.r.Below(len(x.c.slices())), time.Duration(0)
 	if x.r.Chance(0.2) {
@@ -121,7 +121,7 @@ func injectMigrate(x *nemesis) bool {
 	return true
 }
 
-// slices cut the keys of a run into two ranges for each space.
+// slices splits each space of the run into two ranges.
 func (c *Cluster) slices() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	if c.opt.ExactKeys > 0 {
@@ -140,8 +140,8 @@ func (c *Cluster) slices() []sets.Range {
 	return out
 }
 
-// whereTo plans a move of a slice: what of it is owned by the Set that its first
-// position is owned by goes to the other one.
+// planMigration finds the Set that owns the first position of slice, and returns that Set, the
+// other Set, and the parts of slice that the first one owns.
 func (c *Cluster) whereTo(slice sets.Range) (from, to string, ranges []sets.Range) {
 	d := c.directory()
 	if d == nil {
@@ -161,8 +161,8 @@ func (c *Cluster) whereTo(slice sets.Range) (from, to string, ranges []sets.Rang
 	return from, to, ranges
 }
 
-// migrate has ranges moved, as an operator would, and waits for the end of it; with
-// abort it is called off by then. It gives up when stop is closed.
+// migrate starts a migration as an operator would, and waits until it ends or stop is closed. If
+// abort is positive, the migration is aborted after that time.
 func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Duration, stop <-chan struct{}) {
 	q := &seqpb.SetMoveRequest{From: from, To: to}
 	for _, r := range ranges {
@@ -171,7 +171,7 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 	begun := time.Now()
 	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		_, _ = network.SetAdminConn(c.net.Dial(op, addr)).SetMove(ctx, q)
-		// Also if the answer is lost: the move is under way, or has been already.
+		// Check the directory, because the migration may have started even if the reply was lost.
 		return c.moveOf(ranges[0]) != 0
 	})
 	for id := c.moveOf(ranges[0]); id != 0 && c.moveOf(ranges[0]) == id; {
@@ -191,7 +191,7 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 	}
 }
 
-// moveOf is the move under way that takes a range along; 0 if none does.
+// moveOf returns the ID of the unfinished migration that overlaps a range, or 0 if there is none.
 func (c *Cluster) moveOf(r sets.Range) sets.MoveID {
 	d := c.directory()
 	if d == nil {
@@ -205,7 +205,7 @@ func (c *Cluster) moveOf(r sets.Range) sets.MoveID {
 	return 0
 }
 
-// moved counts the moves that were carried out, and their parts.
+// moved counts the completed migrations and the chunks transferred.
 func (c *Cluster) moved() (moves, parts int) {
 	if d := c.directory(); d != nil {
 		for i := range d.Directory.Moves {
@@ -219,7 +219,8 @@ func (c *Cluster) moved() (moves, parts int) {
 	return moves, parts
 }
 
-// The Sets' stores cannot reach each other: whoever waits for a verdict waits.
+// injectPartitionSets partitions the stores of the two Sets from each other, which blocks any Set
+// that waits for a commit or abort decision.
 func injectPartitionSets(x *nemesis) bool {
 	d, dir := x.r.Between(500*time.Millisecond, 6*time.Second), x.r.Below(directions)
 	if !x.quiet([]string{"between sets"}) {
@@ -238,7 +239,8 @@ func injectPartitionSets(x *nemesis) bool {
 	return true
 }
 
-// movesUnderWay are those of the directory as far as anybody has applied it.
+// directory returns the newest metadata, including the directory, that any store of the first Set
+// has applied.
 func (c *Cluster) directory() (d *state.Meta) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -256,7 +258,7 @@ func (c *Cluster) directory() (d *state.Meta) {
 	return d
 }
 
-// awaitMoves waits until no move is under way.
+// awaitMoves waits until no migration is in progress.
 func (c *Cluster) awaitMoves(ctx context.Context) {
 	for {
 		left := 0
@@ -278,7 +280,7 @@ func (c *Cluster) awaitMoves(ctx context.Context) {
 	}
 }
 
-// watchedKeys shows every state that a StoreSvr goes through.
+// watchedKeys wraps a store's backend to pass every committed state to the checkers.
 type watchedKeys struct {
 	durable.Backend
 	set string
@@ -295,7 +297,7 @@ func (k watchedKeys) Commit(index uint64, meta *state.Meta) {
 	k.Backend.Commit(index, meta)
 }
 
-// Each is for state.Check, and for examine.
+// Each iterates over all records, for state.Check and Cluster.examine.
 func (k watchedKeys) Each(f func(terms.Key, state.Record) bool) {
 	for after, done := (terms.Key{}), false; !done; {
 		var page []disk.KeyRecord

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// refound empties a Set, retires it and founds another one of its name on new disks. Its
-// AllocSvrs run on, as nobody says that they must not.
+// recreateSet empties and retires a Set, and bootstraps a new one of the same name on empty disks.
+// The Set's AllocSvrs keep running, which is allowed.
 func (p *play) refound(set string) {
 	p.t.Helper()
 	p.migrateAll(home)
@@ -27,7 +27,7 @@ func (p *play) refound(set string) {
 	p.foundSets()
 }
 
-// crowded has an owner hold so many keys that neither a batch nor a page has room for all.
+// warmManyKeys makes an owner hold more keys than fit in one batch or one page.
 func (p *play) crowded(node string) {
 	p.t.Helper()
 	q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
@@ -38,7 +38,7 @@ func (p *play) crowded(node string) {
 	p.must(err == nil, "%v", err)
 }
 
-// current asks an AllocSvr for the last number of a uid, and records what it said.
+// current reads the last number of a uid from an AllocSvr, and records the result.
 func (p *play) current(node string, uid uint64) (last int64, err error) {
 	id := p.log.Call(history.Op{Kind: history.Current, Key: uidKey(uid)})
 	a := history.Op{Outcome: history.Failed, Err: "unavailable"}
@@ -54,11 +54,11 @@ func (p *play) current(node string, uid uint64) (last int64, err error) {
 	return last, nil
 }
 
-// setTraps are of what is left in one Set of ranges that come and go.
+// setTraps test the state that remains in a Set after ranges migrate in and out.
 var setTraps = []trap{
 	{
-		// What its AllocSvrs remember of a Set's first life fits the second one, whose
-		// sessions are counted from 1 again.
+		// The AllocSvrs' sessions from the retired Set appear valid in the recreated Set, whose
+		// session IDs start at 1 again.
 		name: "take a Set's second life for its first",
 		want: "serves nobody",
 		bugs: Bugs{Store: state.Bugs{ReuseFounding: true}},
@@ -82,23 +82,23 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An owner vacates a frozen part and is lost. The part thaws while what that may have
-		// cost is being declared.
+		// An owner releases a frozen chunk and is then lost. The chunk unfreezes while the gaps
+		// from that loss are being recorded.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},
 		tune: func(o *Options) { twoSets(o); o.FreezeTimeout = time.Minute },
 		play: func(p *play) {
-			p.migrateAll(away) // so that what the directory has it do is on the network
+			p.migrateAll(away) // makes the directory's commands cross the network
 			node := p.mustAllocIn(away, one, 5, 5*time.Second)
 			p.crowded(node)
-			// It acquires a key and does not hear of it.
+			// The owner acquires a key, but the reply is lost.
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 100*time.Millisecond) })
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				d, ok := m.Body.(*seqpb.SessionDown) // the next owner must leave the crowd to be settled
+				d, ok := m.Body.(*seqpb.SessionDown) // drop the held-key lists, so the next owner does not acquire those keys
 				return network.Verdict{Exact: true, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
 			})
 			part := uids()

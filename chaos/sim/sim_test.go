@@ -29,7 +29,7 @@ var (
 	failoversFlag = flag.Int64("failovers", 0, "simulate until there were so many failovers (0: 150)")
 )
 
-// judge fails the test with what a run violated, and how to see it again.
+// checkReport fails the test if a run had violations, and prints the command that reproduces it.
 func judge(t *testing.T, rep Report) {
 	t.Helper()
 	if rep.OK() {
@@ -42,7 +42,7 @@ func judge(t *testing.T, rep Report) {
 	}
 }
 
-// failovers is how many the default run wants.
+// failovers returns how many failovers the random runs must reach.
 func failovers() int64 {
 	if *failoversFlag > 0 {
 		return *failoversFlag
@@ -50,10 +50,10 @@ func failovers() int64 {
 	return 150 // CI continues the same seeds to 10,000
 }
 
-// filesEvery: of so many seeds one has its stores on real files.
+// filesEvery makes one seed in this many keep its stores in real files.
 const filesEvery = 6
 
-// varied are the options of a seed.
+// varied returns the options for a seed, adjusted by the command-line flags.
 func varied(t *testing.T, seed uint64) Options {
 	o := Varied(seed)
 	if seed%filesEvery == 1 {
@@ -104,7 +104,7 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 	t.Logf("%s, in %.1f s", summary(all), time.Since(start).Seconds())
 }
 
-// several runs a few seeds of one kind of run, over the cores.
+// runSeeds runs the same options with several seeds in parallel.
 func several(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)) {
 	t.Helper()
 	for seed := range uint64(seeds) {
@@ -138,8 +138,8 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	several(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
-// There is always somebody to whom a window can go: a node that is stopped while
-// all others are drained takes its own with it.
+// Drains and restarts run separately, so that a peer can always take over the deduplication cache.
+// A node that stops while all others are drained loses its cache.
 func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{
@@ -166,7 +166,7 @@ func TestLostMachineIsReplacedWithinTheLease(t *testing.T) {
 
 func TestCrashedProcessIsBackAtOnce(t *testing.T) {
 	testenv.Slow(t)
-	// Down for up to 800 ms; then 300 ms.
+	// The limit allows 800 ms of downtime plus 300 ms to resume.
 	several(t, Options{
 		Faults: Faults{"kill-alloc": 1}, Lossless: true, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 3 * time.Second, GapMax: 4 * time.Second,
 		Limits: map[string]time.Duration{"kill-alloc": 1100 * time.Millisecond},
@@ -180,11 +180,11 @@ func TestRepeatedRequestsAreAnsweredAlikeAcrossCrashes(t *testing.T) {
 	several(t, Options{
 		Faults:   Faults{"kill-alloc": 4, "flap": 1, "kill-leader": 2, "kill-store": 1, "partition-clients": 1},
 		Lossless: true, Weather: w, WithID: 0.7, Repeat: 0.4, IdleAfter: 200 * time.Millisecond,
-		Allocs: 1, Spares: -1, // so that no section moves
+		Allocs: 1, Spares: -1, // a single AllocSvr, so no section moves
 	}, 3, nil)
 }
 
-// A key that nobody serves at the end is noticed, whatever it was before.
+// The final check must report an unavailable key, even if the key was served earlier.
 func TestAKeyThatIsNotServedAtTheEndIsNoticed(t *testing.T) {
 	for name, atEnd := range map[string]func(*Cluster){
 		"nobody serves": func(c *Cluster) {
@@ -204,7 +204,7 @@ func TestAKeyThatIsNotServedAtTheEndIsNoticed(t *testing.T) {
 	}
 }
 
-// Old copies of all stores, which only AllocSvrs can find out, between elections.
+// All stores are rolled back between elections, which only the AllocSvrs can detect.
 func TestOldCopiesOfAllStoresRepeatNoNumber(t *testing.T) {
 	testenv.Slow(t)
 	several(t, Options{
@@ -212,7 +212,7 @@ func TestOldCopiesOfAllStoresRepeatNoNumber(t *testing.T) {
 	}, 6, nil)
 }
 
-// onFiles has the stores of a run write real files, in memory if there is room.
+// onFiles makes the stores of a run use real files, in /dev/shm if possible.
 func onFiles(t *testing.T, opt Options) Options {
 	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "seqsvr-test-")
@@ -237,7 +237,7 @@ func TestDamagedFilesOfStoresRepeatNoNumber(t *testing.T) {
 	}
 }
 
-// Sections with so many keys are handed back in many batches, during which things happen.
+// A section with this many keys is released in many batches, so faults occur during the release.
 func TestSectionsOfManyKeysViolateNothing(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
@@ -252,7 +252,7 @@ func TestSectionsOfManyKeysViolateNothing(t *testing.T) {
 	t.Log(summary([]Report{rep}))
 }
 
-// One store has lost a key without a word.
+// One store silently loses a key.
 func TestAStoreThatLacksAKeyIsNoticed(t *testing.T) {
 	rep := Run(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]

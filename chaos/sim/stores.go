@@ -14,16 +14,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// storeHost is a machine with a disk, on which a StoreSvr runs or not.
+// storeHost is a machine with a disk, on which a store may run.
 type storeHost struct {
 	id    string
 	set   *simSet
 	clock *skewed
 	disk  drive
-	// founders are the peers that its configuration names. None: it waits to be taken in.
+	// peers lists the peers in the store's configuration. If it is empty, the store waits to be
+	// added to a Set.
 	founders []string
-	// astray: its configuration names no other store. It may have founded a Set of its
-	// own, which is not to be asked for anything.
+	// standalone is set if the store's configuration names no other store. Such a store may have
+	// bootstrapped its own Set, so the simulator must not query it.
 	astray bool
 	proc   *network.Process
 	node   *storesvr.Node
@@ -31,17 +32,17 @@ type storeHost struct {
 	ended chan struct{}
 }
 
-// drive is what outlives the processes of a machine.
+// drive is a machine's disk, which outlives its processes.
 type drive interface {
-	// open is for the next process. The last one is gone.
+	// open opens the storage for a new process. The previous process must have exited.
 	open(storesvr.Config) (durable.Storage, error)
-	// copied is what is on it now.
+	// copied returns a copy of the disk's current contents.
 	copied() drive
-	// joined: its StoreSvr has caught up with a leader since the disk was empty.
+	// joined reports whether the store has caught up with a leader since the disk was empty.
 	joined() bool
 }
 
-// members are the stores that a Set has now.
+// members returns a Set's current stores.
 func (c *Cluster) members(set *simSet) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +63,7 @@ func (c *Cluster) startStore(id string) {
 	}
 }
 
-// tryStore is startStore on a disk that may be damaged.
+// tryStore is like startStore, but returns the error, because the disk may be damaged.
 func (c *Cluster) tryStore(id string) error {
 	h := c.stores[id]
 	<-h.ended
@@ -84,7 +85,8 @@ func (c *Cluster) tryStore(id string) error {
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
-		// Not below what a follower may be ahead of what its leader knows: one request.
+		// TrailingLogs must cover one AppendEntries request, which is how far a follower may be
+		// ahead of its leader's view of it.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
@@ -113,7 +115,7 @@ func (c *Cluster) tryStore(id string) error {
 
 func raftAddr(id string) string { return id + ":7101" }
 
-// crashStore ends a StoreSvr as kill -9 does; what it had written stays.
+// crashStore kills a store as kill -9 does. Its completed writes remain on disk.
 func (c *Cluster) crashStore(id string, silent bool) {
 	c.endStore(id, func(h *storeHost) {
 		c.net.Kill(h.proc, silent)
@@ -122,7 +124,7 @@ func (c *Cluster) crashStore(id string, silent bool) {
 	})
 }
 
-// swapDisk puts another disk into a machine whose process is gone, and gives the old one.
+// swapDisk replaces a machine's disk after its process has exited, and returns the old disk.
 func (c *Cluster) swapDisk(id string, d drive) (old drive) {
 	h := c.stores[id]
 	<-h.ended
@@ -139,7 +141,7 @@ func (c *Cluster) joined(id string) bool {
 	return c.stores[id].disk.joined()
 }
 
-// stopStore ends a StoreSvr in an orderly way and waits for it.
+// stopStore stops a store gracefully and waits for it.
 func (c *Cluster) stopStore(id string) {
 	c.endStore(id, func(h *storeHost) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -171,15 +173,16 @@ func (c *Cluster) endStore(id string, end func(*storeHost)) {
 	}()
 }
 
-// leader is who leads the first Set.
+// leader returns the leader of the first Set.
 func (c *Cluster) leader() string { return c.leaderOf(c.sets[0]) }
 
-// leaderOf is the Set's StoreSvr that leads in the newest term; empty if none does.
+// leaderOf returns the Set's leader with the highest term, or "" if there is none.
 func (c *Cluster) leaderOf(set *simSet) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	best, term := "", uint64(0)
-	// Also one that is being let in: it may lead before its operator knows that it is a member.
+	// Include a store that is being added, since it may become leader before the operator knows
+	// that it is a member.
 	for _, id := range set.machines {
 		if h := c.stores[id]; h.node != nil && !h.astray {
 			if lead, t := h.node.Leading(); lead && t >= term {
@@ -190,7 +193,7 @@ func (c *Cluster) leaderOf(set *simSet) string {
 	return best
 }
 
-// setMembers notes that a store came to a Set, or went.
+// setMembers records a change in a Set's membership.
 func (c *Cluster) setMembers(set *simSet, change func([]string) []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

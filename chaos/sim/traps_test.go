@@ -17,14 +17,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// trap is one way to a duplicate, a reordering or an undeclared loss, played
-// step by step. With its guard switched off the checkers must see it; with the
-// guard on, the same play must pass.
+// trap is a scripted scenario that could cause a duplicate, a reordering or an undeclared loss.
+// With its safeguard disabled, the checkers must report the violation. With the safeguard enabled,
+// the same scenario must pass.
 type trap struct {
 	name string
-	// want is what one of the violations must say.
+	// want is text that one of the violations must contain.
 	want string
-	// also is what another one must say, if it is set.
+	// also, if set, is further text that a violation must contain.
 	also string
 	bugs Bugs
 	tune func(*Options)
@@ -33,7 +33,7 @@ type trap struct {
 
 const one, two = uint64(1), uint64(2)
 
-// signal is closed once.
+// signal is a one-time event, backed by a channel that is closed when it fires.
 type signal struct {
 	once sync.Once
 	c    chan struct{}
@@ -52,7 +52,7 @@ func (s *signal) seen(within time.Duration) bool {
 	}
 }
 
-// loseFirst has the first message that is meant get lost, and says when it did.
+// loseFirst drops the first matching message, and returns a signal that fires when it does.
 func (p *play) loseFirst(meant func(*network.Message) bool) *signal {
 	lost := newSignal()
 	p.net.Hook(func(m *network.Message) network.Verdict {
@@ -74,8 +74,8 @@ func oneSection(o *Options)  { o.Sections = 1 }
 func noAllocs(o *Options)    { o.Sections, o.Allocs, o.Spares = 1, -1, 1 }
 func threeAllocs(o *Options) { o.Sections, o.Allocs = 1, 3 }
 
-// loseWarmOwner loses the machine of a key's owner, and has the key called when the next
-// owner had time to raise it ahead.
+// loseWarmOwner loses the machine of a key's owner, and allocates from the key after the next owner
+// has had time to prefetch it.
 func loseWarmOwner(p *play) {
 	node, _ := p.mustAlloc(one, 5, 5*time.Second)
 	p.expectLoss(node)
@@ -86,7 +86,8 @@ func loseWarmOwner(p *play) {
 
 var traps = []trap{
 	{
-		// Return(57) is copied; the key is acquired again and issues 58…80; then the copy arrives.
+		// The release at 57 is duplicated. The key is acquired again and issues 58…80, and then
+		// the duplicate arrives.
 		name: "accept a delayed hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
@@ -116,7 +117,7 @@ var traps = []trap{
 		},
 	},
 	{
-		// The same, but the Return is of a process that died and was resumed.
+		// A delayed release at 57 comes from a process that crashed, and whose session was resumed.
 		name: "accept a dead incarnation's hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipIncarnationFence: true}},
@@ -132,7 +133,7 @@ var traps = []trap{
 			o := p.playOwner("a9", nil)
 			o.extend(one, 0)
 			o.issue(one, 1, 57)
-			// Several sendings of it were lost, so its sequence is ahead.
+			// Simulate several lost attempts, which put the batch's sequence number ahead.
 			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
@@ -155,12 +156,12 @@ var traps = []trap{
 		tune: threeAllocs,
 		play: func(p *play) {
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpRelease) })
-			// Its owner has nothing to hand back, so the release is all of the batch.
+			// The owner holds no keys, so the batch contains only the section's release.
 			node := p.ownerOf(0)
 			p.background(func() { p.drain(node, nil) })
 			p.must(lost.seen(5*time.Second), "the section was not released")
 			p.mustAlloc(one, 20, time.Second)
-			time.Sleep(5 * time.Second) // the release is repeated
+			time.Sleep(5 * time.Second) // wait for the owner to retry the release
 			p.mustAlloc(one, 5, 5*time.Second)
 		},
 	},
@@ -192,7 +193,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// Cut off from the StoreSvrs but not from its clients, it goes on issuing after its sections were given away.
+		// An owner is partitioned from the stores but not from clients, and keeps issuing numbers
+		// after its sections are reassigned.
 		name: "ignore the lease",
 		want: "reorder",
 		bugs: Bugs{Alloc: allocsvr.Bugs{IgnoreLease: true}},
@@ -206,7 +208,7 @@ var traps = []trap{
 		},
 	},
 	{
-		// A reboot finds a stale copy of the arena; the lease has not run out yet.
+		// A rebooted machine finds a stale copy of the arena before the lease has expired.
 		name: "trust any arena",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{Arena: arena.Bugs{TrustAnyArena: true}}},
@@ -220,14 +222,14 @@ var traps = []trap{
 			p.expectLoss(node)
 			p.crashAlloc(node, false)
 			<-h.ended
-			_ = stale.Close(false) // the lock died with the process
+			_ = stale.Close(false) // a dead process holds no lock on its arena
 			h.region, h.boot = stale, h.boot+1
 			p.startAlloc(node)
 			p.mustAlloc(one, 5, 10*time.Second)
 		},
 	},
 	{
-		// A leader without a quorum acknowledges a raise; its successor knows nothing of it.
+		// A leader without a quorum acknowledges a reservation, which its successor never sees.
 		name: "acknowledge before commit",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{AckBeforeCommit: true}},
@@ -245,7 +247,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The new leader takes a section from an owner that it has not heard from, and that still holds its lease.
+		// A new leader reassigns a section whose owner has not contacted it but still holds a
+		// lease.
 		name: "skip the new leader's wait",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{SkipLeaderWait: true}},
@@ -268,14 +271,14 @@ var traps = []trap{
 		},
 	},
 	{
-		// The exact last numbers are on their way to the StoreSvr while callers still get more.
+		// The owner keeps issuing numbers after it has sent its final counters to the stores.
 		name: "hand back before closing",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{HandBackBeforeClose: true}},
 		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
-			// The section is busy all the while.
+			// Keep the section under load throughout the drain.
 			over := make(chan struct{})
 			for range 8 {
 				p.background(func() {
@@ -296,7 +299,7 @@ var traps = []trap{
 		},
 	},
 	{
-		// Half handed back, it is told to keep the section.
+		// Midway through releasing a section, the owner is told to keep it.
 		name: "reopen a closing section",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ReopenClosing: true}},
@@ -331,8 +334,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The first copy of the hand-back is lost. An owner that has already
-		// forgotten the key has nothing to repeat, and the epoch ends cleanly without it.
+		// The first attempt at the release is lost. An owner that has already forgotten the key
+		// cannot retry, and the epoch ends cleanly without the key's final counter.
 		name: "forget a key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
@@ -346,7 +349,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The next owner takes the list of keys that came with a section for their numbers.
+		// The next owner treats the keys listed in a handover as warm, without reserving ranges for
+		// them.
 		name: "issue numbers of a key that was only heard of",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -358,7 +362,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The same with what the leader tells of a lost owner's keys.
+		// The next owner treats the keys that the leader lists for a lost owner as warm, without
+		// reserving ranges for them.
 		name: "issue numbers of a key that a lost owner had",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -366,7 +371,8 @@ var traps = []trap{
 		play: loseWarmOwner,
 	},
 	{
-		// The key is raised before its first caller comes, who is not told of the hole.
+		// The key is prefetched before its first caller arrives, and that caller is not told about
+		// the gap.
 		name: "leave out the hole of a key that is raised ahead",
 		want: "undeclared hole",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutHole: true}},
@@ -374,7 +380,8 @@ var traps = []trap{
 		play: loseWarmOwner,
 	},
 	{
-		// The same by an AllocSvr that hands an idle key back: a copy of the hand-back arrives when the key is in use again.
+		// An AllocSvr evicts an idle key, and a duplicate of the release arrives after the key is
+		// in use again.
 		name: "accept a delayed hand-back of an idle key",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
@@ -399,7 +406,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// And an owner that has forgotten an idle key whose hand-back is lost believes that it is new.
+		// An owner forgets an idle key although its release was lost, and then treats the key as
+		// new.
 		name: "forget an idle key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
@@ -412,8 +420,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// An answer is lost; its caller is told that the call was not sent, and the SDK
-		// calls again without a request id.
+		// A lost reply is reported as a call that was not sent, so the SDK retries without a
+		// request ID.
 		name: "tell a lost answer as not sent",
 		want: "told that nothing was allocated",
 		also: "undeclared hole",
@@ -422,7 +430,7 @@ var traps = []trap{
 			c, err := p.dial("c2", p.opt.Seed)
 			p.must(err == nil, "%v", err)
 			defer c.Close()
-			p.must(p.sdkAlloc(c, one, 5*time.Second).Outcome == history.OK, "not served") // the next answer has a number
+			p.must(p.sdkAlloc(c, one, 5*time.Second).Outcome == history.OK, "not served") // warm up, so the dropped reply carries a number
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && m.Method == "Alloc" && m.To == "c2" })
 			p.sdkAlloc(c, one, 5*time.Second)
 			p.must(lost.seen(time.Second), "no answer was lost")
@@ -431,16 +439,16 @@ var traps = []trap{
 	},
 }
 
-// playSeeds is how many times each trap is survived. attempts is for a guard that is
-// off: elections, timers and what runs beside are not the script's, so a play may
-// need some: of "reuse an epoch", with the race detector, not every play is caught,
-// since the lost numbers may be declared before the key is touched again.
+// playSeeds is how many seeds each trap must pass with its safeguard enabled. attempts is how many
+// seeds are tried with the safeguard disabled, because the script does not control elections,
+// timers or scheduling. For example, "reuse an epoch" causes no violation if the gap is recorded
+// before the key is used again.
 const (
 	playSeeds = 3
 	attempts  = 20
 )
 
-// caught reports whether the violations say all that they must.
+// caught reports whether the violations contain the expected texts.
 func (tr *trap) caught(violations []string) bool {
 	says := func(want string) bool {
 		return slices.ContainsFunc(violations, func(v string) bool { return strings.Contains(v, want) })
@@ -448,7 +456,8 @@ func (tr *trap) caught(violations []string) bool {
 	return says(tr.want) && says(tr.also)
 }
 
-// needGuards plays each trap with its guard off until that is noticed.
+// expectViolations runs each trap with its safeguard disabled until the checkers report the
+// expected violation.
 func needGuards(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {
@@ -466,7 +475,7 @@ func needGuards(t *testing.T, traps []trap) {
 	}
 }
 
-// survive plays each trap with its guard on.
+// expectNoViolations runs each trap with all safeguards enabled.
 func survive(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {
@@ -483,8 +492,8 @@ func survive(t *testing.T, traps []trap) {
 func TestEachGuardIsNeeded(t *testing.T)  { needGuards(t, traps) }
 func TestEachTrapIsSurvived(t *testing.T) { survive(t, traps) }
 
-// The answers to two resumptions are lost, and then the leader that gave them. Its
-// successor did not see them; still the process is who it says, and loses nothing.
+// The replies to two attempts to resume a session are lost, and then the leader that sent them
+// crashes. The next leader must still recognize the process, and no number may be lost.
 func TestLostAnswersToResumptionsCostNoNumber(t *testing.T) {
 	lost := trap{name: "lost resumptions", tune: oneSection, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
@@ -512,7 +521,7 @@ func TestLostAnswersToResumptionsCostNoNumber(t *testing.T) {
 	}
 }
 
-// routesAt is the version of its Set's routes that a node tells.
+// routesAt returns the version of the route table that a node reports for its Set.
 func (p *play) routesAt(node string) uint64 {
 	p.t.Helper()
 	rep, err := network.SeqConn(p.net.Dial(p.from, rpcAddr(node))).GetRoutes(context.Background(), &seqpb.RoutesRequest{})
@@ -520,8 +529,8 @@ func (p *play) routesAt(node string) uint64 {
 	return rep.Sets[0].Version
 }
 
-// A node that missed a word of routes can make nothing of the next one: it has
-// itself told all, in the same session and without losing a number.
+// A node that misses a route update cannot apply the next one. It must fetch the full table, in the
+// same session and without losing a number.
 func TestANodeThatMissedARouteIsToldAllOfThem(t *testing.T) {
 	missed := trap{name: "missed route", tune: func(o *Options) { o.Sections, o.Allocs, o.Spares = 4, 2, 2 }, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Brief says in a few words what a message holds.
+// Brief returns a one-line summary of a message.
 func Brief(body any) string {
 	switch m := body.(type) {
 	case *seqpb.AllocRequest:

@@ -1,2 +1,2 @@
-// Package journal keeps what happened last in a run, to be read after a violation.
+// Package journal keeps the most recent events of a simulated run, for debugging a violation.
 package journal

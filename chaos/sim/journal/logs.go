@@ -5,8 +5,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Logger writes a process's log into the ring, so that a dump tells what the
-// processes thought between the messages.
+// Logger returns a logger that writes a process's log into the ring, so that a dump interleaves log
+// lines with network messages.
 func Logger(r *Ring, host string) *zap.Logger {
 	return zap.New(&ringCore{ring: r, host: host, LevelEnabler: zapcore.InfoLevel})
 }
@@ -31,8 +31,7 @@ func (c *ringCore) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.Che
 	return ce
 }
 
-// expected are the errors that faults bring about. Any other says that the program
-// contradicts itself.
+// expected lists the error messages that faults can cause. Any other error indicates a bug.
 var expected = map[string]bool{
 	"the set is closed":                                  true,
 	"this node cannot serve in its current state":        true,

@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// Ring keeps the last events of a run. What happened just before a violation
-// is what one wants to read; a whole run would be gigabytes.
+// Ring keeps the last events of a run. The events just before a violation matter most, and a whole
+// run would take gigabytes.
 type Ring struct {
 	mu     sync.Mutex
 	Start  time.Time
 	events []event
 	next   int
 	full   bool
-	// story has the faults and what the processes logged, which reach further back; nil
-	// in the story itself.
+	// overview keeps only faults and log lines, so it reaches further back. It is nil in the
+	// overview ring itself.
 	story *Ring
-	// said counts the processes' log messages.
+	// logCounts counts the processes' log messages by text.
 	said map[string]int
-	// Wrong is told of what they must never say.
+	// Wrong is called when a process logs an unexpected error.
 	Wrong func(format string, args ...any)
 }
 
-// event is formatted only when it is dumped: most never are.
+// event is formatted only when it is dumped, because most events never are.
 type event struct {
 	at     time.Duration
 	format string
@@ -53,13 +53,13 @@ func (r *Ring) Add(format string, args ...any) {
 	r.mu.Unlock()
 }
 
-// Tell adds to the story, too.
+// Tell adds an event to both the ring and its longer-lived overview.
 func (r *Ring) Tell(format string, args ...any) {
 	r.Add(format, args...)
 	r.story.Add(format, args...)
 }
 
-// count notes that a process said something.
+// count counts one occurrence of a log message.
 func (r *Ring) count(message string) {
 	r.mu.Lock()
 	r.said[message]++
@@ -72,7 +72,7 @@ func (r *Ring) Counted(message string) int {
 	return r.said[message]
 }
 
-// Dump writes the story, and then the events, oldest first.
+// Dump writes the overview and then the recent events, oldest first.
 func (r *Ring) Dump(w io.Writer) {
 	if r.story != nil {
 		r.story.Dump(w)

@@ -7,10 +7,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// identified is an AllocSvr. A StoreSvr's routes have no cluster check, as they name the cluster themselves.
+// identified is implemented by AllocSvrs. A store's route service needs no cluster check, because
+// its replies name the cluster.
 type identified interface{ ClusterID() string }
 
-// checkCluster stands for the frame server's check of the cluster that a connection expects.
+// checkCluster simulates the frame server's check of the cluster ID that a connection expects.
 func (c conn) checkCluster(server any) error {
 	node, ok := server.(identified)
 	if !ok || c.cluster == nil {

@@ -17,10 +17,11 @@ type conn struct {
 	cluster *func() string
 }
 
-// Dial connects a process to an address, for the type of connection that it is converted to.
+// Dial connects a process to an address. The caller converts the result to the connection type it
+// needs, such as SeqConn.
 func (n *Network) Dial(from *Process, addr string) conn { return conn{net: n, From: from, addr: addr} }
 
-// unary calls a method of a service S at whatever process has the connection's address.
+// unary calls a method of service S on the process that listens at the connection's address.
 func unary[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c conn, name string, method func(S, context.Context, QP) (RP, error), q QP) (RP, error) {
 	return call(c, ctx, name, q, func(p *Process) func(context.Context, QP) (RP, error) {
 		s, ok := service[S](p)
@@ -36,7 +37,7 @@ func unary[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c
 	})
 }
 
-// listen opens a stream on which the server only sends, after one request.
+// listen opens a server-streaming call with one request.
 func listen[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c conn, name string, method func(S, QP, *serverSide[Q, R, QP, RP]) error, q QP) (*clientSide[Q, R, QP, RP], error) {
 	s, err := open(c, ctx, name, func(p *Process) func(*serverSide[Q, R, QP, RP]) error {
 		s, ok := service[S](p)
@@ -146,7 +147,7 @@ func (c PeerConn) TakeWindow(ctx context.Context, q *seqpb.TakeWindowRequest) (*
 
 func (c PeerConn) Close() error { return nil }
 
-// SetsConn is a StoreSvr's connection to one of another Set.
+// SetsConn is a store's connection to a store of another Set.
 type SetsConn conn
 
 func (c SetsConn) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
@@ -213,7 +214,7 @@ func (c AdminConn) Drain(ctx context.Context, q *seqpb.DrainRequest) (*drainClie
 
 func (c AdminConn) Close() error { return nil }
 
-// SetAdminConn is an operator's connection to a StoreSvr, for what concerns Sets.
+// SetAdminConn is an operator's connection to a store, for managing Sets.
 type SetAdminConn conn
 
 func (c SetAdminConn) SetList(ctx context.Context, q *seqpb.SetListRequest) (*seqpb.SetListReply, error) {

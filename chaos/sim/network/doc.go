@@ -1,3 +1,3 @@
-// Package network carries messages between the simulated processes of one run, and delays,
-// loses, doubles or holds them on the way.
+// Package network carries messages between the simulated processes of one run, and can delay, drop,
+// duplicate or hold them.
 package network

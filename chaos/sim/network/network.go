@@ -12,34 +12,36 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 )
 
-// Errors of the simulated network. Refused is the only one that promises that
-// the request did not reach its target; everything else leaves the outcome open.
+// Errors of the simulated network. Only ErrRefused guarantees that the request did not reach its
+// target; the others leave the outcome unknown.
 var (
 	ErrRefused = errors.New("simulated network: connection refused")
 	ErrReset   = errors.New("simulated network: connection reset")
 	ErrTimeout = errors.New("simulated network: no answer in time")
 )
 
-// Weather is how the network behaves between any two hosts.
+// Weather describes the network conditions between any two hosts: delay, loss and duplication.
 type Weather struct {
 	DelayMin, DelayMax time.Duration
-	// Loss of a request, and of a reply, each.
+	// Loss is the probability that a request or a reply is dropped.
 	Loss float64
-	// Straggle is the chance that a message takes up to StraggleMax instead.
+	// Straggle is the probability that a message is delayed by up to StraggleMax instead of
+	// DelayMax.
 	Straggle    float64
 	StraggleMax time.Duration
-	// Duplicate is the chance that a request is delivered a second time, up to
-	// DuplicateMax later; the answer to the copy goes nowhere.
+	// Duplicate is the probability that a request is delivered a second time, up to DuplicateMax
+	// later. The reply to the duplicate is discarded.
 	Duplicate    float64
 	DuplicateMax time.Duration
 }
 
-// Calm is a local network without faults.
+// Calm returns the conditions of a fault-free local network.
 func Calm() Weather {
 	return Weather{DelayMin: 50 * time.Microsecond, DelayMax: 500 * time.Microsecond}
 }
 
-// Rough is what random runs use between their storms.
+// Rough returns the baseline conditions of random runs, with occasional loss, delay and
+// duplication.
 func Rough() Weather {
 	return Weather{
 		DelayMin: 50 * time.Microsecond, DelayMax: 2 * time.Millisecond,
@@ -49,16 +51,16 @@ func Rough() Weather {
 	}
 }
 
-// Message is what a hook sees of a request, a reply or a stream's message.
+// Message is a request, a reply or a stream message, as passed to a hook.
 type Message struct {
 	From, To string
-	// Addr is the host and port that a request goes to; empty on the way back.
+	// Addr is the destination host and port of a request. It is empty in a reply.
 	Addr string
 	// Method is the RPC's name, or "Raft" and the type of the request.
 	Method string
-	// Reply is set for the answer of a unary call.
+	// Reply is set for the reply to a unary call.
 	Reply bool
-	// Request is what a reply answers.
+	// Request is the request that a reply belongs to.
 	Request *Message
 	// Copy is set for the second delivery of a duplicated request.
 	Copy bool
@@ -66,17 +68,18 @@ type Message struct {
 	Body any
 }
 
-// names reports whether the message changes a group's members, by name. A copy of one that
-// comes late would mean another store, which got the name since: no connection does that, and
-// no operator says again that a store is to go after letting it in.
+// changesMembership reports whether the message adds or removes a store by name. Such messages are
+// never duplicated: a late copy could affect a different store that has since taken the name, which
+// no real connection or operator would cause.
 func (m *Message) names() bool { return m.Method == "AddStore" || m.Method == "RemoveStore" }
 
-// Verdict is what a hook decides for a message. The zero Verdict leaves it to the weather.
+// Verdict is a hook's decision about a message. With the zero Verdict, the network's Weather
+// applies.
 type Verdict struct {
-	// Exact delivers it after the usual delay, with no loss or duplication.
+	// Exact delivers the message after the usual delay, with no loss or duplication.
 	Exact bool
 	Drop  bool
-	// Hold delays it until the channel is closed.
+	// Hold delays the message until the channel is closed.
 	Hold <-chan struct{}
 	// Again delivers a copy of a request when the channel is closed.
 	Again <-chan struct{}
@@ -92,22 +95,22 @@ type Network struct {
 	hosts   map[string]*host
 	links   map[[2]string]*link
 	hook    func(*Message) Verdict
-	// downs has the newest stream's way back, by caller and method, for scenarios that forge a message.
+	// serverLanes holds the server-to-client direction of the newest stream, by caller and method,
+	// so that scenarios can forge messages.
 	downs map[[2]string]any
-	// Arrived, if set, is told of every unary request as it reaches its process.
+	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
-	// down is closed at the end of the run: whatever still waits gives up.
+	// down is closed at the end of the run, which cancels all waits.
 	down   chan struct{}
 	closed bool
 	// flights counts goroutines that carry messages.
 	flights sync.WaitGroup
 }
 
-// Answerer follows one request at its server: Leaves is told when the reply
-// leaves the process.
+// Answerer tracks one request at its server. Leaves is called when the server sends the reply.
 type Answerer interface{ Leaves(reply *Message) }
 
-// host is a machine's place in the network; its process comes and goes.
+// host is a machine on the network. It outlives its processes.
 type host struct {
 	name string
 	proc *Process
@@ -119,21 +122,21 @@ type host struct {
 type link struct {
 	sent uint64
 	name uint64
-	// cut is non-nil while nothing passes; it is closed when the link heals.
+	// cut is non-nil while the link is partitioned, and is closed when it heals.
 	cut chan struct{}
 }
 
-// Process is one incarnation of a program on a host.
+// Process is one run of a binary on a host.
 type Process struct {
 	Host string
 	// ctx ends when the process dies.
 	ctx    context.Context
 	cancel context.CancelFunc
-	// services are what it answers to, and its Raft transport.
+	// services are the process's RPC services and its Raft transport.
 	services []any
-	// silent: the machine is gone, so nobody resets its connections.
+	// silent is set if the machine was lost, so its connections are not reset.
 	silent bool
-	// Handlers counts the requests and streams that it serves.
+	// Handlers counts the requests and streams that the process is serving.
 	Handlers sync.WaitGroup
 }
 
@@ -145,7 +148,7 @@ func New(seed uint64, events *journal.Ring) *Network {
 	}
 }
 
-// service is what a process has of a kind, if it has.
+// service returns the process's service of type S, if it has one.
 func service[S any](p *Process) (s S, ok bool) {
 	for _, one := range p.services {
 		if s, ok = one.(S); ok {
@@ -179,7 +182,7 @@ func (n *Network) linkLocked(from, to string) *link {
 	return l
 }
 
-// Start makes a process that can call out; listen lets others reach it.
+// Start creates a process that can make calls. Listen makes it reachable.
 func (n *Network) Start(host string) *Process {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Process{Host: host, ctx: ctx, cancel: cancel}
@@ -192,7 +195,8 @@ func (n *Network) Listen(p *Process, services ...any) {
 	n.hostLocked(p.Host).proc = p
 }
 
-// Kill ends a process as the network sees it. Silent: its machine is lost too.
+// Kill removes a process from the network. If silent is set, its machine is lost too, and peers get
+// no connection reset.
 func (n *Network) Kill(p *Process, silent bool) {
 	n.mu.Lock()
 	p.silent = silent
@@ -203,8 +207,8 @@ func (n *Network) Kill(p *Process, silent bool) {
 	p.cancel()
 }
 
-// enter finds the process at addr, nil if there is none, and counts a handler
-// of it; the caller must call handlers.Done.
+// enter returns the process at addr, or nil, and registers a handler on it. The caller must call
+// Handlers.Done on a non-nil process.
 func (n *Network) enter(addr string) *Process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -255,7 +259,8 @@ func (n *Network) Heal(from, to string) {
 	n.healLocked(n.linkLocked(from, to))
 }
 
-// cutBetween returns a channel that is closed when one cut on a message's way heals; nil if there is none.
+// cutBetween returns a channel that is closed when a partition on a message's path heals, or nil if
+// the path is clear.
 func (n *Network) cutBetween(from, to, addr string) <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -293,14 +298,14 @@ func (n *Network) SetWeather(w Weather) {
 	n.mu.Unlock()
 }
 
-// Hook lets a scenario decide the fate of single messages. It must not block.
+// Hook installs a function that decides what happens to each message. The function must not block.
 func (n *Network) Hook(f func(*Message) Verdict) {
 	n.mu.Lock()
 	n.hook = f
 	n.mu.Unlock()
 }
 
-// Close gives up everything that is still on its way and waits for it.
+// Close abandons all messages in flight and waits for their goroutines.
 func (n *Network) Close() {
 	n.mu.Lock()
 	if !n.closed {
@@ -312,7 +317,7 @@ func (n *Network) Close() {
 	n.flights.Wait()
 }
 
-// fly runs a part of a message's way; it reports false once the network is down.
+// spawn runs f in a goroutine that Close waits for. It returns false if the network is closed.
 func (n *Network) fly(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -327,13 +332,14 @@ func (n *Network) fly(f func()) bool {
 	return true
 }
 
-// plan is the fate of one message, settled when it is sent.
+// plan describes how one message is delivered. It is fixed when the message is sent.
 type plan struct {
 	delay time.Duration
 	lost  bool
-	// again is when a copy of it is delivered; 0 for never.
+	// again is the delay before a duplicate is delivered, or 0 for no duplicate.
 	again time.Duration
-	// waitsOut: a partition delays it (as a retransmission would) rather than losing it.
+	// waitsOut makes a partition delay the message, as a retransmission would, instead of dropping
+	// it.
 	waitsOut bool
 	verdict  Verdict
 }
@@ -353,7 +359,7 @@ func (n *Network) plan(m *Message) plan {
 	p.lost = r.Chance(w.Loss)
 	if r.Chance(w.Duplicate) {
 		p.again = r.Between(time.Millisecond, w.DuplicateMax)
-		if r.Chance(0.7) { // most copies come soon; some when nobody remembers
+		if r.Chance(0.7) { // most duplicates arrive quickly, and the rest much later
 			p.again = r.Between(time.Millisecond, 50*time.Millisecond)
 		}
 	}
@@ -369,7 +375,7 @@ func (n *Network) plan(m *Message) plan {
 	return p
 }
 
-// carry takes a planned message over its link; false means that it never arrives.
+// carry moves a message over its link according to its plan, and reports whether it arrived.
 func (n *Network) carry(m *Message, p plan) bool {
 	if p.lost {
 		n.events.Add("lost        %s", describe{m})

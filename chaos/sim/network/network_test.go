@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// echo answers Alloc with the uids it was asked for, and counts the calls.
+// echo replies to Alloc with the requested uids, and counts the calls.
 type echo struct {
 	seqpb.Seq
 	calls atomic.Int32
@@ -40,7 +40,7 @@ func (e *echo) WatchRoutes(req *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServ
 	return nil
 }
 
-// bench is a network with one server "a" and one caller "c".
+// withNetwork runs f on a network with one server "a" and one caller "c".
 func bench(t *testing.T, f func(n *Network, srv *echo, proc *Process, c SeqConn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestAStreamIsOrderedAndEnds(t *testing.T) {
 	})
 }
 
-// holder keeps a stream open and counts what comes.
+// holder keeps a stream open until it breaks, and then reports the error.
 type holder struct {
 	echo
 	ended chan error
@@ -243,14 +243,14 @@ func TestALongPartitionBreaksAStreamAndAShortOneOnlyDelaysIt(t *testing.T) {
 	})
 }
 
-// counter is the smallest Raft state machine.
+// counter is a minimal Raft state machine.
 type counter struct{ n atomic.Int32 }
 
 func (c *counter) Apply(*raft.Log) any                 { c.n.Add(1); return nil }
 func (c *counter) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
 func (c *counter) Restore(io.ReadCloser) error         { return nil }
 
-// anybody has to do with every node.
+// acceptAllHost is a raftnet.Host that accepts every peer.
 type anybody struct{}
 
 func (anybody) Preamble(string) raftnet.Preamble    { return raftnet.Preamble{} }

@@ -12,12 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// raftTimeout is when a Raft RPC gives up; the request may still arrive later.
+// raftTimeout is the timeout of a Raft RPC. The request may still arrive afterward.
 const raftTimeout = 500 * time.Millisecond
 
-// raftTransport is raft.InmemTransport's idea (hand the request to the peer's
-// consumer channel) with a network in between. Requests are copied; there is no
-// pipelining, so Raft falls back to one request at a time for each follower.
+// raftTransport delivers each request to the peer's consumer channel, like raft.InmemTransport, but
+// through the simulated network. Requests are copied. It does not support pipelining, so Raft sends
+// one request at a time to each follower.
 type raftTransport struct {
 	net      *Network
 	proc     *Process
@@ -26,7 +26,7 @@ type raftTransport struct {
 
 	mu   sync.Mutex
 	host raftnet.Host
-	// met are the processes that it has a connection with.
+	// met holds the peer processes with which preambles have been exchanged.
 	met map[*Process]bool
 }
 
@@ -34,8 +34,8 @@ func NewRaftTransport(n *Network, p *Process, addr string) *raftTransport {
 	return &raftTransport{net: n, proc: p, addr: raft.ServerAddress(addr), consumer: make(chan raft.RPC, 64), met: map[*Process]bool{}}
 }
 
-// SetHost and Visit make it a raftnode.Introducer: whom a node has not called since
-// either was started hears its preamble first.
+// SetHost and Visit implement raftnet.Introducer. The first call between two processes starts with
+// an exchange of preambles.
 func (t *raftTransport) SetHost(h raftnet.Host) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +48,7 @@ func (t *raftTransport) speaker() raftnet.Host {
 	return t.host
 }
 
-// visit is a call that ends with the preambles.
+// visit is a request that only exchanges preambles.
 type visit struct{ node string }
 
 func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error) {
@@ -56,7 +56,7 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet exchanges preambles at the moment in which a request arrives.
+// meet exchanges preambles with a peer when a request arrives there.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

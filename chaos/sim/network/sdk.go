@@ -10,18 +10,19 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Transport is the SDK's way into the simulated network.
+// Transport connects the SDK to the simulated network.
 type Transport struct {
 	Net           *Network
 	From          *Process
 	LostIsNotSent bool
-	// AnyCluster is a bug: calls do not name the cluster that they are meant for.
+	// AnyCluster enables a deliberate bug: calls omit the ID of the cluster that they are meant
+	// for.
 	AnyCluster bool
 	// cluster is set by ForCluster. It is a pointer to keep Transport comparable.
 	cluster *func() string
 }
 
-// ForCluster is how the SDK names the cluster that its calls are meant for.
+// ForCluster returns a transport whose calls carry the expected cluster ID.
 func (t Transport) ForCluster(id func() string) client.Transport {
 	if !t.AnyCluster {
 		t.cluster = &id
@@ -35,7 +36,7 @@ func (t Transport) Dial(addr string) (client.Conn, error) {
 	return clientConn{SeqConn(c), t.LostIsNotSent}, nil
 }
 
-// clientConn tells the SDK which calls were surely not executed.
+// clientConn tells the SDK which calls were definitely not executed.
 type clientConn struct {
 	SeqConn
 	lostIsNotSent bool

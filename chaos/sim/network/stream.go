@@ -12,11 +12,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// streamQueue bounds what may be on its way in one direction of a stream; a
-// sender past it waits, as it would for a full window.
+// streamQueue limits the messages in flight in one direction of a stream. Beyond it, the sender
+// blocks, as under flow control.
 const streamQueue = 256
 
-// end is one side of a stream: its errors, and its context.
+// end is one endpoint of a stream, with its context and final error.
 type end struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -30,7 +30,7 @@ func newEnd(parent context.Context) *end {
 	return e
 }
 
-// fail ends the side with err; the first error stays.
+// fail closes the endpoint with err. Only the first error is kept.
 func (e *end) fail(err error) {
 	e.mu.Lock()
 	if e.err == nil {
@@ -49,7 +49,7 @@ func (e *end) reason() error {
 	return e.ctx.Err()
 }
 
-// item is one message on its way, or the orderly end of its direction.
+// item is one message in flight, or the marker that closes its direction.
 type item[P any] struct {
 	m      *Message
 	body   P
@@ -59,11 +59,11 @@ type item[P any] struct {
 	sentAt time.Time
 }
 
-// lane is one direction of a stream: ordered, lossless until it breaks.
+// lane is one direction of a stream. It is ordered and lossless until it breaks.
 type lane[T any, P pointer[T]] struct {
 	net        *Network
 	from, to   string
-	addr       string // as in Message
+	addr       string // see Message.Addr
 	method     string
 	sender     *end
 	receiver   *end
@@ -85,12 +85,12 @@ func (l *lane[T, P]) send(body P) error {
 	return l.put(item[P]{m: m, body: m.Body.(P), plan: l.net.plan(m)})
 }
 
-// finish says that nothing more comes; err is what the receiver is told (nil: io.EOF).
+// finish closes the lane. The receiver gets err, or io.EOF if err is nil.
 func (l *lane[T, P]) finish(err error) { _ = l.put(item[P]{last: true, err: err}) }
 
 func (l *lane[T, P]) put(it item[P]) error {
 	if l.sender.ctx.Err() != nil {
-		return l.sender.reason() // also of a dead process's handler: it has no last word
+		return l.sender.reason() // a dead process's handler cannot send either
 	}
 	it.sentAt = time.Now()
 	select {
@@ -130,9 +130,8 @@ func (l *lane[T, P]) take(it item[P]) (P, error) {
 	return it.body, nil
 }
 
-// pump moves messages until the stream ends. A link that stays cut longer than
-// the connection's patience breaks the stream; the two sides notice at
-// different times.
+// pump delivers messages until the stream ends. A partition that outlasts the lane's timeout breaks
+// the stream, which the two sides notice at different times.
 func (l *lane[T, P]) pump() {
 	n := l.net
 	for {
@@ -145,7 +144,7 @@ func (l *lane[T, P]) pump() {
 			return
 		}
 		if it.plan.verdict.Drop {
-			continue // a scenario's choice; a real stream would not lose it
+			continue // dropped by a hook; real streams lose no messages
 		}
 		if it.plan.verdict.Hold != nil && !n.await(it.plan.verdict.Hold) {
 			return
@@ -176,7 +175,7 @@ func (l *lane[T, P]) pump() {
 	}
 }
 
-// cross waits out a cut link, up to the connection's patience.
+// cross waits for a partitioned link to heal, up to the lane's timeout.
 func (l *lane[T, P]) cross() bool {
 	n := l.net
 	timer := time.NewTimer(l.patience)
@@ -204,9 +203,8 @@ type stream[U, D any, UP pointer[U], DP pointer[D]] struct {
 	down *lane[D, DP]
 }
 
-// open connects to the process at addr and runs its handler with the server's
-// side. The caller's context ends the stream, the deaths of both processes
-// break it.
+// open connects to the process at addr and runs its handler with the server side of a new stream.
+// The stream ends with the caller's context, and breaks if either process dies.
 func open[U, D any, UP pointer[U], DP pointer[D]](
 	c conn, ctx context.Context, method string, handler func(*Process) func(*serverSide[U, D, UP, DP]) error,
 ) (*clientSide[U, D, UP, DP], error) {
@@ -257,7 +255,8 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 	n.downs[[2]string{from.Host, method}] = s.down
 	n.mu.Unlock()
 
-	// One side going away is news to the other after a moment; after a long one if its machine is gone.
+	// Each side learns of the other's end after a short delay, or after a timeout if the other's
+	// machine was lost.
 	watch := func(self, peer *end, proc *Process) {
 		select {
 		case <-self.ctx.Done():
@@ -286,7 +285,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 		defer srv.Handlers.Done()
 		err := h(&serverSide[U, D, UP, DP]{s: s})
 		s.down.finish(err)
-		// The last messages get the time to arrive before the connection goes.
+		// Let the last messages arrive before closing the connection.
 		go func() {
 			n.sleep(100 * time.Millisecond)
 			server.fail(ErrReset)
@@ -298,7 +297,8 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 	return &clientSide[U, D, UP, DP]{s: s}, nil
 }
 
-// Tell sends an AllocSvr a message on its session as if it came from the leader; false if it has none.
+// Tell sends a message on an AllocSvr's session as if it came from the leader. It returns false if
+// the AllocSvr has no session.
 func (n *Network) Tell(node string, d *seqpb.SessionDown) bool {
 	n.mu.Lock()
 	down, ok := n.downs[[2]string{node, "Session"}].(*lane[seqpb.SessionDown, *seqpb.SessionDown])
@@ -318,7 +318,7 @@ func (c *clientSide[U, D, UP, DP]) Recv() (DP, error)        { return c.s.down.r
 func (c *clientSide[U, D, UP, DP]) CloseSend() error         { c.s.up.finish(nil); return nil }
 func (c *clientSide[U, D, UP, DP]) Close() error             { return c.CloseSend() }
 
-// serverSide is what a handler gets.
+// serverSide is the handler's side of a stream.
 type serverSide[U, D any, UP pointer[U], DP pointer[D]] struct {
 	streaming.Stream
 	s *stream[U, D, UP, DP]

@@ -16,7 +16,7 @@ type pointer[T any] interface {
 	message
 }
 
-// clone copies a message the way a network does: no memory is shared.
+// clone copies a message by encoding and decoding it, so that no memory is shared.
 func clone[T any, P pointer[T]](m P) P {
 	b, err := m.Marshal(nil)
 	if err != nil {
@@ -29,21 +29,20 @@ func clone[T any, P pointer[T]](m P) P {
 	return c
 }
 
-// callTimeout is when an RPC gives up.
+// callTimeout is the default timeout of an RPC.
 const callTimeout = 2 * time.Second
 
-// waitsLong are the RPCs whose answer may take longer, as their deadlines say.
+// waitsLong lists the RPCs whose own deadline may extend callTimeout.
 var waitsLong = map[string]bool{"Directory": true, "PartState": true, "Command": true, "Export": true, "ReopenSet": true, "AddStore": true}
 
-// answer is how a unary call ended for its caller.
+// answer is the result of a unary call.
 type answer[R any] struct {
 	reply R
 	err   error
 }
 
-// call carries a unary request from a process to an address and its reply
-// back. handler finds the method at the process that it reaches, nil if it does
-// not serve it.
+// call delivers a unary request to an address and returns the reply. handler looks up the method on
+// the receiving process, and returns nil if the process does not serve it.
 func call[Q, R any, QP pointer[Q], RP pointer[R]](
 	c conn, ctx context.Context, method string, req QP, handler func(*Process) func(context.Context, QP) (RP, error),
 ) (RP, error) {
@@ -89,7 +88,7 @@ func call[Q, R any, QP pointer[Q], RP pointer[R]](
 		reply, err := h(sctx, clone[Q, QP](m.Body.(QP)))
 		srv.Handlers.Done()
 		if srv.ctx.Err() != nil {
-			// The process died: whatever its goroutines still say, nobody hears it.
+			// The process has died, so its handler's reply is discarded.
 			if original && !srv.silent && n.sleep(p.delay) {
 				done <- answer[RP]{err: ErrReset}
 			}
@@ -138,7 +137,7 @@ func call[Q, R any, QP pointer[Q], RP pointer[R]](
 	defer timer.Stop()
 	select {
 	case a := <-done:
-		// A paused process notices its answer only when it runs again.
+		// A paused process receives the reply only after it resumes.
 		if !n.passGate(from.Host) || from.ctx.Err() != nil {
 			return nil, ErrReset
 		}

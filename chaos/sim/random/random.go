@@ -1,4 +1,4 @@
-// Package random has a stream of random numbers for each purpose of a run.
+// Package random provides independent, seeded random streams for the parts of a simulated run.
 package random
 
 import (
@@ -6,13 +6,12 @@ import (
 	"time"
 )
 
-// Source is a stream of random numbers for one purpose. Each message, each
-// client and the fault plan draw from a source of their own, made from the seed
-// and the purpose's name: a goroutine that runs a little earlier in one run
-// than in the other then shifts nobody else's luck.
+// Source is a random stream for one purpose. Each message, each client and the fault schedule has
+// its own Source, derived from the seed and the purpose, so a change in goroutine scheduling does
+// not affect the other streams.
 type Source struct{ pcg rand.PCG }
 
-// Hash is FNV-1a, so that a name means the same in every process.
+// Hash returns the FNV-1a hash of a name, which is the same in every process.
 func Hash(name string) uint64 {
 	h := uint64(14695981039346656037)
 	for i := range len(name) {
@@ -27,12 +26,12 @@ func New(seed, purpose, number uint64) Source {
 	return s
 }
 
-// Chance is true with probability p.
+// Chance returns true with probability p.
 func (s *Source) Chance(p float64) bool {
 	return p > 0 && float64(s.pcg.Uint64()>>11)/(1<<53) < p
 }
 
-// Below is uniform in [0, n).
+// Below returns a uniformly distributed integer in [0, n).
 func (s *Source) Below(n int) int {
 	if n <= 0 {
 		return 0
@@ -40,7 +39,7 @@ func (s *Source) Below(n int) int {
 	return int(s.pcg.Uint64() % uint64(n))
 }
 
-// Between is uniform in [lo, hi].
+// Between returns a uniformly distributed duration in [lo, hi].
 func (s *Source) Between(lo, hi time.Duration) time.Duration {
 	if hi <= lo {
 		return lo
@@ -48,7 +47,7 @@ func (s *Source) Between(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(s.pcg.Uint64()%uint64(hi-lo+1))
 }
 
-// Within is uniform in [lo, hi].
+// Within returns a uniformly distributed float between lo and hi.
 func (s *Source) Within(lo, hi float64) float64 {
 	return lo + (hi-lo)*float64(s.pcg.Uint64()>>11)/(1<<53)
 }
