@@ -1,15 +1,15 @@
-// Command seqbench measures how fast numbers are issued, by a cluster or by
-// anything that speaks the Redis protocol, and checks each number that it gets.
+// Command seqbench measures how fast a cluster, or any server that speaks the Redis protocol,
+// issues numbers, and verifies each number it receives.
 //
-// One program drives all targets with the same callers, keys and clocks, so
-// that the ratio of two runs says something. See docs/reference/performance.md.
+// All targets are driven with the same callers, keys and clocks, so their results are comparable.
+// See docs/reference/performance.md.
 //
-// Verification is for every key and needs 32 bytes a key: every
-// number is above all those that were there before its call began, and in the
-// end the numbers of a key are those from its base to its highest, each once.
-// Keys with a declared hole or a call of unknown outcome may lack numbers; the
-// report counts them. Nobody else may use the keys meanwhile.
+// Verification covers every key and needs 32 bytes per key. Each number must be greater than all
+// numbers received before its call began, and at the end a key's numbers must cover the range from
+// its initial value to its highest exactly once. Keys with a declared gap or a call with an unknown
+// outcome may have missing numbers; the report counts them. No other client may use the keys during
+// the run.
 //
-// With --rate, latency is from when a call was due, not from when it could be
-// sent: a target that stalls is charged for all the calls that it held up.
+// With --rate, latency is measured from the time a call was scheduled, not from when it was sent,
+// so a stall counts against every call that it delays.
 package main

@@ -47,7 +47,7 @@ func checkCommand() *cobra.Command {
 	return c
 }
 
-// judge checks a history. A run succeeds only if every requested fault was injected.
+// checkHistory checks a history. A run succeeds only if every requested fault was injected.
 func judge(h *history.History, o check.Options) *check.Report {
 	r := check.Check(h, o)
 	if r.Simulation = h.Simulation; r.Simulation != nil {
@@ -83,7 +83,8 @@ func show(w io.Writer, r *check.Report, output string) error {
 	return table(w, r)
 }
 
-// verdict shows the violations, and turns them into the exit code.
+// reportViolations prints the violations and skipped faults, and returns an error that sets the
+// exit code.
 func verdict(w io.Writer, r *check.Report) error {
 	if r.OK {
 		return nil

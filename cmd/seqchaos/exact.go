@@ -29,8 +29,8 @@ func addExactSpace(ctx context.Context, stores []string) error {
 	return putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}})
 }
 
-// switchSpaces switches the default spaces back and forth until ctx is done. It runs next
-// to the faults, so that they also hit a switch in progress.
+// switchSpaces switches the default spaces between ordinary and exact until ctx is done. It runs
+// concurrently with the faults, so that they also hit a switch in progress.
 func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *history.Recorder) {
 	rng, spaces := rand.New(rand.NewPCG(seed, 2)), terms.DefaultSpaces()
 	for notify.Pause(ctx, time.Duration(rng.Int64N(int64(switchPauseMax)))) {

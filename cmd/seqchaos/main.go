@@ -1,5 +1,5 @@
-// Command seqchaos runs a cluster of processes, does harm to it, and checks what
-// its clients saw against the guarantees.
+// Command seqchaos runs a cluster of processes, injects faults into it, and checks what its clients
+// observed against the guarantees.
 package main
 
 import (

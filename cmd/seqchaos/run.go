@@ -38,12 +38,13 @@ type runFlags struct {
 	seed                          uint64
 	report, bin, output, logLevel string
 
-	// can and skipped are the faults, split; unserved the limits, read.
+	// can and skipped split the requested faults by whether they can be injected. unserved holds
+	// the parsed --limit values.
 	can, skipped []string
 	unserved     map[string]time.Duration
 }
 
-// drive makes the root command run a cluster.
+// drive adds the flags and the action that make the root command run a cluster.
 func drive(c *cobra.Command) {
 	var f runFlags
 	c.Example = `  seqchaos --duration 60s --report ./chaos-report
@@ -174,7 +175,7 @@ func saveReport(r *check.Report, path string) error {
 	return errors.Join(r.WriteJSON(file), file.Close())
 }
 
-// play runs the cluster, the clients and the faults, and gives what the clients saw.
+// play runs the cluster, the clients and the faults, and returns the clients' history.
 func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *zap.Logger) (*history.History, error) {
 	p, nodes, err := f.start(ctx, dir, sandboxed)
 	if err != nil {
@@ -208,7 +209,7 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 	}
 	err = faults.Run(fctx, faults.Config{Names: f.can, Seed: f.seed, Logger: log}, nodes, rec)
 	if err == nil {
-		<-fctx.Done() // also when there was no fault to inject
+		<-fctx.Done() // run for the full duration even if there are no faults
 	}
 	cancel()
 	switches.Wait()
@@ -224,7 +225,7 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 	return rec.History(), nil
 }
 
-// programs finds the servers' binaries, or builds them.
+// findBinaries returns the directory of the server binaries, building them if necessary.
 func (f *runFlags) programs(ctx context.Context, dir string) (string, error) {
 	if f.bin != "" {
 		return f.bin, nil
@@ -259,7 +260,8 @@ func (f *runFlags) dial(ctx context.Context, addrs []string) (targets []load.Tar
 	return targets, closeAll, nil
 }
 
-// half of the keys: the lower uids, and the lower positions of conversations.
+// half returns the ranges that the migrate fault moves: the lower half of the uids and of the name
+// positions.
 func (f *runFlags) half() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	half := []sets.Range{{Space: spaces[0].ID, Last: terms.Position(uidOf(f.keys / 2))}, {Space: spaces[1].ID, Last: 1<<63 - 1}}

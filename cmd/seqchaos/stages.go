@@ -33,7 +33,7 @@ const (
 	historyFile = "history.jsonl"
 )
 
-// plan decides which of the requested faults can be injected into processes here.
+// plan decides which of the requested faults can be injected into processes on this machine.
 func (f *runFlags) plan() error {
 	probe := sync.OnceValue(sandbox.Probe)
 	for _, name := range f.faults {
@@ -46,7 +46,7 @@ func (f *runFlags) plan() error {
 		case faults.NeedsMachines(name):
 			can, skipped = []string{name}, nil
 			if os.Getenv(stageEnv) != "" {
-				break // the parent has probed
+				break // the parent process has already probed the sandbox
 			}
 			if err := probe(); err != nil {
 				can, skipped = nil, []string{name + ": " + err.Error()}

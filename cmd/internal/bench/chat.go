@@ -12,8 +12,9 @@ const (
 	workloadPlain = "plain"
 	workloadChat  = "chat"
 
-	// Of all messages of the chat workload, coldShare go to a conversation drawn uniformly, which
-	// is new or has been quiet for long. groupShare go to the inboxes of groupSize members.
+	// In the chat workload, the fraction coldShare of messages goes to a uniformly chosen
+	// conversation, which is new or long idle. The fraction groupShare goes to the inboxes of
+	// groupSize members.
 	coldShare  = 0.05
 	groupShare = 0.02
 	groupSize  = 20
@@ -49,7 +50,7 @@ func (c *config) applyWorkload(fs *pflag.FlagSet) error {
 
 func (c *config) isChat() bool { return c.workload == workloadChat }
 
-// keysPerCall returns the mean and the maximum.
+// keysPerCall returns the mean and the maximum number of keys in one call.
 func (c *config) keysPerCall() (mean float64, most int) {
 	if c.isChat() {
 		return 1 + groupShare*(groupSize-1), groupSize
@@ -57,10 +58,11 @@ func (c *config) keysPerCall() (mean float64, most int) {
 	return float64(c.batch), c.batch
 }
 
-// requestID is zero outside the chat workload. It ignores --seed, or a second run would be replayed.
+// requestID returns a random ID in the chat workload, and zero otherwise. It ignores --seed,
+// because a second run would otherwise get replayed results.
 func (c *config) requestID() (id [16]byte) {
 	if c.isChat() {
-		_, _ = rand.Read(id[:]) // never fails
+		_, _ = rand.Read(id[:]) // crypto/rand.Read never fails
 	}
 	return id
 }

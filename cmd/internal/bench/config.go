@@ -39,38 +39,39 @@ var (
 	outputNames = []string{"table", "json"}
 )
 
-// Limits that keep memory and the number of goroutines in bounds.
+// Limits that bound memory use and the number of goroutines.
 const (
 	callersMax = 10_000
-	// batchMax is what a server takes in one request.
+	// batchMax is the most keys that a server accepts in one request.
 	batchMax = 10_000
-	// keysMax and keysVerifiedMax: verification costs 32 bytes a key.
+	// keysMax limits --keys. keysVerifiedMax is the lower limit that applies with verification,
+	// which needs 32 bytes per key.
 	keysMax         = 1 << 30
 	keysVerifiedMax = 1 << 24
 )
 
-// sampleEvery is how many calls of target inproc there are for each whose
-// latency is taken: reading the clock twice costs more than such a call.
+// sampleEvery makes the inproc target time only one call in this many, because reading the clock
+// twice costs more than the call.
 const sampleEvery = 64
 
-// config is what to do, as asked for. check completes it.
+// config holds the settings of a run. check validates them and fills in derived fields.
 type config struct {
 	target, server, workload, mode, dist, space, histogram, seconds, output string
 
 	callers, batch, keys, db  int
 	firstKey, seed            uint64
 	duration, warmup, timeout time.Duration
-	// rate is in allocations a second; 0 for as fast as it goes.
+	// rate is in allocations per second; 0 means unlimited.
 	rate            float64
 	touch, noVerify bool
 
 	serverGiven, batchGiven bool
-	// token to log in with is what tokenFile, or the environment, has.
+	// token is the login token, read from tokenFile or the environment.
 	tokenFile, token string
-	// servers is server, split.
+	// servers holds the comma-separated addresses of server.
 	servers []string
 	files   cli.TLS
-	tls     *tls.Config // nil: without
+	tls     *tls.Config // nil if TLS is off
 }
 
 func (c *config) check() error {
@@ -153,7 +154,7 @@ func (c *config) checkServers() error {
 	return nil
 }
 
-// sampling is how many calls there are for each whose latency is taken.
+// sampling returns n such that one call in n is timed.
 func (c *config) sampling() int {
 	if c.target == targetInproc && c.mode == modeSingle && c.rate == 0 {
 		return sampleEvery

@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// fake is a target of correct counters, but for what bend does to each call's numbers.
+// fake is a target with correct counters, whose results the tamper function may alter.
 type fake struct {
 	ks   *keyset
 	mu   sync.Mutex
 	last map[int]uint64
-	// start is what every key had before the run.
+	// start is the initial value of every counter.
 	start uint64
 	calls int
-	// bend sees the calls one by one.
+	// tamper may alter the results of a call. Its invocations are serialized.
 	bend func(call int, keys []int, got []number)
 	// delay is how long a call takes.
 	delay func(call int) time.Duration
@@ -62,10 +62,10 @@ func (f *fake) alloc(keys []int, into []number) {
 	time.Sleep(d)
 }
 
-// skip issues the next number of a key to nobody.
+// skip consumes a key's next number without returning it.
 func (f *fake) skip(key int) { f.last[key]++ }
 
-// benched runs a fake target by the program's own path, and answers what it printed.
+// runFake benchmarks a fake target through the normal code path, and returns the report and stderr.
 func benched(t *testing.T, f *fake, c config) (*reportJSON, string, error) {
 	t.Helper()
 	c.target, c.mode = targetNative, modeSingle

@@ -7,11 +7,12 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// keyset numbers the keys of a run 0, 1, 2 …; the rest of the program knows
-// them by that index.
+// keyset maps the indexes 0, 1, 2, … to the keys of a run. The rest of the package identifies
+// keys by index.
 type keyset struct {
 	first uint64
-	// chosen has the uids, where not all that follow first are fit; else nil.
+	// chosen lists the uids if the target selected specific ones. If it is nil, the uids are
+	// consecutive from first.
 	chosen []uint64
 	names  bool
 }
@@ -27,7 +28,7 @@ func (k *keyset) uid(i int) uint64 {
 	return k.first + uint64(i)
 }
 
-// text is the key as people and Redis write it.
+// text returns the key in text form, as used in messages and Redis commands.
 func (k *keyset) text(i int) string {
 	if k.names {
 		return "bench-" + strconv.FormatUint(k.uid(i), 10)
@@ -54,8 +55,8 @@ type chooser struct {
 
 const (
 	zipfExponent = 1.1
-	// scatter spreads the popular keys, which else would be neighbours and so
-	// share a section. It is prime and above keysMax, so no two ranks meet.
+	// scatter is a multiplier that spreads the popular keys, which would otherwise be adjacent and
+	// share a section. It is a prime above keysMax, so no two ranks map to the same key.
 	scatter = 2_654_435_761
 )
 

@@ -9,11 +9,11 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Latencies are kept in nanoseconds to three digits, up to a minute.
+// Latencies are recorded in nanoseconds, to three significant digits, up to one minute.
 const (
 	latencyMax    = time.Minute
 	latencyDigits = 3
-	// stripesMax bounds memory: a histogram takes some 200 KB.
+	// stripesMax bounds memory use, since each histogram takes about 200 KB.
 	stripesMax = 16
 )
 
@@ -21,10 +21,10 @@ func newHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, int64(latencyMax), latencyDigits)
 }
 
-// latencies of all callers. Stripes keep the callers out of each other's way.
+// latencies collects the latencies of all callers. It is striped to reduce lock contention.
 type latencies struct {
 	stripes []*stripe
-	// total is what was taken out of the stripes; for one goroutine.
+	// total accumulates the values taken from the stripes. It is not safe for concurrent use.
 	total *hdrhistogram.Histogram
 }
 
@@ -46,10 +46,10 @@ func (l *latencies) stripe(caller int) *stripe { return l.stripes[caller%len(l.s
 func (s *stripe) record(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.h.RecordValue(int64(min(max(d, 0), latencyMax))) // within the range
+	_ = s.h.RecordValue(int64(min(max(d, 0), latencyMax))) // cannot fail, because the value is clamped
 }
 
-// take moves what was recorded since the last time into total, and answers it.
+// take returns the values recorded since the previous call, and adds them to total.
 func (l *latencies) take() *hdrhistogram.Histogram {
 	recent := newHistogram()
 	for _, s := range l.stripes {
@@ -64,10 +64,10 @@ func (l *latencies) take() *hdrhistogram.Histogram {
 
 func micros(ns int64) float64 { return float64(ns) / 1e3 }
 
-// percentileTicks is how many lines the file has for each halving of the distance to 100 %.
+// percentileTicks is the number of output lines for each halving of the distance to 100%.
 const percentileTicks = 5
 
-// writeHistogram writes percentiles in µs as HdrHistogram's plotters read them.
+// writeHistogram writes percentiles in µs, in the format of HdrHistogram's plotting tools.
 func writeHistogram(f *os.File, h *hdrhistogram.Histogram) error {
 	_, err := h.PercentilesPrint(f, percentileTicks, 1e3)
 	if cerr := f.Close(); err == nil {

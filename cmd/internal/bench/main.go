@@ -27,12 +27,12 @@ func TuneGC() {
 	}
 }
 
-// gcPercent stands for the heap that a program around the client has. Hardly any
-// has as little as this one, which would collect its 4 MB a hundred times a second.
+// gcPercent compensates for seqbench's unrealistically small heap. With the default setting, its 4
+// MB would be collected a hundred times per second.
 const gcPercent = 800
 
-// run is the whole program. The first signal ends the measurement, and what
-// there is gets reported; the second has the system's effect.
+// run runs seqbench and returns the exit status. The first signal ends the measurement and reports
+// the results so far. A second signal has its default effect.
 func run(args []string, stdout, stderr io.Writer) int {
 	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer release()
@@ -47,11 +47,11 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	return cli.Run(ctx, root, args, stderr)
 }
 
-// bench is the whole of a run: open, prepare, measure, report.
+// bench opens the target, prepares the keys, measures and prints the report.
 func bench(ctx context.Context, c *config, open func(context.Context, *config) (target, error), stdout, stderr io.Writer) (err error) {
 	var histogram *os.File
 	if c.histogram != "" {
-		// Before the run, so that a wrong path does not cost one.
+		// Create the file first, so that a bad path does not waste a run.
 		if histogram, err = os.Create(c.histogram); err != nil {
 			return fmt.Errorf("--histogram: %w: name a file that can be written", err)
 		}
@@ -98,7 +98,7 @@ func bench(ctx context.Context, c *config, open func(context.Context, *config) (
 	return m.verdict(r, stderr)
 }
 
-// verdict is the error that the run ends with.
+// finalError prints violations and warnings, and returns the error that the run exits with, if any.
 func (m *measurement) verdict(r *reportJSON, stderr io.Writer) error {
 	if r.Violations > 0 {
 		for _, text := range m.verify.found {

@@ -88,7 +88,8 @@ func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
 		"--target inproc --mode batch --space conv",
 	} {
 		t.Run(args, func(t *testing.T) {
-			// Keys of its own, so that a call that another left behind does no harm.
+			// Give each subtest its own keys, so that a late call from another subtest cannot
+			// interfere.
 			all := append(strings.Fields(args+" "+common), strconv.Itoa(1_000_000*i))
 			code, out, errs := seqbench(all...)
 			var r reportJSON

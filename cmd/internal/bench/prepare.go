@@ -8,16 +8,15 @@ import (
 	"sync/atomic"
 )
 
-// How the keys are prepared: so many requests at a time, of so many keys. A
-// pipeline of cold keys is worked off one by one by the Redis door, so there it
-// must be short to be answered in time.
+// The concurrency and batch sizes for preparing the keys. The Redis port processes a pipeline of
+// cold keys one at a time, so Redis pipelines must be short to finish within the timeout.
 const (
 	setupWorkers = 4
 	redisWorkers = 32
 	redisKeys    = 100
 )
 
-// prepare reads the counters, and touches the keys if asked to.
+// prepare reads the initial counters and, with --touch, allocates once from each key.
 func (m *measurement) prepare(ctx context.Context) error {
 	workers, chunk := setupWorkers, bulkKeys
 	if m.cfg.target == targetRedis {
@@ -55,7 +54,7 @@ func (m *measurement) readBases(ctx context.Context, keys []int, into []uint64) 
 	return nil
 }
 
-// eachChunk hands all keys, some at a time, to a few goroutines. The first error ends it.
+// eachChunk distributes all keys in chunks over atOnce goroutines. It stops at the first error.
 func (m *measurement) eachChunk(ctx context.Context, atOnce, chunk int, newWork func(context.Context) func([]int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

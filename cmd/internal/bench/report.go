@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 )
 
-// reportJSON is the contract of --output json: fields may be added, none changes.
+// reportJSON is the stable format of --output json. Fields may be added but not changed.
 type reportJSON struct {
 	Target      string  `json:"target"`
 	Mode        string  `json:"mode"`
@@ -24,9 +24,9 @@ type reportJSON struct {
 	Seconds     float64 `json:"seconds"`
 	Allocations int64   `json:"allocations"`
 	PerSecond   float64 `json:"per_second"`
-	// Errors is how many keys got nothing.
+	// Errors counts the allocations that failed, per key.
 	Errors int64 `json:"errors"`
-	// Latency is that of calls.
+	// Latency is measured per call, not per key.
 	Latency  latencyJSON `json:"latency_us"`
 	Verified bool        `json:"verified"`
 
@@ -35,10 +35,11 @@ type reportJSON struct {
 	Dist string  `json:"dist"`
 	Rate float64 `json:"rate,omitempty"`
 	Seed uint64  `json:"seed"`
-	// LatencySampled: the latency is of one call in so many.
+	// LatencySampled is n if only one call in n was timed.
 	LatencySampled int  `json:"latency_sampled,omitempty"`
 	Interrupted    bool `json:"interrupted,omitempty"`
-	// PartlyVerified keys may lack numbers: a hole was declared, or a call's outcome is unknown.
+	// PartlyVerified counts the keys that may have missing numbers, because of a declared gap or a
+	// call with an unknown outcome.
 	PartlyVerified int    `json:"partly_verified_keys,omitempty"`
 	Violations     int    `json:"violations,omitempty"`
 	FirstError     string `json:"first_error,omitempty"`
@@ -130,7 +131,8 @@ func (r *reportJSON) verdict() string {
 
 const liveEvery = time.Second
 
-// liveLine redraws one line a second on a terminal; elsewhere it is nil.
+// liveLine returns a function that redraws a progress line every second, or nil if w is not a
+// terminal.
 func liveLine(w io.Writer) func(*measurement) {
 	f, ok := w.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) || os.Getenv("TERM") == "dumb" {
@@ -147,7 +149,7 @@ func drawLive(w io.Writer, m *measurement) {
 	fmt.Fprint(w, "\r\x1b[K")
 }
 
-// writeSeconds writes a line a second, for scripts that compare them.
+// writeSeconds returns a function that writes one machine-readable line per second.
 func writeSeconds(w io.Writer) func(*measurement) {
 	return func(m *measurement) {
 		m.eachSecond(func(s second) {
@@ -157,7 +159,7 @@ func writeSeconds(w io.Writer) func(*measurement) {
 	}
 }
 
-// second is what happened in the one that ended at a time; errors are all so far.
+// second holds the statistics of the second that ended at the given time. errors is cumulative.
 type second struct {
 	at        time.Time
 	perSecond float64
@@ -183,7 +185,7 @@ func (m *measurement) eachSecond(f func(second)) {
 
 func inMicros(us float64) string { return duration(int64(us * 1e3)) }
 
-// duration to three digits.
+// duration formats nanoseconds to three significant digits.
 func duration(ns int64) string {
 	d := time.Duration(ns)
 	for unit := time.Duration(1); unit < time.Hour; unit *= 10 {
@@ -194,7 +196,7 @@ func duration(ns int64) string {
 	return d.String()
 }
 
-// thousands writes a whole number with its thousands apart.
+// thousands formats x as an integer with spaces as thousands separators.
 func thousands(x float64) string {
 	s := strconv.FormatInt(int64(math.Round(x)), 10)
 	for i := len(s) - 3; i > 0; i -= 3 {

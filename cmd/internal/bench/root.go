@@ -102,7 +102,7 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	return root
 }
 
-// flagError says what was meant; the errors of pflag name Go's functions.
+// flagError rewrites pflag's errors, which name Go functions, to state the expected value.
 func flagError(c *cobra.Command, err error) error {
 	var value *pflag.InvalidValueError
 	if errors.As(err, &value) {

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// measurement is one run: callers that call, and what came of it.
+// measurement holds the state and results of one run.
 type measurement struct {
 	cfg    *config
 	target target
@@ -18,17 +18,17 @@ type measurement struct {
 	latency *latencies
 	tallies []tally
 
-	// measuring: the warm-up is over. began is when it was, and is written before.
+	// measuring is set when the warm-up ends. began holds that time, and is written first.
 	measuring atomic.Bool
 	began     time.Time
 	stop      chan struct{}
 	stopped   atomic.Bool
 
 	mu       sync.Mutex
-	firstErr error // for people; the others are counted
+	firstErr error // kept for the report; later errors are only counted
 }
 
-// tally is what one caller did while measuring. It fills a cache line.
+// tally holds one caller's counts during the measurement, padded to a cache line.
 type tally struct {
 	allocations, errors atomic.Int64
 	_                   [48]byte
@@ -45,8 +45,8 @@ func newMeasurement(c *config, t target) *measurement {
 	return m
 }
 
-// run warms up, measures until the duration is over or ctx ends, and waits for
-// the calls under way. It answers for how long it measured.
+// run warms up, measures until the duration has passed or ctx ends, and waits for the calls in
+// flight. It returns the measured duration.
 func (m *measurement) run(ctx context.Context, live func(*measurement)) (measured time.Duration, interrupted bool) {
 	var callers sync.WaitGroup
 	start := time.Now()
@@ -83,7 +83,7 @@ func (m *measurement) run(ctx context.Context, live func(*measurement)) (measure
 	return measured, interrupted
 }
 
-// callerLoop is one caller, until the run stops.
+// callerLoop makes one caller's calls until the run stops.
 func (m *measurement) callerLoop(n int, start time.Time) {
 	_, most := m.cfg.keysPerCall()
 	w := m.worker(m.target.caller(), most)
@@ -106,7 +106,7 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 			choose.fill(keys)
 		}
 		w.prepare(keys)
-		// What was due in the warm-up is not measured, however late it is.
+		// A call that was due during the warm-up is not measured, however late it starts.
 		measuring := m.measuring.Load() && (pace == nil || !due.Before(m.began))
 		timed := measuring && calls%every == 0
 		if timed && pace == nil {
@@ -132,29 +132,30 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 	}
 }
 
-// pace has the calls of one caller due at fixed times, whatever became of the
-// calls before. A caller that is late catches up at once, and the latency of
-// what was late counts from when it was due (coordinated omission: G. Tene, How
-// not to measure latency).
+// pace schedules one caller's calls at fixed times, regardless of how long earlier calls took. A
+// late caller catches up immediately, and latency is measured from the scheduled time to avoid
+// coordinated omission (G. Tene, "How NOT to Measure Latency").
 type pace struct {
 	due   time.Time
 	every time.Duration
 }
 
-// newPace answers nil for as fast as it goes. The callers take turns.
+// newPace returns a caller's schedule, staggered against the other callers, or nil if the rate is
+// unlimited.
 func newPace(c *config, caller int, start time.Time) *pace {
 	if c.rate == 0 {
 		return nil
 	}
 	mean, _ := c.keysPerCall()
-	between := float64(time.Second) * mean / c.rate // of calls of all callers
+	between := float64(time.Second) * mean / c.rate // interval between calls across all callers
 	return &pace{
 		due:   start.Add(time.Duration(between * float64(caller))),
 		every: max(time.Duration(between*float64(c.callers)), 1),
 	}
 }
 
-// next waits until the next call is due, and answers when that was; zero if the run stopped.
+// next waits until the next call is due and returns its scheduled time, or zero if the run has
+// stopped.
 func (p *pace) next(stop <-chan struct{}) time.Time {
 	due := p.due
 	p.due = due.Add(p.every)
@@ -164,13 +165,13 @@ func (p *pace) next(stop <-chan struct{}) time.Time {
 	return due
 }
 
-// worker makes calls, one after the other, and has their numbers checked.
+// worker makes sequential calls and passes their results to the verifier.
 type worker struct {
 	m       *measurement
 	caller  caller
 	reached []uint64
 	got     []number
-	// err is one of the last call's; failed is how many of its keys failed.
+	// err is one of the last call's errors, and failed is how many of its keys failed.
 	err    error
 	failed int
 }
@@ -185,7 +186,8 @@ func (w *worker) call(keys []int) {
 	w.check(keys)
 }
 
-// prepare and check are apart from the call so that what they take is not in its latency.
+// prepare and check are separate from the call, so that verification does not count toward its
+// latency.
 func (w *worker) prepare(keys []int) {
 	if v := w.m.verify; v != nil {
 		v.before(keys, w.reached)
@@ -206,7 +208,7 @@ func (w *worker) check(keys []int) {
 	}
 }
 
-// backOff keeps a caller from flooding a target that fails at once.
+// backOff keeps a caller from flooding a target that fails immediately.
 type backOff time.Duration
 
 const (
@@ -219,7 +221,7 @@ func (b *backOff) pause(stop <-chan struct{}) {
 	wait(time.Duration(*b), stop)
 }
 
-// wait is over after d; false if the run stopped before.
+// wait sleeps for d. It returns false if the run stops first.
 func wait(d time.Duration, stop <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -239,7 +241,7 @@ func (m *measurement) failedWith(err error) {
 	}
 }
 
-// totals so far.
+// totals returns the allocations and errors counted so far.
 func (m *measurement) totals() (allocations, errs int64) {
 	for i := range m.tallies {
 		allocations += m.tallies[i].allocations.Load()

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// One call stalls for a second. Measured from when each call was due, the
-// hundred that were held up are late too.
+// One call stalls for a second. Because latency is measured from the scheduled time, the hundred
+// calls queued behind it also count as slow.
 func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stall := func(call int) time.Duration {
@@ -29,7 +29,7 @@ func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
 		if paced.Allocations < 990 || paced.Allocations > 1001 {
 			t.Errorf("%d allocations at 100/s for 10 s", paced.Allocations)
 		}
-		// 100 calls of 1000 were held up, by 0 to 1 s: one in a hundred by 0.9 s.
+		// 100 of 1000 calls were delayed by 0 to 1 s, so the p99 is about 0.9 s.
 		if p99 := paced.Latency.P99; p99 < 800_000 || paced.Latency.P50 > 1100 {
 			t.Errorf("p50 %v µs, p99 %v µs", paced.Latency.P50, p99)
 		}

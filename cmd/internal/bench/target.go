@@ -12,15 +12,15 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// target is what is measured.
+// target is the system being measured.
 type target interface {
-	// keys of the run; the target may have chosen them.
+	// keys returns the keys of the run, which the target may have selected.
 	keys() *keyset
-	// caller is for one goroutine.
+	// caller returns a caller for use by one goroutine.
 	caller() caller
-	// bulk is for one goroutine too. It takes up to bulkKeys keys and is not measured.
+	// bulk returns a caller for unmeasured calls of up to bulkKeys keys, for use by one goroutine.
 	bulk() caller
-	// current reads the last numbers issued, of up to bulkKeys keys.
+	// current reads the last issued numbers of up to bulkKeys keys.
 	current(ctx context.Context, keys []int, into []uint64) error
 	close() error
 }
@@ -28,17 +28,19 @@ type target interface {
 // bulkKeys is how many keys are read or touched at a time, at most.
 const bulkKeys = 1000
 
-// caller makes one call: a number for each of keys, into the entry of the same index.
+// caller allocates one number for each key in a single call, and stores the results at the same
+// indexes.
 type caller interface {
 	alloc(keys []int, into []number)
 }
 
-// number is what one key got.
+// number is the result for one key.
 type number struct {
 	seq uint64
-	// hole: numbers before seq were declared as possibly never issued.
+	// gap is set if the reply declared a gap before seq.
 	hole bool
-	// err: nothing was got; with unknown it may have been issued nevertheless.
+	// err is set if the allocation failed. If unknown is also set, a number may have been issued
+	// anyway.
 	err     error
 	unknown bool
 }
@@ -65,8 +67,8 @@ func openTarget(ctx context.Context, c *config) (target, error) {
 	return nil, cli.Usagef("--target %s is not available: see --help", c.target)
 }
 
-// unknownOutcome: a failed call may have been carried out. The errors of the
-// tiers say what is definite with SeqCode.
+// unknownOutcome reports whether a failed call may have been executed. Only an error with a SeqCode
+// can rule that out.
 func unknownOutcome(err error) bool {
 	var coded interface{ SeqCode() seqpb.Code }
 	return !errors.As(err, &coded) || coded.SeqCode() == seqpb.Code_CODE_UNKNOWN_RESULT
@@ -88,7 +90,7 @@ func dialSDK(ctx context.Context, c *config, opts ...client.Option) (*client.Cli
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// kindOfSpace sets whether the keys are names, as the cluster has it.
+// kindOfSpace looks up the space in the cluster, and sets whether the keys are names.
 func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 	space, ok := cl.Routes().Space(c.space)
 	if !ok {
@@ -101,7 +103,7 @@ func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 	return fits(space, c, ks)
 }
 
-// fits refuses keys that the space does not have, before any is asked for.
+// checkKeyRange sets whether the keys are names, and rejects uids beyond the space's maximum.
 func fits(space terms.Space, c *config, ks *keyset) error {
 	ks.names = space.Kind == terms.KindName
 	if last := c.firstKey + uint64(c.keys) - 1; !ks.names && last > space.MaxUID {
@@ -110,7 +112,7 @@ func fits(space terms.Space, c *config, ks *keyset) error {
 	return nil
 }
 
-// sdkCurrent reads by the SDK.
+// sdkCurrent reads the keys' current numbers through the SDK.
 func sdkCurrent(ctx context.Context, cl *client.Client, key func(int) client.Key, keys []int, into []uint64) error {
 	asked := make([]client.Key, len(keys))
 	for i, k := range keys {

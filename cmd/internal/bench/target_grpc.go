@@ -17,7 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// plain sends requests to one node, without the SDK but to find the node's keys.
+// grpcTarget sends gRPC requests directly to one node. It uses the SDK only to find that node's
+// keys and to read counters.
 type plain struct {
 	ks      *keyset
 	space   string
@@ -50,13 +51,14 @@ func openGRPC(ctx context.Context, c *config) (_ target, err error) {
 }
 
 const (
-	// strangersMax is how many keys (blocks of uids) of others are looked at for those of one node.
+	// foreignKeysMax limits how many names or uid blocks of other nodes are skipped in the search
+	// for one node's keys.
 	strangersMax = 1 << 20
-	// nameNumberMax is the largest number that names are made of.
+	// nameNumberMax is the largest number used in a generated name.
 	nameNumberMax = 1 << 62
 )
 
-// choose finds as many keys as asked for that the node at --server owns.
+// choose finds the requested number of keys that the node at --server owns.
 func (p *plain) choose(c *config) error {
 	t := p.sdk.Routes()
 	space, _ := t.Space(c.space)
@@ -128,7 +130,7 @@ func (a *plainCaller) alloc(keys []int, into []number) {
 	believe(rep, into)
 }
 
-// requester makes the requests of one caller, and reuses their memory.
+// requester builds one caller's requests, reusing their memory.
 type requester struct{ req seqpb.AllocRequest }
 
 func (r *requester) request(space string, ks *keyset, keys []int) *seqpb.AllocRequest {
@@ -145,7 +147,7 @@ func (r *requester) request(space string, ks *keyset, keys []int) *seqpb.AllocRe
 
 var errShortReply = errors.New("the reply does not answer every key")
 
-// believe reads a reply.
+// readReply converts a reply to one result per key.
 func believe(rep *seqpb.AllocReply, into []number) {
 	if len(rep.First) != len(into) {
 		fail(into, errShortReply, true)

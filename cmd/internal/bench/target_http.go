@@ -89,7 +89,7 @@ func (h *httpTarget) call(ctx context.Context, method, path string, body []byte,
 	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		problem := &httpProblem{Detail: resp.Status}
-		_ = json.Unmarshal(body, problem) // a proxy's error has only its status
+		_ = json.Unmarshal(body, problem) // keep the HTTP status if the body is not JSON
 		return nil, problem
 	}
 	var reply httpResult
@@ -129,7 +129,7 @@ func (h *httpTarget) alloc(keys []int, into []number) {
 	if len(keys) == 1 {
 		req.Key, req.Keys = req.Keys[0], nil
 	}
-	body, _ := json.Marshal(req) // has only strings
+	body, _ := json.Marshal(req) // marshaling strings cannot fail
 	results, err := h.call(context.Background(), http.MethodPost, "/v1/alloc", body, len(keys))
 	if err != nil {
 		fail(into, err, true)

@@ -23,9 +23,10 @@ type inproc struct {
 	server  *allocsvr.Server
 	space   terms.Space
 	dir     string
-	// shm is where the arena is, as that of a node would be; "" where there is no shared memory.
+	// shm is the arena's directory in shared memory, as on a real node, or "" if shared memory is
+	// unavailable.
 	shm string
-	// names has the identities of names, which cost a hash to make; nil for uids.
+	// names caches the hashed key of each name. It is nil for uids.
 	names []terms.Key
 }
 
@@ -75,7 +76,7 @@ func (p *inproc) key(i int) terms.Key {
 	if p.names != nil {
 		return p.names[i]
 	}
-	k, _ := p.space.UID(p.ks.uid(i)) // which fits
+	k, _ := p.space.UID(p.ks.uid(i)) // the range was checked in openInproc
 	return k
 }
 
@@ -83,7 +84,7 @@ func (p *inproc) keys() *keyset  { return p.ks }
 func (p *inproc) caller() caller { return &inprocCaller{p: p} }
 func (p *inproc) bulk() caller   { return &inprocCaller{p: p} }
 
-// current of a cluster that was made for this run: nothing was issued.
+// current returns zeros, because the cluster was created for this run.
 func (p *inproc) current(_ context.Context, _ []int, into []uint64) error {
 	clear(into)
 	return nil
@@ -91,7 +92,7 @@ func (p *inproc) current(_ context.Context, _ []int, into []uint64) error {
 
 func (p *inproc) close() error {
 	if p.cluster != nil {
-		p.cluster.Kill() // nobody needs the numbers any more: nothing is to be handed back
+		p.cluster.Kill() // the data is discarded, so skip the graceful release
 	}
 	err := os.RemoveAll(p.dir)
 	if p.shm != "" {
@@ -109,7 +110,7 @@ type inprocCaller struct {
 	requester
 }
 
-// alloc takes one key by the hot path, and more by what serves a decoded request.
+// alloc uses the single-key fast path for one key, and the request handler for several.
 func (a *inprocCaller) alloc(keys []int, into []number) {
 	if len(keys) == 1 {
 		r, err := a.p.server.Local().AllocOne(context.Background(), a.p.key(keys[0]), 1, nil)

@@ -7,12 +7,12 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// native calls by the SDK.
+// native is the target that calls through the Go SDK.
 type native struct {
 	ks  *keyset
 	cfg *config
-	// measured is the client of the callers; whole that of bulk work. They differ
-	// in mode single, where the callers' client must not let calls ride together.
+	// measured is the callers' client, and setup is the client for unmeasured bulk calls. They
+	// differ only in single mode, where the callers' client must not coalesce calls.
 	measured, whole *client.Client
 }
 
@@ -82,7 +82,7 @@ func (a *nativeCaller) alloc(keys []int, into []number) {
 	}
 	results, err := a.c.AllocMany(context.Background(), a.reqs)
 	if len(results) != len(keys) {
-		fail(into, err, false) // the SDK has no results when it sent nothing
+		fail(into, err, false) // the SDK returns no results only if it sent nothing
 		return
 	}
 	for i := range results {

@@ -15,17 +15,17 @@ import (
 type redisTarget struct {
 	ks  *keyset
 	rdb *redis.Client
-	// auto rides the calls of mode coalesced together; else nil.
+	// auto pipelines concurrent calls in coalesced mode, and is nil otherwise.
 	auto *redis.AutoPipeliner
 }
 
 func openRedis(ctx context.Context, c *config) (target, error) {
-	redis.SetLogger(&logging.VoidLogger{}) // each call has its error
+	redis.SetLogger(&logging.VoidLogger{}) // each call returns its own error
 	r := &redisTarget{ks: newKeyset(c)}
 	r.rdb = redis.NewClient(&redis.Options{
 		Addr: c.servers[0], DB: c.db, Password: c.token, TLSConfig: c.tls, PoolSize: max(c.callers, redisWorkers),
 		DialTimeout: c.timeout, ReadTimeout: c.timeout, WriteTimeout: c.timeout,
-		// An INCR that is sent again may count twice, which would look like a hole.
+		// A retried INCR may execute twice, which would look like a gap.
 		MaxRetries:               -1,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
@@ -99,8 +99,8 @@ func (a redisCaller) alloc(keys []int, into []number) {
 	}
 }
 
-// incremented reads what an INCR brought. Any failure counts as of unknown
-// outcome: a server may forward the command, and not know what became of it.
+// incremented converts the result of an INCR. Every failure counts as an unknown outcome, because a
+// server may forward the command and never learn its result.
 func incremented(c *redis.IntCmd) number {
 	v, err := c.Result()
 	if err != nil {

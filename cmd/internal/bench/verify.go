@@ -8,38 +8,38 @@ import (
 
 // verifier checks every number of every key in bounded memory.
 //
-// Order: a number must be above all those of its key that had come back, to
-// anybody, before its call began. This is exact, for each number.
+// Order is checked exactly: each number must be greater than all numbers of its key that any caller
+// had received before the call began.
 //
-// Each once: in the end a key's numbers must be base+1 … highest, with none
-// missing and none twice. Their count and a sum of their hashes are compared
-// with those of that interval: a wrong count is certain to be seen, and wrong
-// numbers of the right count escape with probability 2^-64.
+// Uniqueness and completeness are checked at the end: a key's numbers must be exactly base+1 …
+// highest. Their count and the sum of their hashes are compared with those of that interval. A
+// wrong count is always detected, and wrong numbers with the right count are missed with
+// probability 2^-64.
 //
-// A key that had a declared hole, or a call of unknown outcome, may lack
-// numbers; of these only order and "not more than there are" are checked.
+// A key with a declared gap, or a call with an unknown outcome, may have missing numbers. For such
+// a key, the verifier checks only the order and that the count does not exceed the interval.
 type verifier struct {
 	ks   *keyset
 	keys []counter
 
 	mu sync.Mutex
-	// lenient has the keys that may lack numbers.
+	// lenient holds the keys that may have missing numbers.
 	lenient map[int]bool
-	found   []string // the first violations
+	found   []string // the first violationsMax violations
 	count   int
 }
 
-// counter is what is known of a key, in 32 bytes.
+// counter is the verifier's state for one key, in 32 bytes.
 type counter struct {
 	base uint64
-	// highest that came back; base before any.
+	// highest is the highest number received, or base if there is none yet.
 	highest atomic.Uint64
 	count   atomic.Uint64
 	// hashes is the sum of the numbers' hashes, modulo 2^64.
 	hashes atomic.Uint64
 }
 
-// violationsMax is how many violations are told in words; all are counted.
+// violationsMax is how many violation messages are kept. All violations are counted.
 const violationsMax = 10
 
 func newVerifier(ks *keyset, keys int) *verifier {
@@ -51,14 +51,14 @@ func (v *verifier) setBase(key int, base uint64) {
 	v.keys[key].highest.Store(base)
 }
 
-// before notes what each key has reached as a call begins.
+// before records the highest received number of each key at the start of a call.
 func (v *verifier) before(keys []int, reached []uint64) {
 	for i, k := range keys {
 		reached[i] = v.keys[k].highest.Load()
 	}
 }
 
-// after checks what a call brought.
+// after checks and records the results of a call.
 func (v *verifier) after(keys []int, reached []uint64, got []number) {
 	for i, k := range keys {
 		n := &got[i]
@@ -97,7 +97,7 @@ func (v *verifier) violation(format string, args ...any) {
 	}
 }
 
-// finish checks the keys as wholes, once no call is under way.
+// finish checks each key for duplicates and missing numbers. No call may be in flight.
 func (v *verifier) finish() {
 	for k := range v.keys {
 		c := &v.keys[k]
@@ -115,8 +115,8 @@ func (v *verifier) finish() {
 	}
 }
 
-// hashesOf sums the hashes of the numbers above base, up to highest. There are
-// as many as were got, or the count would have been wrong.
+// hashesOf sums the hashes of base+1 … highest. It runs only after the count has matched, so its
+// cost is bounded by the numbers received.
 func hashesOf(base, highest uint64) (sum uint64) {
 	for n := base; n < highest; n++ {
 		sum += hash(n + 1)

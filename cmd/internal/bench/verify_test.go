@@ -8,11 +8,11 @@ import (
 )
 
 func TestVerificationCatches(t *testing.T) {
-	const at = 40 // the call that is bent
+	const at = 40 // the call whose result is altered
 	for _, c := range []struct {
 		name string
 		bend func(f *fake) func(call int, keys []int, got []number)
-		// says is in the violation's text; empty: there must be none.
+		// says is text that the violation must contain. If it is empty, no violation is expected.
 		says   string
 		partly int
 		errors int64
@@ -23,7 +23,7 @@ func TestVerificationCatches(t *testing.T) {
 			bend: func(*fake) func(int, []int, []number) {
 				return func(call int, _ []int, got []number) {
 					if call >= at {
-						got[0].seq-- // from now on each number comes once more
+						got[0].seq-- // repeats the previous number and shifts all later ones
 					}
 				}
 			},
@@ -34,7 +34,8 @@ func TestVerificationCatches(t *testing.T) {
 			bend: func(*fake) func(int, []int, []number) {
 				held := map[int]uint64{}
 				return func(_ int, keys []int, got []number) {
-					// The key's numbers 2 and 5 change places: none is missing, none twice.
+					// Swap the key's second and fifth numbers, so that none is missing or
+					// duplicated.
 					switch k := keys[0]; got[0].seq {
 					case 1002:
 						held[k], got[0].seq = 1002, 1005
@@ -117,11 +118,11 @@ func TestVerificationCatches(t *testing.T) {
 	}
 }
 
-// A duplicate and a hole leave the count right: only the hashes tell.
+// A duplicate and a gap together leave the count correct, so only the hash sum detects them.
 func TestVerificationSeesThroughARightCount(t *testing.T) {
 	v := newVerifier(&keyset{}, 1)
 	v.setBase(0, 10)
-	// Calls that all began before any came back, so that order says nothing.
+	// All calls begin before any returns, so the order check cannot find the duplicate.
 	for _, seq := range []uint64{11, 12, 12, 14} {
 		v.after([]int{0}, []uint64{10}, []number{{seq: seq}})
 	}

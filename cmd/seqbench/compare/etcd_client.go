@@ -45,7 +45,8 @@ type (
 // grpcPrefix is the size of the compression flag and the length that precede a gRPC message.
 const grpcPrefix = 5
 
-// etcdClient makes two unary gRPC calls over net/http, to spare the module etcd's dependency tree.
+// etcdClient makes two unary gRPC calls over net/http, which avoids depending on etcd's client
+// library.
 type etcdClient struct{ *http.Client }
 
 func newEtcdClient(timeout time.Duration) etcdClient {

@@ -26,7 +26,8 @@ type gapDeclarer interface {
 	gaps(ctx context.Context, name string) ([]span, error)
 }
 
-// killTest kills the serving process under load. With restart, it starts it again at once.
+// killTest kills the serving process under load. If restart is set, the process is restarted
+// immediately.
 func killTest(ctx context.Context, box *sandbox, d deployment, restart bool, round int) (killResult, error) {
 	victim, err := d.victim(ctx)
 	if err != nil {
@@ -85,6 +86,6 @@ func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart 
 		return err
 	}
 	notify.Pause(ctx, killTail)
-	// A second outage must end too, or it would not be measured.
+	// Wait out any second outage, which would otherwise not be measured.
 	return awaitService(h.now())
 }

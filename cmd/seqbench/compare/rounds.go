@@ -62,7 +62,7 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 	return nil
 }
 
-// path returns the command that runs a program.
+// path returns the path by which a binary is run.
 func (o *options) path(program string) string {
 	if o.bin != "" && (program == "seqsvr" || program == "seqctl") {
 		return o.bin + string(filepath.Separator) + program // Join would reduce "./seqsvr" to a PATH lookup.

@@ -100,7 +100,8 @@ func eachNode(f func(i int) string) (list []string) {
 	return list
 }
 
-// command drops the environment, whose SEQ_, ETCD_ and GO variables would change the settings.
+// command builds a command with a minimal environment, because inherited SEQ_, ETCD_ and GO
+// variables would change the settings.
 func (b *sandbox) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(b.path(program), args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir}
@@ -108,7 +109,7 @@ func (b *sandbox) command(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// output runs a program to completion.
+// output runs a binary to completion and returns its standard output.
 func (b *sandbox) output(program string, args ...string) ([]byte, error) {
 	out, err := b.command(program, args...).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -161,7 +162,7 @@ func (p *process) running() bool {
 // kill ends the process and its children, such as a Redis AOF rewrite.
 func (p *process) kill() {
 	if p.running() {
-		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // It may have just exited.
+		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL) // The process may have just exited.
 	}
 	<-p.exited
 	p.killed = true
@@ -170,7 +171,7 @@ func (p *process) kill() {
 func (b *sandbox) checkAlive() error {
 	for _, p := range b.processes {
 		if !p.killed && !p.running() {
-			log, _ := os.ReadFile(b.file(p.name + ".log")) // The exit is reported even without its log.
+			log, _ := os.ReadFile(b.file(p.name + ".log")) // Report the exit even if the log is unreadable.
 			return fmt.Errorf("%s ended with %v: %s", p.name, p.cmd.ProcessState, strings.TrimSpace(string(log[max(0, len(log)-600):])))
 		}
 	}

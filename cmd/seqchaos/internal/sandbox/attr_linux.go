@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Attr starts a process in private network and mount namespaces. Users other than root
-// get the privileges for that from a user namespace.
+// Attr returns the attributes that start a process in private network and mount namespaces. For
+// users other than root, a user namespace supplies the required privileges.
 func Attr() (*syscall.SysProcAttr, error) {
 	attr := cluster.ChildAttr()
 	attr.Unshareflags = syscall.CLONE_NEWNET | syscall.CLONE_NEWNS

@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// Attr fails: only Linux has namespaces.
+// Attr returns an error, because only Linux has namespaces.
 func Attr() (*syscall.SysProcAttr, error) { return nil, errors.New("needs Linux") }

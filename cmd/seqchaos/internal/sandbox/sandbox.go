@@ -41,7 +41,7 @@ func Probe() error {
 	return nil
 }
 
-// Network connects nodes by a bridge. The calling process, and so its clients, reach all of them.
+// Network connects nodes through a bridge. Clients in the calling process can reach every node.
 type Network struct {
 	hosts map[string]host
 	last  netip.Addr
@@ -53,7 +53,8 @@ type host struct{ addr, port, namespace string }
 func NewNetwork() (*Network, error) {
 	return &Network{hosts: map[string]host{}, last: netip.MustParseAddr(bridgeAddr)}, run(
 		ip("link", "set", "lo", "up"),
-		// Without a fixed address the bridge takes that of a port, and changes it when the port leaves.
+		// Without a fixed MAC address, the bridge takes a port's address and changes it when that
+		// port is detached.
 		ip("link", "add", "name", bridge, "address", "02:00:00:00:00:01", "up", "type", "bridge"),
 		ip("address", "add", bridgeAddr+"/16", "dev", bridge),
 	)
