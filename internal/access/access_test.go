@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// listOf makes a list by the changes that make one.
+// listOf builds a user list by calling Add for each user.
 func listOf(t *testing.T, users ...User) Users {
 	t.Helper()
 	var u Users
@@ -103,7 +103,8 @@ func TestWithoutUsersEverybodyMayDoEverything(t *testing.T) {
 	}
 }
 
-// So that a new cluster on a network is nobody's but its makers'.
+// Requiring a certificate ensures that only its creators can use a new cluster that is exposed on a
+// network.
 func TestWithoutUsersTLSWantsACertificate(t *testing.T) {
 	g := NewGuard()
 	g.Replace(Users{})
@@ -131,8 +132,8 @@ func TestRolesAndKeys(t *testing.T) {
 		who      string
 		caller   Caller
 		token    string
-		role     Role // the highest for keys
-		whole    Role // and for what concerns all keys
+		role     Role // highest role granted for rules with scope Keys
+		whole    Role // highest role granted for rules with scope Whole
 		imNames  bool
 		allNames bool
 	}{
@@ -175,7 +176,7 @@ func TestRolesAndKeys(t *testing.T) {
 func TestARemovalReachesWhatIsOpen(t *testing.T) {
 	u := listOf(t, boss, User{Name: "app", Role: Read, Token: HashToken("a")})
 	g := NewGuard()
-	l := g.Login(Caller{}, "a") // from before there were users
+	l := g.Login(Caller{}, "a") // this login predates the first user
 	g.Learn(u)
 	watch, done := l.Hold(context.Background(), func() error { return l.May(Rule{Read, Any}) })
 	defer done()
@@ -187,7 +188,7 @@ func TestARemovalReachesWhatIsOpen(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.Learn(next)
-	g.Learn(u) // late
+	g.Learn(u) // a stale list that arrives late
 	if l.May(Rule{Read, Any}) == nil {
 		t.Error("a removed user may still read")
 	}
@@ -209,7 +210,7 @@ func TestTheRateOfAUserHolds(t *testing.T) {
 		g.Learn(listOf(t, boss, User{Name: "app", Role: Read, Rate: 100, Token: HashToken("a")}))
 		one, two := g.Login(Caller{}, "a"), g.Login(Caller{}, "a")
 		had := 0
-		for range 2000 { // 10 seconds
+		for range 2000 { // runs for 10 simulated seconds
 			for _, l := range []*Login{one, two} {
 				if l.Spend(3) == nil {
 					had += 3

@@ -6,8 +6,8 @@ import "github.com/seqsvr/seqsvr/internal/pack"
 // and keeps the old decoder.
 const formatVersion = 1
 
-// cutoverVersion is that of a list with a cut-over at its end, and formatVersion of any
-// other: without one an older program can read it.
+// cutoverVersion is the format version of a user list that ends with a cutover. A list without a
+// cutover uses formatVersion, so that older binaries can read it.
 const cutoverVersion = 2
 
 // cutoverCAVersion adds the CA after the cutover. It needs cluster version 4.
@@ -35,7 +35,7 @@ func (u *Users) Encode(dst []byte) []byte {
 	return dst
 }
 
-// Encode appends the encoding of a cut-over, without a version.
+// Encode appends the encoding of a cutover to dst, without a format version.
 func (c *Cutover) Encode(dst []byte) []byte {
 	dst = pack.Texts(dst, c.ID, c.Addr, c.User, c.Password, c.Pattern, c.Names)
 	return pack.Bool(pack.Uvarint(dst, c.DB), c.TLS)
@@ -48,7 +48,7 @@ func (u *User) Encode(dst []byte) []byte {
 	return append(dst, u.Token[:]...)
 }
 
-// DecodeUsers reads what Encode wrote. Nothing is none.
+// DecodeUsers decodes the output of Users.Encode. Empty input decodes to an empty list.
 func DecodeUsers(b []byte) (u Users, err error) {
 	if len(b) == 0 {
 		return u, nil
@@ -73,7 +73,7 @@ func DecodeUsers(b []byte) (u Users, err error) {
 	return u, nil
 }
 
-// userBytesMin is the fewest bytes that a user takes.
+// userBytesMin is the minimum size of an encoded user.
 const userBytesMin = 5 + len(TokenHash{})
 
 // ReadUser reads one user.
@@ -86,7 +86,7 @@ func ReadUser(r *pack.Reader) User {
 	return u
 }
 
-// ReadCutover reads one cut-over.
+// ReadCutover decodes one cutover.
 func ReadCutover(r *pack.Reader) Cutover {
 	return Cutover{
 		ID: r.Text("cut-over"), Addr: r.Text("address"), User: r.Text("user"), Password: r.Text("password"),

@@ -4,7 +4,7 @@ import "context"
 
 type loginKey struct{}
 
-// WithLogin gives a call's context who has logged in; From answers who that is.
+// WithLogin returns a context that carries a login. From returns the caller of that login.
 func WithLogin(ctx context.Context, l *Login) context.Context {
 	if l == nil {
 		return ctx
@@ -12,7 +12,8 @@ func WithLogin(ctx context.Context, l *Login) context.Context {
 	return context.WithValue(With(ctx, l.Caller()), loginKey{}, l)
 }
 
-// LoginOf is the login of a context. Nil, for a call that came through no door, may do everything.
+// LoginOf returns the login of a context. It returns nil for an in-process call, which may do
+// everything.
 func LoginOf(ctx context.Context) *Login {
 	l, _ := ctx.Value(loginKey{}).(*Login)
 	return l
@@ -20,7 +21,7 @@ func LoginOf(ctx context.Context) *Login {
 
 type tokenKey struct{}
 
-// WithToken has the calls that are made with a context show a token.
+// WithToken returns a context whose outgoing calls present the given token.
 func WithToken(ctx context.Context, token string) context.Context {
 	if token == "" {
 		return ctx
@@ -28,7 +29,7 @@ func WithToken(ctx context.Context, token string) context.Context {
 	return context.WithValue(ctx, tokenKey{}, token)
 }
 
-// TokenOf is the token that calls with a context are to show; "" for none.
+// TokenOf returns the token that calls made with ctx should present, or "" if there is none.
 func TokenOf(ctx context.Context) string {
 	t, _ := ctx.Value(tokenKey{}).(string)
 	return t

@@ -10,41 +10,45 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Cutover is a Redis server whose counters are coming to this cluster: until its end only
-// the Redis ports may give numbers of those keys, since they ask there where a key counts.
-// It travels with the users, so that a node knows of it before it serves anybody.
+// Cutover describes a Redis server whose counters are being migrated to this cluster. Until the
+// cutover ends, only the Redis ports may issue numbers for those keys, because they check with the
+// Redis server whether a key has been migrated. The cutover is distributed with the user list, so
+// that a node learns of it before serving any caller.
 type Cutover struct {
-	// ID is that of this cut-over alone.
+	// ID uniquely identifies this cutover.
 	ID string
-	// Addr, User, Password and DB are how the server is reached; TLS: by that.
+	// Addr, User, Password, DB and TLS are the connection settings for the Redis server.
 	Addr, User, Password string
 	DB                   uint32
 	TLS                  bool
-	// Pattern says which keys: all of the text, with * for any characters and ? for one.
+	// Pattern selects the keys to migrate. It must match the whole key; * matches any sequence of
+	// characters, and ? matches one character.
 	Pattern string
-	// Names is the space that has the keys which are no uids.
+	// Names is the space that holds the keys that are not uids.
 	Names string
-	// CA has the certificates, in PEM, that the server's is verified against; empty for the system's.
+	// CA holds the PEM certificates used to verify the Redis server. If it is empty, the system's
+	// certificates are used.
 	CA string `since:"4"`
 }
 
 // caMax limits Cutover.CA, which every node receives with each change of the users.
 const caMax = 64 << 10
 
-// cutoverPrefix is of what a cut-over keeps in the other server for itself.
+// cutoverPrefix is the prefix of the bookkeeping keys that a cutover stores in the Redis server.
 const cutoverPrefix = "seqsvr:cutover"
 
-// CutoverKey is a key of a cut-over's own in the other server.
+// CutoverKey returns the name of a bookkeeping key that a cutover stores in the Redis server.
 func CutoverKey(what string) string { return cutoverPrefix + what }
 
-// Has tells whether a key of a space is of the cut-over.
+// Has reports whether the cutover covers the given key of a space.
 func (c *Cutover) Has(space, key string) bool {
-	// A decimal above the limit of uids is a name.
+	// A decimal number above the largest uid is treated as a name.
 	n, _ := strconv.ParseUint(key, 10, 64)
 	return (cmp.Or(space, terms.DefaultSpace) == c.SpaceOf(key) || space == c.Names && n > terms.DefaultMaxUID) && c.Matches(key)
 }
 
-// SpaceOf is where database 0 of a Redis port has a key: a decimal number is a uid.
+// SpaceOf returns the space to which database 0 of a Redis port maps a key. A decimal number maps
+// to the uid space.
 func (c *Cutover) SpaceOf(key string) string {
 	if uid, err := strconv.ParseUint(key, 10, 64); err == nil && strconv.FormatUint(uid, 10) == key {
 		return terms.DefaultSpace
@@ -52,12 +56,13 @@ func (c *Cutover) SpaceOf(key string) string {
 	return c.Names
 }
 
-// Matches tells whether the pattern is of a key, in the other server.
+// Matches reports whether a key in the Redis server matches the pattern and is not a bookkeeping
+// key.
 func (c *Cutover) Matches(key string) bool {
 	return globs(c.Pattern, key) && !strings.HasPrefix(key, cutoverPrefix)
 }
 
-// globs matches as Redis does, but for sets of characters.
+// globMatch matches text against a Redis glob pattern. It does not support character classes.
 func globs(pattern, text string) bool {
 	star, mark := -1, 0
 	p, t := 0, 0
@@ -79,7 +84,7 @@ func globs(pattern, text string) bool {
 	return strings.Trim(pattern[p:], "*") == ""
 }
 
-// Check finds out what is not usable.
+// Check returns an error if the cutover's settings are invalid.
 func (c *Cutover) Check() error {
 	switch {
 	case c.ID == "" || len(c.ID) > nameMax:
@@ -96,7 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin is the list with a cut-over. key is taken if the nodes have none yet.
+// Begin returns a copy of the list with the cutover c. If the list has no node key yet, key becomes
+// the node key.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err
@@ -112,7 +118,7 @@ func (u Users) Begin(c Cutover, key string) (Users, error) {
 	return u, nil
 }
 
-// Reconnect is the list with another address or login for its running cutover.
+// Reconnect returns a copy of the list with a new address or credentials for the running cutover.
 func (u Users) Reconnect(c Cutover) (Users, error) {
 	if on := u.Cutover; on == nil || on.ID != c.ID || on.Pattern != c.Pattern || on.Names != c.Names || on.DB != c.DB {
 		return u, errors.New("no cutover with this ID, pattern and database is running")
@@ -121,7 +127,7 @@ func (u Users) Reconnect(c Cutover) (Users, error) {
 	return u.Begin(c, "")
 }
 
-// End is the list without a cut-over.
+// End returns a copy of the list without the cutover that has the given ID.
 func (u Users) End(id string) (Users, error) {
 	if u.Cutover == nil || u.Cutover.ID != id {
 		return u, errors.New("there is no such cutover")
@@ -131,7 +137,7 @@ func (u Users) End(id string) (Users, error) {
 	return u, nil
 }
 
-// Cutover is the one that is on; nil for none.
+// Cutover returns the running cutover, or nil if there is none.
 func (g *Guard) Cutover() *Cutover {
 	if g == nil {
 		return nil

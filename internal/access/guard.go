@@ -12,9 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Guard knows on one node who may do what. All its ports ask the same one. A nil Guard
-// lets everybody do everything. Any other refuses callers with a retryable error until the
-// stores have confirmed its list, even an empty one.
+// Guard authorizes the callers of one node. All of the node's ports share one Guard. A nil Guard
+// allows everything. A non-nil Guard rejects callers with a retryable error until the stores have
+// confirmed its user list, even an empty one.
 type Guard struct {
 	// Starting, if set before the ports open, is closed when Await should stop waiting.
 	Starting <-chan struct{}
@@ -22,13 +22,14 @@ type Guard struct {
 	known atomic.Pointer[known]
 
 	mu sync.Mutex
-	// holds are what goes on for longer than a call, and ends when it is not allowed any more.
+	// holds contains the long-running operations, such as streams, that are canceled when they lose
+	// their permission.
 	holds map[*hold]struct{}
-	// changed is closed when there is another list.
+	// changed is closed when the user list is replaced.
 	changed chan struct{}
 }
 
-// known is a list, ready to look things up in it.
+// userIndex is a user list indexed by token and by name.
 type known struct {
 	source  source
 	users   Users
@@ -37,42 +38,44 @@ type known struct {
 	byName  map[string]*member
 }
 
-// source says how far a list can be trusted.
+// source records where a user list came from, and therefore how far it can be trusted.
 type source uint8
 
 const (
-	// missing means that there is no list yet.
+	// missing means that the node has no user list yet.
 	missing source = iota
-	// recalled is a list from before the start, which may lack a revocation or a cutover.
+	// recalled marks a user list saved before the node started, which may lack a revocation or a
+	// cutover.
 	recalled
-	// confirmed is a list that the stores have supplied since the start.
+	// confirmed marks a user list that the stores have supplied since the node started.
 	confirmed
 )
 
-// member is a user with what is counted of them on this node.
+// member is a user together with the user's rate limiter on this node.
 type member struct {
 	User
 	pace pace
 }
 
-// NewGuard makes one that has no list yet.
+// NewGuard returns a Guard that has no user list yet.
 func NewGuard() *Guard {
 	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
 	g.known.Store(&known{})
 	return g
 }
 
-// Users is the list that the node goes by.
+// Users returns the user list that the node currently enforces.
 func (g *Guard) Users() Users { return g.known.Load().users }
 
-// Changed is closed when there is another list than at the time of the call.
+// Changed returns a channel that is closed the next time the user list is replaced.
 func (g *Guard) Changed() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.changed
 }
 
-// Key is what this node shows others to be known as a node; "" while there are no users.
+// Key returns the shared token with which this node authenticates to other nodes. It is "" while
+// there are no users.
 func (g *Guard) Key() string {
 	if g == nil {
 		return ""
@@ -80,7 +83,8 @@ func (g *Guard) Key() string {
 	return g.known.Load().users.Key
 }
 
-// Learn takes a newer list, and ends what it does not allow any more.
+// Learn installs a user list from the stores unless the Guard already has a confirmed list that is
+// at least as new. It cancels the operations that the new list no longer allows.
 func (g *Guard) Learn(u Users) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -89,12 +93,12 @@ func (g *Guard) Learn(u Users) {
 	}
 }
 
-// Replace takes a list that is known to be the present one, as of a cluster that was
-// founded anew.
+// Replace installs a user list that is known to be current, even if its version is lower, as after
+// a new bootstrap of the cluster.
 func (g *Guard) Replace(u Users) { g.set(u, confirmed) }
 
-// Recall takes a list from the node's disk. Such a list only opens what is needed to
-// diagnose an outage: status, routes and metrics.
+// Recall installs a user list read from the node's disk. Such a list grants access only to what is
+// needed to diagnose an outage: status, routes and metrics.
 func (g *Guard) Recall(u Users) { g.set(u, recalled) }
 
 func (g *Guard) set(u Users, from source) {
@@ -108,7 +112,7 @@ func (g *Guard) set(u Users, from source) {
 
 var errNotReady = &DeniedError{Code: seqpb.Code_CODE_NOT_READY, Text: "this node has not received the user list from the stores yet (seqsvr health on it says why)"}
 
-// Ready returns a retryable error until the stores have confirmed the list.
+// Ready returns a retryable error until the stores have confirmed the user list.
 func (g *Guard) Ready() error {
 	if g != nil && g.known.Load().source != confirmed {
 		return errNotReady
@@ -116,10 +120,11 @@ func (g *Guard) Ready() error {
 	return nil
 }
 
-// awaitMax is below the clients' handshake timeouts, so that they still learn the reason.
+// awaitMax limits Await. It is below the clients' handshake timeouts, so that clients receive the
+// node's error instead of timing out.
 const awaitMax = 750 * time.Millisecond
 
-// Await holds a caller while the node starts, so that a quick restart causes no errors.
+// Await blocks a caller briefly while the node starts, so that a quick restart causes no errors.
 func (g *Guard) Await(ctx context.Context) {
 	if g == nil || g.Starting == nil {
 		return
@@ -160,31 +165,31 @@ func (g *Guard) replace(u Users, from source) {
 	}
 }
 
-// HasUsers tells whether anybody has to log in.
+// HasUsers reports whether any user exists, which means that authentication is enabled.
 func (g *Guard) HasUsers() bool { return g != nil && len(g.known.Load().users.List) > 0 }
 
-// Login is somebody at the other end of a connection. What they may do follows the
-// list, so that a change reaches connections that are open. A nil Login may do everything.
+// Login holds the credentials of a connection's peer. Its permissions follow the current user list,
+// so a change also applies to open connections. A nil Login may do everything.
 type Login struct {
 	guard *Guard
-	// caller is what was proven without a token.
+	// caller is the identity that was proven without a token.
 	caller Caller
 	token  TokenHash
 	seen   atomic.Pointer[standing]
 }
 
-// standing is what a login is by one list.
+// identity is the result of resolving a login against one version of the user list.
 type standing struct {
 	by     *known
 	caller Caller
 	role   Role
-	// user is nil for a node, and where there are no users.
+	// user is nil if the caller is a node or if the cluster has no users.
 	user *member
-	// unknown: a login was tried, and it is of no user.
+	// unknown is true if the caller presented credentials that match no user.
 	unknown bool
 }
 
-// Login is for a caller, who may have shown a token.
+// Login returns the login of a caller. The token is empty if the caller presented none.
 func (g *Guard) Login(c Caller, token string) *Login {
 	if g == nil {
 		return nil
@@ -192,7 +197,7 @@ func (g *Guard) Login(c Caller, token string) *Login {
 	return &Login{guard: g, caller: c, token: HashToken(token)}
 }
 
-// WithToken is the same caller, who now has shown a token.
+// WithToken returns a login for the same caller with the given token.
 func (l *Login) WithToken(token string) *Login {
 	if l == nil {
 		return nil
@@ -222,8 +227,8 @@ func (l *Login) standing() *standing {
 	return s
 }
 
-// member is the user that the caller is. A token counts more than a certificate: it was
-// shown on purpose.
+// member returns the user that the credentials identify. A token takes precedence over a
+// certificate, because the caller presented the token deliberately.
 func (l *Login) member(k *known) *member {
 	switch {
 	case l.token != (TokenHash{}):
@@ -234,7 +239,7 @@ func (l *Login) member(k *known) *member {
 	return k.byName[Anonymous]
 }
 
-// Caller is who it is, as far as that is known.
+// Caller returns the authenticated identity of the login.
 func (l *Login) Caller() Caller {
 	if l == nil {
 		return Caller{}
@@ -242,11 +247,11 @@ func (l *Login) Caller() Caller {
 	return l.standing().caller
 }
 
-// IsNode tells whether it is a node of the cluster. Where there are no users, nobody has
-// to prove it.
+// IsNode reports whether the caller is a node of the cluster. In a cluster without users, callers
+// do not have to prove that they are nodes.
 func (l *Login) IsNode() bool { return l == nil || l.standing().role == Node }
 
-// User is the name of the user who has logged in; "" for nobody, and for nodes.
+// User returns the name of the logged-in user, or "" for anonymous callers and nodes.
 func (l *Login) User() string {
 	if l == nil {
 		return ""
@@ -257,7 +262,8 @@ func (l *Login) User() string {
 	return ""
 }
 
-// Narrow tells whether Key has anything to ask.
+// Narrow reports whether the user is restricted to some keys, so that each key must be checked with
+// Login.Key.
 func (l *Login) Narrow() bool {
 	if l == nil {
 		return false
@@ -266,7 +272,7 @@ func (l *Login) Narrow() bool {
 	return u != nil && u.narrow()
 }
 
-// May is nil if the rule lets the caller in, else a *DeniedError.
+// May returns nil if the rule admits the caller, and a *DeniedError otherwise.
 func (l *Login) May(r Rule) error {
 	if l == nil {
 		return nil
@@ -274,8 +280,8 @@ func (l *Login) May(r Rule) error {
 	s := l.standing()
 	switch {
 	case r.Role == Node:
-		// Nodes prove themselves by certificates, before anybody asks here. Where there are none,
-		// the network must keep others from their ports: one that starts has nothing else to show.
+		// Nodes are authenticated by certificate before this check. Without certificates, the
+		// network must protect the nodes' ports, because a starting node has no other credentials.
 		return nil
 	case r.Role == Open:
 		return nil
@@ -334,15 +340,15 @@ func (u *member) notYours() error {
 	return denied("user %s is restricted to names in space %s that begin with %q", u.Name, u.Space, u.Prefix)
 }
 
-// pace is how far ahead of its rate a user is: until when what it had would have lasted,
-// in Unix nanoseconds.
+// rateLimiter enforces a user's rate. Its until field is the time, in Unix nanoseconds, up to which
+// the user has already consumed the quota.
 type pace struct {
 	until atomic.Int64
 	spent atomic.Uint64
 }
 
-// paceAhead is how far ahead a user may be. One call may go beyond that, by paceMost at
-// most; the next waits for it.
+// paceAhead is how far ahead of the rate a user may get. A single call may exceed that by at most
+// paceMost; later calls are rejected until the excess has elapsed.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *pace) take(now time.Time, rate uint32, n uint64) bool {
@@ -359,14 +365,14 @@ func (p *pace) take(now time.Time, rate uint32, n uint64) bool {
 	}
 }
 
-// hold is something that goes on for as long as it is allowed.
+// hold is a long-running operation that is canceled when it is no longer allowed.
 type hold struct {
 	allowed func() error
 	end     context.CancelCauseFunc
 }
 
-// Hold is a context that ends, with the reason for its cause, when the caller may not do
-// any more what allowed asks for. It is to be cancelled.
+// Hold returns a context that is canceled when a change of the user list makes allowed return an
+// error. That error is the context's cause. The caller must call the returned cancel function.
 func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	if l == nil {
@@ -376,7 +382,7 @@ func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context
 	l.guard.mu.Lock()
 	l.guard.holds[h] = struct{}{}
 	l.guard.mu.Unlock()
-	if err := allowed(); err != nil { // the list may have changed meanwhile
+	if err := allowed(); err != nil { // the user list may have changed before the hold was registered
 		end(err)
 	}
 	return ctx, func() {
@@ -387,17 +393,17 @@ func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context
 	}
 }
 
-// DeniedError is why a caller was refused. Nothing was done.
+// DeniedError reports why a caller was rejected. The request was not executed.
 type DeniedError struct {
 	Code seqpb.Code
 	Text string
-	// NeedsLogin: another login, or any, may help.
+	// NeedsLogin is true if logging in, or logging in as another user, may help.
 	NeedsLogin bool
 }
 
 func (e *DeniedError) Error() string { return e.Text }
 
-// SeqCode implements the convention of package status.
+// SeqCode returns the error's code, for status.CodeOf.
 func (e *DeniedError) SeqCode() seqpb.Code { return e.Code }
 
 func denied(format string, args ...any) error {

@@ -24,7 +24,8 @@ var operations = map[string]struct {
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
 }
 
-// RaiseRule also applies to an advance, unless it only seeds a key that has no number.
+// RaiseRule is the additional rule for an advance, unless the advance only seeds a key that has no
+// number yet.
 var RaiseRule = Rule{Operate, Keys}
 
 // withOperations adds the endpoints of all operations to rules.

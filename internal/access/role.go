@@ -2,21 +2,21 @@ package access
 
 import "fmt"
 
-// Role is what a user may do. Each has what those before it have.
+// Role is a level of permissions. Each role includes the permissions of all lower roles.
 type Role uint8
 
 const (
-	// Open is for everybody, also without a login.
+	// Open is the role of every caller, including callers that have not logged in.
 	Open Role = iota
-	// Read numbers and how the cluster is.
+	// Read may read numbers and the cluster's status.
 	Read
-	// Allocate numbers.
+	// Allocate may allocate numbers.
 	Allocate
-	// Operate the cluster: drain nodes, move ranges, raise counters.
+	// Operate may drain nodes, migrate ranges and advance counters.
 	Operate
-	// Admin may change who may do what, and of which nodes the cluster is.
+	// Admin may manage users and the cluster's membership.
 	Admin
-	// Node is for nodes of the cluster only. It is no role of a user's.
+	// Node is reserved for nodes of the cluster and cannot be given to a user.
 	Node
 )
 

@@ -7,36 +7,36 @@ import (
 	"strings"
 )
 
-// Scope says what a rule has to do with users who are for some keys only.
+// Scope determines how a rule applies to users who are restricted to some keys.
 type Scope uint8
 
 const (
-	// Any: it tells nothing of keys, and changes nothing.
+	// Any marks an operation that reveals nothing about keys and changes nothing.
 	Any Scope = iota
-	// Keys: the request pipeline also checks each key (Login.Key).
+	// Keys marks an operation for which the request pipeline also checks each key with Login.Key.
 	Keys
-	// Whole: it concerns all keys, so it is not for users of some.
+	// Whole marks an operation that concerns all keys, so restricted users may not run it.
 	Whole
 )
 
-// Rule is what a caller must be.
+// Rule is the role and the scope that an operation requires of its caller.
 type Rule struct {
 	Role  Role
 	Scope Scope
 }
 
-// The doors of a node. The name of a rule begins with one.
+// These prefixes identify a node's protocols. Every rule name begins with one of them.
 const (
-	// RPC calls, as in "rpc Seq/Alloc", over gRPC and as lean frames.
+	// RPC is the prefix of calls over gRPC and the frame protocol, as in "rpc Seq/Alloc".
 	RPC = "rpc "
-	// Redis commands, as in "redis INCR".
+	// Redis is the prefix of Redis commands, as in "redis INCR".
 	Redis = "redis "
-	// HTTP routes as net/http has them, as in "http GET /v1/status".
+	// HTTP is the prefix of HTTP routes in net/http pattern syntax, as in "http GET /v1/status".
 	HTTP = "http "
 )
 
-// rules is what every call, command and route needs. One that is not here is refused to
-// everybody, and fails the tests of its door.
+// rules holds the rule of every RPC, Redis command and HTTP route. An endpoint that is missing from
+// this map is denied to all callers and fails the tests of its protocol.
 var rules = withOperations(map[string]Rule{
 	"rpc Admin/Status":      {Read, Any},
 	"rpc Admin/Drain":       {Operate, Whole},
@@ -78,19 +78,20 @@ var rules = withOperations(map[string]Rule{
 	"rpc Peer/TakeWindow": {Node, Any},
 	"rpc Peer/GoOnAnew":   {Node, Any},
 
-	// What it tells is in proto/ for everybody to read, but not to make work with.
+	// The schema is public, but reflection requires a login so that strangers cannot use it to
+	// generate load.
 	"rpc ServerReflection/ServerReflectionInfo": {Read, Any},
-	// Balancers ask it, which have no login.
+	// Health checks are open because load balancers have no credentials.
 	"rpc Health/Check": {Open, Any},
 	"rpc Health/Watch": {Open, Any},
 
-	"redis EXPIRE":       {Read, Any}, // does nothing, as the four after it
+	"redis EXPIRE":       {Read, Any}, // EXPIRE and the next four commands are no-ops
 	"redis PEXPIRE":      {Read, Any},
 	"redis EXPIREAT":     {Read, Any},
 	"redis PEXPIREAT":    {Read, Any},
 	"redis PERSIST":      {Read, Any},
 	"redis MULTI":        {Read, Any},
-	"redis EXEC":         {Read, Any}, // each of its commands has its own rule
+	"redis EXEC":         {Read, Any}, // each queued command is checked against its own rule
 	"redis DISCARD":      {Read, Any},
 	"redis WATCH":        {Read, Any},
 	"redis UNWATCH":      {Read, Any},
@@ -115,7 +116,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HELLO":        {Open, Any},
 	"redis AUTH":         {Open, Any},
 	"redis QUIT":         {Open, Any},
-	"redis POST":         {Open, Any}, // hangs up, as the next
+	"redis POST":         {Open, Any}, // POST and HOST: only close the connection
 	"redis HOST:":        {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},
@@ -130,7 +131,7 @@ var rules = withOperations(map[string]Rule{
 	"http GET /openapi.json":        {Open, Any},
 	"http GET /{$}":                 {Open, Any},
 	"http GET /console/":            {Open, Any},
-	"http /v1/":                     {Open, Any}, // says that there is no such route
+	"http /v1/":                     {Open, Any}, // catch-all route that reports an unknown path
 	"http GET /healthz":             {Open, Any},
 	"http GET /readyz":              {Open, Any},
 	"http GET /version":             {Open, Any},
@@ -142,7 +143,7 @@ var rules = withOperations(map[string]Rule{
 	"http /debug/pprof/trace":       {Admin, Whole},
 })
 
-// RuleOf is the rule of a call, a command or a route.
+// RuleOf returns the rule of an RPC, a Redis command or an HTTP route.
 func RuleOf(door, name string) Rule {
 	if r, ok := rules[door+name]; ok {
 		return r
@@ -150,10 +151,10 @@ func RuleOf(door, name string) Rule {
 	return Rule{Role: nobody, Scope: Whole}
 }
 
-// nobody has a role that no caller has.
+// nobody is a role that no caller has.
 const nobody Role = Node + 1
 
-// Names are the calls, commands or routes of a door that have a rule, in order.
+// Names returns the sorted names of a protocol's endpoints that have a rule.
 func Names(door string) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(rules)) {
 		if rest, ok := strings.CutPrefix(name, door); ok {
@@ -163,8 +164,8 @@ func Names(door string) (names []string) {
 	return names
 }
 
-// Complete finds out what a door serves without a rule, and which rules are of nothing that
-// it serves: for the door's test.
+// Complete returns an error if a protocol serves an endpoint that has no rule, or has a rule for an
+// endpoint that it does not serve. Each protocol's tests call it.
 func Complete(door string, served []string) error {
 	ruled := Names(door)
 	for _, name := range served {

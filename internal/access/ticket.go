@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// TicketLasts is for how long a browser stays logged in.
+// TicketLasts is how long a browser stays logged in.
 const TicketLasts = 12 * time.Hour
 
-// A ticket says who has shown a token a while ago, for a browser to keep in place of the
-// token. Every node can tell whether it is one: it is sealed with the nodes' key. It is of
-// no more use when the user is removed, or has another token.
+// A ticket proves that a user recently presented a token. A browser stores the ticket instead of
+// the token. Tickets are signed with the node key, so every node can verify them. A ticket becomes
+// invalid when its user is removed or gets a new token.
 
-// Ticket is one for a user who has logged in; "" for anybody else.
+// Ticket returns a ticket for a logged-in user, and "" for any other caller.
 func (l *Login) Ticket(now time.Time) string {
 	if l.User() == "" {
 		return ""
@@ -26,7 +26,7 @@ func (l *Login) Ticket(now time.Time) string {
 	return s.by.ticket(&s.user.User, now.Add(TicketLasts).Unix())
 }
 
-// Redeem is the login of whoever has a ticket; one that is not valid is worth nothing.
+// Redeem returns the login of a caller who presents a ticket. An invalid ticket is ignored.
 func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	if g == nil {
 		return nil

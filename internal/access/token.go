@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// TokenHash is what is kept of a token. Tokens are random, so that a plain hash gives
-// nothing away, and comparing hashes needs no care for the time that it takes.
+// TokenHash is the stored form of a token. Tokens are random, so an unsalted hash reveals nothing,
+// and hashes need not be compared in constant time.
 type TokenHash [sha256.Size]byte
 
 // tokenBytes is how many random bytes a token has.
@@ -16,10 +16,11 @@ const tokenBytes = 20
 
 var tokenText = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// NewToken makes a token. Nobody can ever be told it again.
+// NewToken generates a random token. Only its hash is stored, so the token cannot be retrieved
+// later.
 func NewToken() string {
 	var b [tokenBytes]byte
-	_, _ = rand.Read(b[:]) // it never fails
+	_, _ = rand.Read(b[:]) // rand.Read never fails
 	return "seq_" + strings.ToLower(tokenText.EncodeToString(b[:]))
 }
 
@@ -28,7 +29,8 @@ func TrimToken(token string) string {
 	return strings.TrimSpace(strings.TrimPrefix(token, "\ufeff"))
 }
 
-// HashToken is what is kept of a token, after TrimToken; zero for none.
+// HashToken returns the hash of a token after applying TrimToken. It returns the zero hash for an
+// empty token.
 func HashToken(token string) TokenHash {
 	if token = TrimToken(token); token == "" {
 		return TokenHash{}

@@ -10,8 +10,8 @@ import (
 // the user whose name it extends, and is removed with that user.
 const OldTokenSuffix = ".old-token"
 
-// Update is the list after change was applied to a user. If it gives the user another
-// token, the former one stays valid under the name with OldTokenSuffix.
+// Update returns a copy of the list with change applied to the named user. If the change gives the
+// user a new token, the former token stays valid under the user's name followed by OldTokenSuffix.
 func (u Users) Update(name string, change func(*User)) (Users, error) {
 	at, there := u.find(name)
 	if !there {

@@ -8,47 +8,52 @@ import (
 	"strings"
 )
 
-// Anonymous is the user that everybody is who has not logged in. Without one of that
-// name nobody may do anything before a login.
+// Anonymous is the name of the user that stands for all callers who have not logged in. If no such
+// user exists, callers must log in before they can do anything.
 const Anonymous = "anonymous"
 
 const (
-	// UsersMax bounds the list, which every node has whole.
+	// UsersMax limits the number of users, because every node holds the whole list.
 	UsersMax = 1000
-	// nameMax, in bytes, also of a space; prefixMax is that of a key.
+	// nameMax limits the names of users and spaces, and prefixMax limits key prefixes. Both are in
+	// bytes.
 	nameMax, prefixMax = 64, 128
 )
 
-// User is somebody who may do something.
+// User is an account with a role and optional restrictions.
 type User struct {
 	Name string
 	Role Role
-	// Space and Prefix narrow the keys: only those of the space, and only names that
-	// begin so. Empty: all.
+	// Space and Prefix restrict the user to the keys of one space, and to names that begin with the
+	// prefix. An empty value means no restriction.
 	Space, Prefix string
-	// Rate is how many calls, and numbers, a second the user may have at each node; 0: any.
+	// Rate limits the user's calls and allocated numbers per second on each node. Zero means
+	// unlimited.
 	Rate uint32
-	// Token is zero for a user who comes with a certificate, and for Anonymous.
+	// Token is zero for a user who authenticates with a certificate, and for Anonymous.
 	Token TokenHash
 }
 
-// narrow: the user is for some keys, and not for what concerns all of them.
+// restricted reports whether the user is limited to some keys, and therefore may not run operations
+// that concern all keys.
 func (u *User) narrow() bool { return u.Space != "" }
 
-// Users is who may do what. Without any, everybody may do everything. The list is
-// never changed in place, so that a copy of the struct is a snapshot.
+// Users is the cluster's user list. While it is empty, every caller may do everything. The list is
+// never changed in place, so a copy of the struct is a snapshot.
 type Users struct {
-	// Version grows with each change; 0: there was none.
+	// Version increases with each change. Zero means that the list has never been changed.
 	Version uint64
-	// Key is a token by which the nodes know each other where they have no certificates.
+	// Key is the shared token with which nodes authenticate each other when they have no
+	// certificates.
 	Key string
-	// List is ascending by name, and without an administrator only if it is empty.
+	// List is sorted by name. Unless it is empty, it contains an administrator.
 	List []User
-	// Cutover is on; nil: none is. It is never changed in place.
+	// Cutover is the running cutover, or nil if there is none. It is never changed in place.
 	Cutover *Cutover
 }
 
-// Add is the list with another user. key is taken if there is none yet.
+// Add returns a copy of the list with the user added. If the list has no node key yet, key becomes
+// the node key.
 func (u Users) Add(user User, key string) (Users, error) {
 	if err := user.check(); err != nil {
 		return u, err
@@ -76,7 +81,7 @@ func (u Users) Add(user User, key string) (Users, error) {
 	return next, nil
 }
 
-// Remove is the list without a user.
+// Remove returns a copy of the list without the named user.
 func (u Users) Remove(name string) (Users, error) {
 	at, there := u.find(name)
 	if !there {
@@ -97,7 +102,7 @@ func (u *Users) administered() bool {
 	return slices.ContainsFunc(u.List, func(o User) bool { return o.Role == Admin && !o.narrow() })
 }
 
-// Check finds out what no Add and Remove can have made.
+// Check returns an error if the list violates an invariant that Add and Remove maintain.
 func (u *Users) Check() error {
 	if u.Version == 0 && (u.Key != "" || len(u.List) > 0 || u.Cutover != nil) || len(u.List) > UsersMax || len(u.Key) > nameMax {
 		return fmt.Errorf("%d users at version %d", len(u.List), u.Version)
