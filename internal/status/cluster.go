@@ -2,8 +2,9 @@ package status
 
 import "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 
-// CheckCluster refuses a call that is meant for another cluster than the node's own.
-// An empty ID matches any. The error is retryable, because the right node is elsewhere.
+// CheckCluster rejects a call that is meant for a different cluster than the node's own. An empty
+// ID matches any cluster. The error is retryable, because another address may reach the right
+// cluster.
 func CheckCluster(own, expected string) error {
 	if own == expected || own == "" || expected == "" {
 		return nil

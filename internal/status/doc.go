@@ -1,10 +1,10 @@
-// Package status says what became of a request, on either side of a connection.
+// Package status describes the outcome of a request, for both clients and servers.
 //
-// An error by which one fails says its seqpb.Code by a method SeqCode. The rule for
-// every such error: the request was not executed, unless the code is
-// CODE_UNKNOWN_RESULT. An error without a code means that nobody knows.
+// An error reports its seqpb.Code through a SeqCode method. Any such error means that the request
+// was not executed, unless the code is CODE_UNKNOWN_RESULT. An error without a code means that the
+// outcome is unknown.
 //
-// It also turns messages of proto/ into the types of terms, and back; router and sets
-// do so for theirs. What comes from the network is not trusted: counts are bounded, and
-// a message that breaks a rule is refused whole.
+// The package also converts between protocol messages and the types of package terms; packages
+// router and sets convert their own types. Input from the network is not trusted: counts are
+// bounded, and an invalid message is rejected as a whole.
 package status

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Malformedf is the error of a message that breaks its rules. Nothing of it was taken.
+// Malformedf returns the error for an invalid message. No part of such a message is applied.
 func Malformedf(field, format string, args ...any) error {
 	return Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "malformed message: %s: %s", field, fmt.Sprintf(format, args...))
 }
@@ -16,7 +16,7 @@ func Malformedf(field, format string, args ...any) error {
 // textBytesMax bounds each name, id and address in a message.
 const textBytesMax = 512
 
-// CheckTexts refuses over-long strings.
+// CheckTexts rejects strings that are longer than textBytesMax.
 func CheckTexts(field string, all ...string) error {
 	for _, s := range all {
 		if len(s) > textBytesMax {
@@ -26,15 +26,15 @@ func CheckTexts(field string, all ...string) error {
 	return nil
 }
 
-// NotSent wraps a transport's error when the request surely reached no
-// handler: the dial failed, or the peer said that it took nothing.
+// NotSent wraps a transport error when the request certainly reached no handler: the dial failed,
+// or the peer reported that it did not accept the request.
 type NotSent struct{ Err error }
 
 func (e *NotSent) Error() string       { return "not sent: " + e.Err.Error() }
 func (e *NotSent) Unwrap() error       { return e.Err }
 func (e *NotSent) SeqCode() seqpb.Code { return seqpb.Code_CODE_UNAVAILABLE }
 
-// CodeOf is the code that an error says; CODE_UNKNOWN_RESULT if it says none.
+// CodeOf returns the code of an error, or CODE_UNKNOWN_RESULT if the error has none.
 func CodeOf(err error) seqpb.Code {
 	var coded interface {
 		error
@@ -46,7 +46,7 @@ func CodeOf(err error) seqpb.Code {
 	return seqpb.Code_CODE_UNKNOWN_RESULT
 }
 
-// CodeText is the code for people: CODE_NOT_OWNER is "not owner".
+// CodeText returns the human-readable form of a code, such as "not owner" for CODE_NOT_OWNER.
 func CodeText(c seqpb.Code) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(c.String(), "CODE_"), "_", " "))
 }

@@ -8,24 +8,25 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Failure is why a request, or one key of it, was refused. Nothing was done, unless Code
-// is CODE_UNKNOWN_RESULT.
+// Failure describes why a request, or one of its keys, was rejected. Nothing was executed, unless
+// Code is CODE_UNKNOWN_RESULT.
 type Failure struct {
 	Code    seqpb.Code
 	Message string
-	// Owner is where to go instead, with CODE_NOT_OWNER, as far as this node knows.
+	// Owner accompanies CODE_NOT_OWNER. It is the address of the key's owner, if this node knows
+	// it.
 	Owner string
-	// Set that the owner is of; empty: this node's.
+	// Set is the name of the owner's Set. Empty means this node's Set.
 	Set string
-	// Epoch of the section in that Set, where known.
+	// Epoch is the section's epoch in that Set, if known.
 	Epoch terms.Epoch
-	// Reserving goes with CODE_BUSY if a retry needs no backoff.
+	// Reserving accompanies CODE_BUSY when the caller may retry without backoff.
 	Reserving bool
 }
 
 func (f *Failure) Error() string { return CodeText(f.Code) + ": " + f.Message }
 
-// SeqCode implements the convention of this package.
+// SeqCode returns the failure's code, for CodeOf.
 func (f *Failure) SeqCode() seqpb.Code { return f.Code }
 
 // Refusef makes a Failure without an owner.
@@ -33,7 +34,8 @@ func Refusef(code seqpb.Code, format string, args ...any) *Failure {
 	return &Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// FailureOf is the failure that err is, or one that says the same; nil for nil.
+// FailureOf returns the Failure that err wraps, or a new Failure with the same code and text. It
+// returns nil if err is nil.
 func FailureOf(err error) *Failure {
 	var f *Failure
 	if err == nil || errors.As(err, &f) {
@@ -42,7 +44,7 @@ func FailureOf(err error) *Failure {
 	return &Failure{Code: CodeOf(err), Message: err.Error()}
 }
 
-// At is the message that says so of key i of a request.
+// At returns the protocol message that reports the failure for key i of a request.
 func (f *Failure) At(i int) *seqpb.Failure {
 	return &seqpb.Failure{Index: uint32(i), Code: f.Code, Message: f.Message, OwnerAddr: f.Owner, OwnerSet: f.Set, Epoch: uint64(f.Epoch), Reserving: f.Reserving}
 }

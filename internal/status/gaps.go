@@ -5,17 +5,18 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// gapsMax is above what a ledger holds (state.GapsMax), so that it may grow.
+// gapsMax limits the gaps in a message. It exceeds the number that the stores keep (state.GapsMax),
+// so that the stores' limit can grow.
 const gapsMax = 1024
 
-// Gap is a declared hole: From..To (inclusive) may never have been issued.
+// Gap is a recorded range of numbers, From to To inclusive, that may never have been issued.
 type Gap struct {
 	From, To terms.Seq
-	// Cause is for people: "machine loss".
+	// Cause is a human-readable reason, such as "machine loss".
 	Cause string
 }
 
-// ParseGaps reads gaps, which must ascend.
+// ParseGaps converts and validates a list of gaps, which must be in ascending order.
 func ParseGaps(pb []*seqpb.Gap) ([]Gap, error) {
 	if len(pb) > gapsMax {
 		return nil, Malformedf("gaps", "%d, at most %d are read", len(pb), gapsMax)
@@ -35,7 +36,7 @@ func ParseGaps(pb []*seqpb.Gap) ([]Gap, error) {
 	return out, nil
 }
 
-// KeysOfGaps are the keys that a request asks for.
+// KeysOfGaps returns the keys whose gaps are requested.
 func KeysOfGaps(q *seqpb.GapsRequest) (uids []uint64, names []string) {
 	switch {
 	case len(q.Uids)+len(q.Names) > 0:

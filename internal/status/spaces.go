@@ -10,7 +10,7 @@ const (
 	maxSpaceID = 1<<16 - 1
 )
 
-// Spaces is the message form of spaces.
+// Spaces converts spaces to their protocol messages.
 func Spaces(spaces []terms.Space) []*seqpb.Space {
 	if len(spaces) == 0 {
 		return nil
@@ -22,7 +22,7 @@ func Spaces(spaces []terms.Space) []*seqpb.Space {
 	return out
 }
 
-// ParseSpaces reads spaces; their names and ids are unique.
+// ParseSpaces converts and validates a list of spaces. Their names and IDs must be unique.
 func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 	if len(pb) > spacesMax {
 		return nil, Malformedf("spaces", "%d, at most %d are read", len(pb), spacesMax)
