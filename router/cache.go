@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// CacheError: a cache file cannot be used. A missing file is not one; see Load.
-// Going on without it costs one fetch of the table.
+// CacheError reports that a cache file cannot be used. A missing file is not a CacheError; see
+// Load. Continuing without the cache costs one fetch of the table.
 type CacheError struct {
 	Path string
 	Err  error
@@ -43,10 +43,10 @@ func Load(path string) (*Table, error) {
 	return t, nil
 }
 
-// Save replaces the file in one step: after a crash it holds the old table or
-// the new one. A reader never sees a part of one.
+// Save replaces the cache file atomically. After a crash the file holds either the old table or the
+// new one, and a reader never sees a partial table.
 func Save(path string, t *Table) error {
-	// An older table that a power cut brings back is only slower.
+	// If a power failure brings back an older table, the only cost is extra redirects.
 	if err := files.Replace(path, Encode(t), 0o600); err != nil {
 		return &CacheError{Path: path, Err: err}
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The cache file is: magic, format version (2 bytes), length of the payload (4
-// bytes), payload, CRC-32C of all before it (4 bytes); integers little-endian.
-// The payload is the table as the protocol has it.
+// The cache file consists of the magic string, the format version (2 bytes), the payload length (4
+// bytes), the payload, and a CRC-32C of all preceding bytes (4 bytes). Integers are little-endian.
+// The payload is the table's protocol message.
 const (
 	cacheMagic    = "seqroute"
 	cacheFormat   = 2
@@ -23,11 +23,11 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Encode is the table in the form of the cache file.
+// Encode returns the table in the cache file format.
 func Encode(t *Table) []byte {
 	payload, err := t.Whole().Message().Marshal(nil)
 	if err != nil {
-		panic(err) // a message of numbers and texts can be encoded
+		panic(err) // marshaling numbers and strings cannot fail
 	}
 	b := make([]byte, 0, cacheHeader+len(payload)+cacheChecksum)
 	b = append(b, cacheMagic...)

@@ -5,32 +5,33 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Delta is a message about routes: a whole table, or what changed in one.
+// Delta is a route update. It holds either a whole table or the changes to a table.
 type Delta struct {
 	Cluster    string
 	ClusterID  string
 	MapVersion uint64
-	// Spaces not empty: the Delta has the whole Set map of MapVersion, and Sets
-	// names every Set of it with its ranges. Empty: the map is left as it is.
+	// If Spaces is not empty, the Delta contains the whole Set map at MapVersion, and Sets lists
+	// every Set with its ranges. If Spaces is empty, the Delta leaves the map unchanged.
 	Spaces []terms.Space
 	Sets   []SetDelta
 }
 
-// SetDelta is what a Delta says of one Set.
+// SetDelta is the part of a Delta that describes one Set.
 type SetDelta struct {
 	Name string
-	// Ranges that the Set owns; only in a Delta with the Set map.
+	// Ranges lists the ranges that the Set owns. It is present only if the Delta contains the Set
+	// map.
 	Ranges []sets.Range
-	// Version of the Set's routes; 0 when the Delta says nothing of its owners,
-	// and then all fields below but Stores are zero.
+	// Version is the version of the Set's routes. It is 0 if the Delta does not include the Set's
+	// owners; all following fields except Stores are then zero.
 	Version uint64
-	// Since 0: Changes has every section, in order. Else it has at least all
-	// that changed after version Since.
+	// If Since is 0, Changes lists every section in order. Otherwise Changes lists at least all
+	// sections that changed after version Since.
 	Since uint64
-	// SectionCount is that of the Set, whatever Changes has.
+	// SectionCount is the Set's total number of sections, regardless of how many Changes lists.
 	SectionCount uint32
 	Changes      []Change
-	// Nodes, Stores and Restores are always whole.
+	// Nodes, Stores and Restores are always complete, never incremental.
 	Nodes    []Node
 	Stores   []string
 	Restores Restores
@@ -43,13 +44,13 @@ type Change struct {
 	Epoch   terms.Epoch
 }
 
-// Versions is what a holder of a table has.
+// Versions identifies a table by the version of its Set map and of each Set's routes.
 type Versions struct {
 	Map  uint64
 	Sets map[string]uint64
 }
 
-// Versions of the table's parts.
+// Versions returns the versions of the table's Set map and of each Set's routes.
 func (t *Table) Versions() Versions {
 	v := Versions{Map: t.Map.Version, Sets: make(map[string]uint64, len(t.Sets))}
 	for _, s := range t.Sets {
@@ -58,24 +59,26 @@ func (t *Table) Versions() Versions {
 	return v
 }
 
-// Whole is the table as a message.
+// Whole returns a Delta that contains the whole table.
 func (t *Table) Whole() Delta {
 	d, _ := t.since(0, func(*SetRoutes) (uint64, bool) { return 0, true })
 	return d
 }
 
-// Since is what a holder of the known versions lacks; false if nothing.
+// Since returns the changes that a table with the known versions lacks. It returns false if there
+// are none.
 func (t *Table) Since(known Versions) (Delta, bool) {
 	return t.since(known.Map, func(s *SetRoutes) (uint64, bool) { return known.Sets[s.Name], true })
 }
 
-// SinceOf is the same for a holder who spoke of one Set only: it is told of
-// that Set's owners and of the map, not of other Sets' owners.
+// SinceOf is like Since for a caller that reported the version of only one Set. The result covers
+// the Set map and that Set's owners, but not the owners of other Sets.
 func (t *Table) SinceOf(set string, mapVersion, setVersion uint64) (Delta, bool) {
 	return t.since(mapVersion, func(s *SetRoutes) (uint64, bool) { return setVersion, s.Name == set })
 }
 
-// since leaves out the owners of the Sets for which known answers false.
+// since implements Since and SinceOf. It omits the owners of the Sets for which known returns
+// false.
 func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64, wanted bool)) (Delta, bool) {
 	d := Delta{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version}
 	withMap := mapVersion < t.Map.Version
@@ -100,7 +103,7 @@ func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64,
 	return d, withMap || len(d.Sets) > 0
 }
 
-// since is what a holder of an older version lacks; for one of version 0, the whole.
+// since returns the Set's changes after the given version. For version 0 it returns all sections.
 func (r *SetRoutes) since(version uint64) SetDelta {
 	d := SetDelta{
 		Name: r.Name, Version: r.Version, SectionCount: uint32(len(r.Sections)),

@@ -1,22 +1,22 @@
-// Package router has the route table: key → Set → section → owner.
+// Package router implements the route table, which maps a key to its Set, section and owner.
 //
 // Guarantees:
-//   - A Table is immutable and valid: every section's owner is a listed node,
-//     and the Set map gives no position to two Sets.
-//   - Merge never takes a part of a table back to an older version, and never
-//     applies a delta that leaves out changes which the held table has not seen:
-//     it says GapError, and the caller asks for the whole table.
-//   - Whatever deltas lead from one version to another, in whatever order and
-//     however often repeated, the table is the one that a full fetch would give.
-//   - A Hub holds no queue: a watcher that is slow gets the newest table next.
-//   - A cache file is loaded whole and checked, or refused with a CacheError.
+//   - A Table is immutable and valid: every section's owner is a listed node, and the Set map
+//     assigns no position to two Sets.
+//   - Merge never reverts any part of a table to an older version. It never applies a delta that
+//     omits changes the table has not seen; it returns a GapError instead, and the caller requests
+//     the whole table.
+//   - Any sequence of deltas that leads from one version to another, in any order and with any
+//     duplicates, yields the same table as a full fetch.
+//   - A Hub has no queue: a slow watcher skips to the newest table.
+//   - A cache file is either loaded and validated as a whole, or rejected with a CacheError.
 //
-// Versions: the Set map has one (it grows by one with each change of the map),
-// and each Set has its own, the Raft index of the last change that clients can
-// see. They are compared with nothing but themselves.
+// The Set map has a version that increases by one with each change of the map. Each Set also has
+// its own version, the Raft index of the last change that is visible to clients. Versions of
+// different Sets, or of a Set and the map, are never compared.
 //
-// A route is a hint. A stale one costs a redirect, never a wrong number: the
-// owner checks epoch and lease itself. The package therefore does no locking
-// against the owners, and it does no network I/O. Messages from the network are not
-// trusted: ParseDelta refuses whole what breaks a rule.
+// A route is a hint. A stale route causes a redirect but never a wrong number, because the owner
+// checks the epoch and the lease itself. The package therefore does not synchronize with the
+// owners, and it does no network I/O. Messages from the network are not trusted: ParseDelta rejects
+// an invalid message as a whole.
 package router

@@ -5,13 +5,13 @@ import (
 	"fmt"
 )
 
-// InvalidError: a table or a message about one contradicts itself. Nothing was changed.
+// InvalidError reports that a table or a route update is inconsistent. Nothing was changed.
 type InvalidError struct{ Reason string }
 
 func (e *InvalidError) Error() string { return "invalid route table: " + e.Reason }
 
-// ForeignError: the message is about another cluster, or about one that was
-// restored from a backup since (which makes a new cluster id).
+// ForeignError reports that a route update belongs to another cluster. A cluster that was restored
+// from a backup counts as another cluster, because it has a new cluster ID.
 type ForeignError struct {
 	Cluster, ClusterID       string
 	GotCluster, GotClusterID string
@@ -22,9 +22,10 @@ func (e *ForeignError) Error() string {
 		e.GotCluster, e.GotClusterID, e.Cluster, e.ClusterID)
 }
 
-// GapError: the message does not follow from what is held. Ask for the whole table.
+// GapError reports that a route update builds on a newer version than the table has. The caller
+// should request the whole table.
 type GapError struct {
-	// Set is empty when it is the Set map that is missing.
+	// Set is empty if the missing update concerns the Set map.
 	Set  string
 	Held uint64
 	// Since is the version that the message builds on.
@@ -39,14 +40,15 @@ func (e *GapError) Error() string {
 	return fmt.Sprintf("route delta for %s builds on version %d, but version %d is held: fetch the whole table", what, e.Since, e.Held)
 }
 
-// ConflictError: two messages of one cluster cannot both be true. Nothing was changed.
+// ConflictError reports that two route updates from the same cluster contradict each other. Nothing
+// was changed.
 type ConflictError struct{ Reason string }
 
 func (e *ConflictError) Error() string {
 	return "conflicting routes: " + e.Reason + ": fetch the whole table and replace the held one"
 }
 
-// NeedsWhole tells whether an error of Merge is mended by fetching the whole table.
+// NeedsWhole reports whether fetching the whole table resolves an error returned by Merge.
 func NeedsWhole(err error) bool {
 	var gap *GapError
 	return errors.As(err, &gap)

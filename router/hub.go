@@ -7,27 +7,26 @@ import (
 	"sync/atomic"
 )
 
-// ErrHubClosed ends the waits of a hub that was closed.
+// ErrHubClosed is returned by Wait after the hub has been closed.
 var ErrHubClosed = errors.New("route hub is closed")
 
-// Hub holds the newest table and wakes those who wait for a newer one. It
-// keeps nothing per watcher, so a slow watcher costs nothing and skips to the
-// newest table when it comes back.
+// Hub holds the newest table and wakes the watchers that wait for a newer one. It keeps no state
+// per watcher, so a slow watcher costs nothing and skips to the newest table.
 type Hub struct {
 	now atomic.Pointer[edition]
 
-	mu     sync.Mutex // orders publications
+	mu     sync.Mutex // serializes calls to publish
 	closed bool
 }
 
-// edition is a published table with the means to learn of the next one.
+// publication is a published table with the channel that signals its replacement.
 type edition struct {
 	table *Table
-	// over is closed when another table is published, or the hub is closed.
+	// superseded is closed when another table is published or the hub is closed.
 	over chan struct{}
 }
 
-// NewHub makes a hub that holds t; nil is the empty table.
+// NewHub returns a hub that holds t, or the empty table if t is nil.
 func NewHub(t *Table) *Hub {
 	if t == nil {
 		t = &Table{}
@@ -37,17 +36,17 @@ func NewHub(t *Table) *Hub {
 	return h
 }
 
-// Load is the newest table; never nil.
+// Load returns the newest table. It never returns nil.
 func (h *Hub) Load() *Table { return h.now.Load().table }
 
-// Watch is the newest table and a channel that is closed when it no longer is
-// the newest, or when the hub is closed: a form of Wait for use in a select.
+// Watch returns the newest table and a channel that is closed when the table is replaced or the hub
+// is closed. It is the equivalent of Wait for use in a select statement.
 func (h *Hub) Watch() (*Table, <-chan struct{}) {
 	e := h.now.Load()
 	return e.table, e.over
 }
 
-// Merge publishes what is newer in the message; see Table.Merge.
+// Merge applies a route update and publishes the result; see Table.Merge.
 func (h *Hub) Merge(d Delta) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -58,21 +57,21 @@ func (h *Hub) Merge(d Delta) error {
 	return err
 }
 
-// Replace makes t the newest table whatever the versions say: for a cluster
-// that was restored from a backup.
+// Replace publishes t regardless of its versions. It is used after the cluster was restored from a
+// backup.
 func (h *Hub) Replace(t *Table) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.publish(t)
 }
 
-// publish is called with mu held.
+// publish makes t the newest table and wakes the watchers. The caller must hold mu.
 func (h *Hub) publish(t *Table) {
 	last := h.now.Load()
 	if t == last.table {
 		return
 	}
-	if h.closed { // over is closed already, and stays
+	if h.closed { // keep the channel that Close has already closed
 		h.now.Store(&edition{table: t, over: last.over})
 		return
 	}
@@ -80,7 +79,7 @@ func (h *Hub) publish(t *Table) {
 	close(last.over)
 }
 
-// Wait returns the newest table as soon as it is another than seen. A watcher is
+// Wait returns the newest table as soon as it differs from seen. A typical watcher loop is:
 //
 //	for t := hub.Load(); err == nil; t, err = hub.Wait(ctx, t) { … }
 func (h *Hub) Wait(ctx context.Context, seen *Table) (*Table, error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Route is where a key is served, as far as a table knows.
+// Route describes where a key is served according to a table.
 type Route struct {
 	Set     string
 	Section terms.Section
@@ -14,14 +14,14 @@ type Route struct {
 	// Owner is the zero Node while no session owns the section, or when the
 	// table does not know the Set's owners (Version 0).
 	Owner Node
-	// Version is that of the Set's part of the table.
+	// Version is the version of the Set's routes in the table.
 	Version uint64
 }
 
-// Owned tells whether the route has somewhere to go.
+// Owned reports whether the route has an owner.
 func (r *Route) Owned() bool { return r.Owner.Session != 0 }
 
-// UnassignedError: no Set owns the key's position.
+// UnassignedError reports that no Set owns the key's position.
 type UnassignedError struct {
 	Key        terms.Key
 	MapVersion uint64

@@ -8,12 +8,12 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// FromDelta makes a table of a message that has the Set map.
+// FromDelta builds a table from a Delta that contains the Set map.
 func FromDelta(d Delta) (*Table, error) { return (&Table{}).Merge(d) }
 
-// Merge returns the table with what is newer in the message. What is not newer
-// is ignored; if nothing is, it returns t itself. On an error (InvalidError,
-// ForeignError, GapError or ConflictError) nothing of the message was taken.
+// Merge returns a table that includes the newer parts of d. Parts that are not newer are ignored;
+// if nothing is newer, Merge returns t itself. On an error (InvalidError, ForeignError, GapError or
+// ConflictError), no part of d is applied.
 func (t *Table) Merge(d Delta) (*Table, error) {
 	if d.ClusterID == "" {
 		return nil, &InvalidError{Reason: "no cluster id"}
@@ -50,7 +50,7 @@ func (t *Table) Merge(d Delta) (*Table, error) {
 	return New(d.Cluster, d.ClusterID, spaces, m, parts...)
 }
 
-// mergeMap is the newer of the held Set map and the message's, and its spaces.
+// mergeMap returns the newer of the table's and the delta's Set maps, with that map's spaces.
 func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	if len(d.Spaces) == 0 {
 		if d.MapVersion > t.Map.Version || !t.Known() {
@@ -113,7 +113,8 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 			return nil, &ConflictError{Reason: fmt.Sprintf("set %q section %d: epoch %d at version %d, after epoch %d at version %d",
 				r.Name, c.Section, c.Epoch, d.Version, s.Epoch, r.Version)}
 		}
-		// A pair of owner and epoch never comes back, so an equal one did not change.
+		// An owner and epoch pair never recurs, so an equal pair means that the section has not
+		// changed.
 		if s.Owner != c.Owner || s.Epoch != c.Epoch {
 			*s = Section{Owner: c.Owner, Epoch: c.Epoch, Changed: d.Version}
 		}
@@ -121,8 +122,9 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// reachedAt is r with what a message with the newest Set map says of where to ask
-// for the Set's owners. Whoever knows the owners has that from the Set itself.
+// withStores returns r with the store addresses from d, which must belong to a Delta with the
+// newest Set map. If r already knows the Set's owners, it keeps its addresses, because they came
+// from the Set itself.
 func (r *SetRoutes) reachedAt(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r

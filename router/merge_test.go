@@ -12,7 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// truth plays the durable tier: it evolves one Set and can make the exact table of its present version.
+// referenceSet simulates the stores: it applies random changes to one Set and can build the exact
+// table of the current version.
 type truth struct {
 	set      SetRoutes
 	sessions terms.SessionID
@@ -70,7 +71,8 @@ func (w *truth) table(t *rapid.T) *Table {
 	return table
 }
 
-// holder merges what it is sent, and fetches the whole when told to.
+// subscriber merges the deltas that it receives, and fetches the whole table when Merge requires
+// it.
 type holder struct{ table *Table }
 
 func (h *holder) receive(t *rapid.T, d Delta, whole func() Delta) {
@@ -94,7 +96,7 @@ func (h *holder) receive(t *rapid.T, d Delta, whole func() Delta) {
 func TestAnySequenceOfDeltasLeadsToTheFullTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newTruth("s1")
-		near, far := holder{&Table{}}, holder{&Table{}} // far hears from near too
+		near, far := holder{&Table{}}, holder{&Table{}} // far also receives deltas from near
 		var sentNear, sentFar []Delta
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			switch rapid.SampledFrom([]string{"step", "step", "near", "far", "far from truth", "deliver near", "deliver far"}).Draw(t, "do") {
@@ -109,11 +111,11 @@ func TestAnySequenceOfDeltasLeadsToTheFullTable(t *testing.T) {
 				if d, ok := near.table.SinceOf("s1", known.Map, known.Sets["s1"]); ok && near.table.Known() {
 					sentFar = append(sentFar, d)
 				}
-			case "far from truth": // so that far may be newer than near, or older than what near began with
+			case "far from truth": // lets far be newer than near, or older than near's first table
 				if d, ok := w.table(t).Since(far.table.Versions()); ok {
 					sentFar = append(sentFar, d)
 				}
-			case "deliver near": // any earlier message, also a second time
+			case "deliver near": // deliver any earlier delta, possibly a duplicate
 				if len(sentNear) > 0 {
 					near.receive(t, rapid.SampledFrom(sentNear).Draw(t, "message"), func() Delta { return w.table(t).Whole() })
 				}
@@ -251,7 +253,7 @@ func TestAMapChangeKeepsTheOwnersOfOtherSets(t *testing.T) {
 }
 
 func TestATableThatWasItselfMergedPassesTheChangeOn(t *testing.T) {
-	source := demo(t) // version 7
+	source := demo(t)
 	near, far := source, source
 	moved := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{
 		Name: "s1", Version: 12, Since: 7, SectionCount: testSections, Nodes: source.Sets[0].Nodes,
@@ -270,8 +272,8 @@ func TestATableThatWasItselfMergedPassesTheChangeOn(t *testing.T) {
 	}
 }
 
-// A client that has heard of a Set only by the map learns from it where to ask
-// for owners; and what the Set itself said since is not taken back.
+// A client that knows a Set only from the Set map takes the Set's store addresses from the map.
+// Addresses that came from the Set itself are not overwritten by the map.
 func TestTheMapSaysWhereToAskForASetsOwners(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{

@@ -9,15 +9,15 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// What a route message may hold at most.
+// Size limits of a route message.
 const (
 	setsMax   = 4096
-	rangesMax = 1 << 16 // of one Set
-	nodesMax  = 1 << 16 // of one Set
-	storesMax = 64      // of one Set
+	rangesMax = 1 << 16 // per Set
+	nodesMax  = 1 << 16 // per Set
+	storesMax = 64      // per Set
 )
 
-// Message is the delta as the protocol has it.
+// Message converts the delta to its protocol message.
 func (d Delta) Message() *seqpb.RouteTable {
 	pb := &seqpb.RouteTable{Cluster: d.Cluster, ClusterId: d.ClusterID, MapVersion: d.MapVersion, Spaces: status.Spaces(d.Spaces)}
 	for i := range d.Sets {
@@ -26,11 +26,11 @@ func (d Delta) Message() *seqpb.RouteTable {
 	return pb
 }
 
-// Behind is what a caller lacks who has these versions of the map and of the
-// named Set; nil if nothing.
+// Behind returns the route update for a caller that has the given versions of the Set map and of
+// the named Set. It returns nil if the caller is up to date.
 func (t *Table) Behind(set string, mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if s := t.Set(set); mapVersion >= t.Map.Version && (s == nil || setVersion >= s.Version) {
-		return nil // the usual case, without looking at sections
+		return nil // fast path that avoids scanning the sections
 	}
 	d, news := t.SinceOf(set, mapVersion, setVersion)
 	if !news {
@@ -67,9 +67,8 @@ func (s *SetDelta) message() *seqpb.SetRoutes {
 	return pb
 }
 
-// ParseDelta reads a message about routes. What
-// only makes sense against a held table (versions, owners that are no nodes) is for
-// Merge to refuse.
+// ParseDelta converts and validates a route message. Checks that need an existing table, such as
+// version order and unlisted owners, are left to Merge.
 func ParseDelta(pb *seqpb.RouteTable) (Delta, error) {
 	var none Delta
 	if pb == nil {

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// exact is a table with exact versions: section i changed at version i+1.
+// staggeredTable returns a table in which section i last changed at version i+1.
 func exact(t testing.TB) *Table {
 	t.Helper()
 	r := &SetRoutes{
@@ -31,7 +31,7 @@ func exact(t testing.TB) *Table {
 	return table
 }
 
-// overTheWire is the message as the other side gets it: in bytes and back.
+// overTheWire marshals and unmarshals a message, as sending it to a peer would.
 func overTheWire(t testing.TB, pb *seqpb.RouteTable) *seqpb.RouteTable {
 	t.Helper()
 	b, err := pb.Marshal(nil)
@@ -75,7 +75,7 @@ func TestDeltaCrossesTheWire(t *testing.T) {
 		wantNil, spans bool
 	}{
 		{"s1", 1, 9, true, false},
-		{"s1", 5, 12, true, false}, // the caller is ahead
+		{"s1", 5, 12, true, false}, // the caller's versions are newer than the table's
 		{"s1", 0, 9, false, true},
 		{"other", 1, 0, true, false},
 	} {
@@ -180,7 +180,7 @@ func TestAnOwnerThatIsNoNodeIsRefusedByTheTable(t *testing.T) {
 	}
 }
 
-// Whatever a message holds, reading it and merging it neither panics nor makes an invalid table.
+// Parsing and merging an arbitrary message must neither panic nor produce an invalid table.
 func TestRandomMessagesAreReadOrRefused(t *testing.T) {
 	small := rapid.Uint64Range(0, 12)
 	table := exact(t)

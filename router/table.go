@@ -10,12 +10,13 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// SectionsMax bounds the sections of one Set, so that a table from the network has a size.
+// SectionsMax limits the sections of one Set, which bounds the size of a table received from the
+// network.
 const SectionsMax = 1 << 20
 
-// Node is an AllocSvr as clients reach it.
+// Node holds the identity and the client addresses of an AllocSvr.
 type Node struct {
-	// Session is not 0.
+	// Session is the ID of the node's session, and is never 0.
 	Session terms.SessionID
 	// ID is the node's configured name, which outlives its sessions.
 	ID        string
@@ -24,15 +25,15 @@ type Node struct {
 	HTTPAddr  string
 }
 
-// Section is who may serve a section.
+// Section records the owner and the epoch of a section.
 type Section struct {
-	// Owner is the session; 0 for none.
+	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is at or after the version of the last change of Owner or Epoch,
-	// and not above the Set's Version. 0 only if it was never assigned: an
-	// epoch never returns to 0. So what has Changed > v is, for a reader who
-	// has version v, at least all that it lacks.
+	// Changed is at least the version at which Owner or Epoch last changed, and at most the Set's
+	// Version. It is 0 only if the section was never assigned, because an epoch never returns to 0.
+	// The sections with Changed > v therefore include every change that a reader at version v
+	// lacks.
 	Changed uint64
 }
 
@@ -45,8 +46,8 @@ type SetRoutes struct {
 	Sections []Section
 	// Nodes are sorted by session, and include every section's owner.
 	Nodes []Node
-	// Stores are the client addresses of the Set's StoreSvrs. Those of a Set with
-	// unknown owners come with the Set map: they know the owners.
+	// Stores are the client addresses of the Set's StoreSvrs. If the Set's owners are unknown,
+	// these addresses come with the Set map, and the owners can be fetched from them.
 	Stores []string
 	// Restores is zero if the Set was never restored.
 	Restores Restores
@@ -56,12 +57,12 @@ type SetRoutes struct {
 type Restores struct {
 	// TimesMS is in Unix ms, ascending.
 	TimesMS []int64
-	// Floor is the number above which unused keys have started since the last one.
+	// Floor is the number above which previously unused keys start since the last restore.
 	Floor uint64
 }
 
-// Table is one version of the routes. It must not be changed once made.
-// The zero Table is that of a node that knows nothing yet.
+// Table is one version of the routes. It must not be modified after it is created. The zero Table
+// is the table of a node that has not received any routes.
 type Table struct {
 	Cluster   string
 	ClusterID string
@@ -74,8 +75,8 @@ type Table struct {
 	entrySet []int
 }
 
-// New makes a table of its parts, which it keeps. Parts that are missing for a
-// Set of the map are added as Sets with unknown owners.
+// New builds a table from the given parts and retains them. A Set that is in the map but has no
+// part is added with unknown owners.
 func New(cluster, clusterID string, spaces []terms.Space, m sets.Map, parts ...*SetRoutes) (*Table, error) {
 	t := &Table{Cluster: cluster, ClusterID: clusterID, Spaces: spaces, Map: m}
 	if clusterID == "" {
@@ -160,7 +161,7 @@ func (r *SetRoutes) validate() error {
 	return nil
 }
 
-// SortNodes puts nodes in the order that a SetRoutes keeps them in.
+// SortNodes sorts nodes by session, as SetRoutes.Nodes requires.
 func SortNodes(nodes []Node) {
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.Session, b.Session) })
 }
@@ -193,5 +194,5 @@ func (t *Table) Space(name string) (terms.Space, bool) {
 	return terms.Space{}, false
 }
 
-// Known tells whether the table has a Set map at all.
+// Known reports whether the table has a Set map.
 func (t *Table) Known() bool { return t.Map.Version > 0 }
