@@ -34,7 +34,8 @@ func (d *Directory) Check() error {
 	return nil
 }
 
-// checkRunning: the map says what the move says of how far it is.
+// checkRunning verifies that a running migration overlaps no other migration and that the Set map
+// agrees with its progress.
 func (d *Directory) checkRunning(m *Move, others []Range) error {
 	for _, r := range m.Ranges {
 		if OverlapAny(others, r) {

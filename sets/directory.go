@@ -7,32 +7,32 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Directory is what the directory Set knows: the published part, and the moves.
-// Its methods are the only way to change it; each one either answers a refusal
-// and changes nothing, or changes it in one step. Repeating a change that is in
-// effect already is no refusal. No slice is changed in place, so a shallow copy
-// of a Directory (Clone) is a snapshot of it.
+// Directory is the state kept by the directory Set: the published Set map and the migrations. It is
+// changed only through its methods, each of which either applies its change atomically or returns
+// an error and changes nothing. Repeating a change that is already in effect is not an error. No
+// slice is modified in place, so a shallow copy (Clone) is a snapshot.
 type Directory struct {
 	Published
-	// Moves are ascending: all that are under way, and the newest EndedMax others.
+	// Moves lists, in ascending order of ID, all running migrations and the newest EndedMax ended
+	// ones.
 	Moves []Move
-	// LastMove is the last MoveID given out.
+	// LastMove is the most recently assigned MoveID.
 	LastMove MoveID
 }
 
-// NewDirectory is that of a cluster which has only the Set that it is in.
+// NewDirectory returns the directory of a cluster whose only Set is home.
 func NewDirectory(home string, spaces []terms.Space) *Directory {
 	return &Directory{Published: Published{Map: Single(home, spaces), Home: home, Sets: []SetInfo{{Name: home}}}}
 }
 
-// Clone is a copy that later changes leave alone.
+// Clone returns a copy that later changes do not affect.
 func (d *Directory) Clone() *Directory {
 	c := *d
 	c.Moves = slices.Clone(d.Moves)
 	return &c
 }
 
-// CreateSet puts a running Set into the map. It owns nothing yet.
+// CreateSet adds a running Set to the map. The new Set owns no ranges.
 func (d *Directory) CreateSet(name string, stores []string) error {
 	if err := checkName(name); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (d *Directory) CreateSet(name string, stores []string) error {
 	return d.publish(next)
 }
 
-// UpdateSet changes by which StoreSvrs a Set is known.
+// UpdateSet replaces the StoreSvr addresses of a Set.
 func (d *Directory) UpdateSet(name string, stores []string) error {
 	if err := checkStores(name, stores, name == d.Home); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (d *Directory) UpdateSet(name string, stores []string) error {
 	return d.publish(next)
 }
 
-// RetireSet takes a Set that owns nothing out of the map.
+// RetireSet removes a Set from the map. The Set must own no ranges.
 func (d *Directory) RetireSet(name string) error {
 	if _, ok := d.Info(name); !ok {
 		return refuseUnknownSet(name)
@@ -96,7 +96,7 @@ func (d *Directory) without(name string) []SetInfo {
 	return slices.DeleteFunc(slices.Clone(d.Sets), func(s SetInfo) bool { return s.Name == name })
 }
 
-// publish makes next, with its Sets changed, the newest version, if it is valid.
+// publish sorts the Sets of next, validates it, and installs it as the next version.
 func (d *Directory) publish(next Published) error {
 	slices.SortFunc(next.Sets, func(a, b SetInfo) int { return strings.Compare(a.Name, b.Name) })
 	next.Map.Sets = nil
@@ -111,7 +111,8 @@ func (d *Directory) publish(next Published) error {
 	return nil
 }
 
-// StartMove begins to move ranges, or everything that `from` owns if none is named.
+// StartMove starts a migration of the given ranges. If ranges is empty, it migrates everything that
+// the source Set owns.
 func (d *Directory) StartMove(from, to string, ranges []Range, spaces []terms.Space, nowMS int64) (MoveID, error) {
 	ranges, err := d.PlanMove(from, to, ranges, spaces)
 	if err != nil {
@@ -125,7 +126,8 @@ func (d *Directory) StartMove(from, to string, ranges []Range, spaces []terms.Sp
 	return d.LastMove, nil
 }
 
-// PlanMove answers what StartMove would move, or its refusal, and changes nothing.
+// PlanMove returns the ranges that StartMove would migrate, or the error that StartMove would
+// return. It changes nothing.
 func (d *Directory) PlanMove(from, to string, ranges []Range, spaces []terms.Space) ([]Range, error) {
 	if from == to {
 		return nil, refuseSameSet(from)
@@ -155,7 +157,8 @@ func (d *Directory) PlanMove(from, to string, ranges []Range, spaces []terms.Spa
 	return ranges, d.roomForMove()
 }
 
-// checkRange: r lies in its space, is owned by `from`, and no other move has any of it.
+// checkRange verifies that r lies within its space, is owned by the Set named from, and overlaps no
+// running migration.
 func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error {
 	if r.Lo > r.Last {
 		return refuseEmpty(r)
@@ -200,7 +203,7 @@ func (d *Directory) roomForMove() error {
 	return nil
 }
 
-// EndedThrough is the last MoveID of which it and all before it are over.
+// EndedThrough returns the highest MoveID such that this migration and all earlier ones have ended.
 func (d *Directory) EndedThrough() MoveID {
 	for i := range d.Moves {
 		if m := &d.Moves[i]; !m.Over() {
@@ -210,7 +213,8 @@ func (d *Directory) EndedThrough() MoveID {
 	return d.LastMove
 }
 
-// Move is one of Moves; false if there is none of that id (any more).
+// Move returns the migration with the given ID. It returns false if the ID is unknown or the
+// migration has been dropped from Moves.
 func (d *Directory) Move(id MoveID) (Move, bool) {
 	i := d.index(id)
 	if i < 0 {
@@ -235,7 +239,7 @@ func (d *Directory) index(id MoveID) int {
 	return i
 }
 
-// put replaces one move, and forgets the oldest ended ones of too many.
+// put replaces one migration, and drops the oldest ended migrations in excess of EndedMax.
 func (d *Directory) put(m Move) {
 	moves := slices.Clone(d.Moves)
 	moves[d.index(m.ID)] = m

@@ -25,7 +25,7 @@ func testDirectory(t testing.TB) *Directory {
 
 func span(lo, last terms.Position) Range { return Range{Space: 1, Lo: lo, Last: last} }
 
-// moveAll carries a move out in parts of at most n positions.
+// moveAll runs a migration to completion in chunks of at most n positions.
 func moveAll(t testing.TB, d *Directory, id MoveID, n uint64) {
 	t.Helper()
 	for {
@@ -75,7 +75,7 @@ func TestAMoveInPartsLeavesAMergedMap(t *testing.T) {
 	}
 }
 
-// idOfSpace is a range that names its space by the id.
+// idOfSpace matches a range that identifies its space by ID instead of by name.
 var idOfSpace = regexp.MustCompile(`(^|[^:\w])\d+:\d+-`)
 
 func TestTheDirectoryRefuses(t *testing.T) {
@@ -233,7 +233,7 @@ func TestEveryPartThatHasEndedIsKnownToBeOverForEver(t *testing.T) {
 	}
 	want(id, 1, VerdictOver)
 	want(id, 2, VerdictOver)
-	// What nobody has heard of is waited for.
+	// An unknown migration or chunk is reported as undecided.
 	want(d.LastMove+1, 1, VerdictOpen)
 	want(0, 1, VerdictOpen)
 	want(id, 0, VerdictOpen)
@@ -249,7 +249,7 @@ func TestMovesUnderWayAreBounded(t *testing.T) {
 	if _, err := d.StartMove("s1", "s2", []Range{span(9000, 9001)}, testSpaces, 1); err == nil || !strings.Contains(err.Error(), "too many moves") {
 		t.Error(err)
 	}
-	// All but the first end, and others come and go, until they are too far ahead of it.
+	// End all migrations except the first, then start and abort new ones until SpanMax is reached.
 	for id := MoveID(2); id <= RunningMax; id++ {
 		if err := d.AbortMove(id, "r", 1); err != nil {
 			t.Fatal(err)
@@ -272,7 +272,8 @@ func TestMovesUnderWayAreBounded(t *testing.T) {
 	}
 }
 
-// drawn makes random changes to a directory, each of which is to keep its invariants.
+// checkRandomChanges applies random changes to a directory and checks its invariants after each
+// one.
 func drawn(t *rapid.T) {
 	d := NewDirectory("s1", testSpaces)
 	names := []string{"s1", "s2", "s3"}

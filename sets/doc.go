@@ -1,18 +1,18 @@
-// Package sets has the Set map: which Set owns which positions of each space.
+// Package sets implements the Set map, which records the Set that owns each position of each space.
 //
-// Guarantee: a Map that passed Validate gives every position of every space to
-// exactly one Set, or declares it unassigned. At no version does it give a
-// position to two Sets, because serving a key from two Sets is the one mistake
-// that a fence inside a Set cannot catch.
+// A Map that has passed Validate assigns every position of every space to exactly one Set, or
+// declares it unassigned. No version assigns a position to two Sets, because fencing inside a Set
+// cannot detect that another Set serves the same key.
 //
-// Ranges are kept as [Lo, Last] with Last inclusive, because the positions of a
-// name space fill all 64 bits and an exclusive end of 2^64 fits no integer
-// type. The text form is the operator's: LO-HI with HI exclusive.
+// Ranges are stored as [Lo, Last] with Last inclusive, because the positions of a name space use
+// all 64 bits and an exclusive end of 2^64 fits no integer type. The text form for operators is
+// LO-HI, with HI exclusive.
 //
-// The Directory is the map with its moves. A move goes in parts, and of each part
-// CommitPart and AbortPart exclude each other for ever (parts.go): what the two
-// Sets make of that is in storesvr/state, and that no key has two owners is argued there.
+// The Directory holds the map and its migrations ("moves" in identifiers). A migration proceeds in
+// chunks ("parts"). For each chunk, CommitPart and AbortPart are mutually exclusive and final; see
+// parts.go. Package storesvr/state implements how the source and target Sets act on that decision,
+// and explains why no key ever has two owners.
 //
-// The package is pure. It does not decide when a part is committed, and it does
-// not store or publish the map.
+// The package does no I/O. It does not decide when a chunk is committed, and it does not store or
+// publish the map.
 package sets

@@ -2,26 +2,28 @@ package sets
 
 import "math/bits"
 
-// frozenBuckets reach from 64 µs to 50 s.
+// frozenBuckets is the number of histogram buckets, which span 64 µs to 50 s.
 const frozenBuckets = 40
 
-// Frozen is the distribution of how long the parts of a move were frozen.
+// Frozen is a histogram of how long the chunks of a migration were frozen.
 type Frozen struct {
 	MaxUS uint32
-	// Counts has one bucket for each half octave from 64 µs on; the last one has the rest.
+	// Counts has two buckets per doubling of the duration, starting at 64 µs. The last bucket also
+	// counts all longer durations.
 	Counts [frozenBuckets]uint32
 }
 
-// note adds one part.
+// observe records the freeze duration of one chunk, in microseconds.
 func (f *Frozen) note(us uint32) {
 	f.MaxUS = max(f.MaxUS, us)
 	f.Counts[frozenBucket(us)]++
 }
 
-// MaxMS is the longest.
+// MaxMS returns the longest freeze in milliseconds.
 func (f *Frozen) MaxMS() float64 { return float64(f.MaxUS) / 1000 }
 
-// P99MS is no less than what 99 of 100 parts took, and at most half as much again.
+// P99MS estimates the 99th percentile of the freeze durations in milliseconds. The estimate is at
+// least the true value and at most 1.5 times the true value.
 func (f *Frozen) P99MS() float64 {
 	total := uint64(0)
 	for _, n := range f.Counts {
@@ -36,7 +38,8 @@ func (f *Frozen) P99MS() float64 {
 	return 0
 }
 
-// frozenBucketEnd is the first duration beyond a bucket: 64, 96, 128, 192 … µs.
+// frozenBucketEnd returns the exclusive upper limit of bucket i in microseconds: 64, 96, 128, 192
+// and so on.
 func frozenBucketEnd(i int) uint64 { return uint64(2+i%2) << (5 + i/2) }
 
 func frozenBucket(us uint32) int {

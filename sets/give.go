@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Give is the next version of the map: all of r goes from one Set to another.
-// It splits and merges entries, and refuses if any of r is not owned by `from`.
+// Give returns the next version of the map, in which r is transferred from one Set to another. It
+// splits and merges entries as needed, and fails unless the source Set owns all of r.
 func (m *Map) Give(r Range, from, to string) (Map, error) {
 	if from == to {
 		return Map{}, refuseSameSet(from)
@@ -34,14 +34,14 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 	next.Entries = append(next.Entries, Entry{Range: r, Set: to})
 	next.sort()
 	next.merge()
-	// What r has outside of every entry would show up as a space of another extent.
+	// If part of r lies outside every entry, it extends the space, and Validate rejects the result.
 	if err := next.Validate(m.spaces()); err != nil {
 		return Map{}, err
 	}
 	return next, nil
 }
 
-// merge joins neighbours of one Set. The entries are sorted.
+// merge joins adjacent entries of the same Set. The entries must be sorted.
 func (m *Map) merge() {
 	merged := make([]Entry, 0, len(m.Entries))
 	for _, e := range m.Entries {
@@ -54,8 +54,8 @@ func (m *Map) merge() {
 	m.Entries = slices.Clip(merged)
 }
 
-// spaces are those that the map covers, as far as Validate looks at them: all
-// that it needs is where they end.
+// spaces derives the spaces from the map's entries. It fills in only what Validate needs: each
+// space's ID and last position.
 func (m *Map) spaces() []terms.Space {
 	var out []terms.Space
 	for _, e := range m.Entries {

@@ -7,27 +7,27 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Unassigned as an entry's Set declares that no Set serves the range.
+// Unassigned is the Set name of an entry whose range no Set serves.
 const Unassigned = ""
 
-// Entry gives a range to a Set, or declares it Unassigned.
+// Entry assigns a range to a Set, or declares it Unassigned.
 type Entry struct {
 	Range
 	Set string
 }
 
-// Map is one version of the assignment of ranges to Sets. It is not changed
-// once made; a change makes a Map with a higher Version.
+// Map is one version of the assignment of ranges to Sets. It is immutable; a change produces a new
+// Map with a higher Version.
 type Map struct {
 	// Version grows with each change. 0 is the empty Map of a node that knows none.
 	Version uint64
 	// Sets are the names of all Sets, sorted; a Set may own nothing.
 	Sets []string
-	// Entries are sorted by space and position, and cover each space without overlap or hole.
+	// Entries are sorted by space and position, and cover each space completely without overlap.
 	Entries []Entry
 }
 
-// Single is the map of a cluster with one Set, which owns everything.
+// Single returns the map of a cluster with one Set, which owns all positions.
 func Single(name string, spaces []terms.Space) Map {
 	m := Map{Version: 1, Sets: []string{name}}
 	for _, s := range spaces {
@@ -37,8 +37,8 @@ func Single(name string, spaces []terms.Space) Map {
 	return m
 }
 
-// Assemble makes a map of what each Set says it owns: positions that no Set
-// names are declared unassigned. It validates the result.
+// Assemble builds and validates a map from the ranges that each Set owns. Positions that no Set
+// owns are declared unassigned.
 func Assemble(version uint64, owned map[string][]Range, spaces []terms.Space) (Map, error) {
 	m := Map{Version: version}
 	for name, ranges := range owned {
@@ -61,8 +61,8 @@ func (m *Map) sort() {
 	slices.SortFunc(m.Entries, func(a, b Entry) int { return a.compare(b.Range) })
 }
 
-// holes lists, as unassigned entries, what sorted entries leave out of the
-// spaces. Overlaps and stray entries are left for Validate to name.
+// uncovered returns, as unassigned entries, the ranges of the spaces that the sorted entries do not
+// cover. Reporting overlaps and out-of-range entries is left to Validate.
 func holes(sorted []Entry, spaces []terms.Space) []Entry {
 	var out []Entry
 	for _, s := range spaces {
@@ -88,8 +88,8 @@ func holes(sorted []Entry, spaces []terms.Space) []Entry {
 	return out
 }
 
-// Lookup names the Set that owns a position; false if it is unassigned or
-// outside every space of the map.
+// Lookup returns the name of the Set that owns a position. It returns false if the position is
+// unassigned or outside every space of the map.
 func (m *Map) Lookup(space terms.SpaceID, p terms.Position) (string, bool) {
 	i := m.Find(space, p)
 	if i < 0 || m.Entries[i].Set == Unassigned {
@@ -98,7 +98,7 @@ func (m *Map) Lookup(space terms.SpaceID, p terms.Position) (string, bool) {
 	return m.Entries[i].Set, true
 }
 
-// Find is the index in Entries of the entry that has a position, -1 if none has.
+// Find returns the index of the entry that contains a position, or -1 if there is none.
 func (m *Map) Find(space terms.SpaceID, p terms.Position) int {
 	// The last entry that starts at or before the position is the only candidate.
 	i := sort.Search(len(m.Entries), func(i int) bool {
@@ -122,7 +122,7 @@ func (m *Map) Owned(set string) []Range {
 	return out
 }
 
-// Has tells whether the map knows a Set of that name.
+// Has reports whether the map contains the named Set.
 func (m *Map) Has(set string) bool {
 	_, ok := slices.BinarySearch(m.Sets, set)
 	return ok

@@ -7,12 +7,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Message is the range as the protocol has it.
+// Message converts the range to its protocol message.
 func (r Range) Message() *seqpb.Range {
 	return &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)}
 }
 
-// RangeOf reads a range.
+// RangeOf converts and validates a range from a protocol message.
 func RangeOf(pb *seqpb.Range) (Range, error) {
 	if pb == nil || pb.Space == 0 || pb.Space > math.MaxUint16 {
 		return Range{}, refuse("a range without a valid space")

@@ -8,108 +8,116 @@ import (
 )
 
 type (
-	// MoveID names a move of ranges from one Set to another; it grows by one. 0 means none.
+	// MoveID identifies a migration of ranges between two Sets. IDs are consecutive, and 0 means
+	// none.
 	MoveID uint64
-	// Part numbers the parts of a move, and each attempt at one: 1, 2, 3 … 0 means none.
+	// Part numbers the chunks of a migration, starting at 1. Each retry of a chunk gets a new
+	// number, and 0 means none.
 	Part uint32
 )
 
-// MoveState is where a move as a whole stands.
+// MoveState is the overall state of a migration.
 type MoveState uint8
 
 const (
 	MoveRunning MoveState = 1
-	// MoveAborting: no further part is opened; it ends when the part at hand has ended.
+	// MoveAborting means that no further chunk is opened. The migration ends when the current chunk
+	// has ended.
 	MoveAborting MoveState = 2
-	// MoveDone: everything has moved.
+	// MoveDone means that all ranges have been migrated.
 	MoveDone MoveState = 3
-	// MoveAborted: what had moved by then stays moved.
+	// MoveAborted means that the migration ended early. Chunks that were already committed stay
+	// with the target Set.
 	MoveAborted MoveState = 4
 )
 
-// PartState is what was decided of the part at hand.
+// PartState is the state of a migration's current chunk.
 type PartState uint8
 
 const (
-	// PartNone: no part is under way; the last one, if any, has ended on both sides.
+	// PartNone means that no chunk is in progress. The previous chunk, if any, has ended on both
+	// Sets.
 	PartNone PartState = 0
 	PartOpen PartState = 1
-	// PartCommitted: the map has the range at its new owner. Nothing undoes that.
+	// PartCommitted means that the map assigns the chunk's range to the target Set. A commit cannot
+	// be undone.
 	PartCommitted PartState = 2
-	// PartAborted: it will never be committed; the source may serve on.
+	// PartAborted means that the chunk will never be committed, so the source Set may resume
+	// serving it.
 	PartAborted PartState = 3
 )
 
-// Verdict is the directory's answer about one part.
+// Verdict is the directory's commit or abort decision for one chunk.
 type Verdict uint8
 
 const (
-	// VerdictOpen: nothing is decided, as far as the directory knows. Who asks waits.
+	// VerdictOpen means that the directory knows of no decision yet. The caller must wait.
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver: it was decided, and has ended. What it was is not remembered, but
-	// only a target that was given up may not have heard it, and never that it was committed.
+	// VerdictOver means that the chunk was decided and has ended, and that the directory no longer
+	// records the decision. Only a target Set that the coordinator abandoned can have missed the
+	// decision, and in that case the chunk was not committed.
 	VerdictOver Verdict = 3
 )
 
-// Bounds of what may be under way.
+// Limits on migrations.
 const (
-	// RunningMax is the most moves under way at once.
+	// RunningMax is the maximum number of concurrent migrations.
 	RunningMax = 16
-	// SpanMax is how far the newest move may be ahead of the oldest one under way:
-	// what the Sets must remember of moves that have ended is bounded by it.
+	// SpanMax limits how far the newest MoveID may be ahead of the oldest running migration. It
+	// bounds what the Sets must remember about ended migrations.
 	SpanMax = 64
-	// EndedMax is how many ended moves the directory remembers.
+	// EndedMax is how many ended migrations the directory remembers.
 	EndedMax = 64
-	// MoveRangesMax is the most ranges of one move.
+	// MoveRangesMax is the maximum number of ranges in one migration.
 	MoveRangesMax = 256
-	// ReasonBytesMax is the longest reason kept; longer ones are cut.
+	// ReasonBytesMax is the maximum length of a stored reason. Longer reasons are truncated.
 	ReasonBytesMax = 512
 )
 
-// Bounds and defaults of a part, for whoever configures or checks them: more keys make
-// a freeze longer, fewer make a move all overhead.
+// Limits and defaults for migration chunks. More keys per chunk make each freeze longer, and fewer
+// keys increase the migration's overhead.
 const (
 	PartKeysMin     = 1
 	PartKeysMax     = 1 << 17
 	PartKeysDefault = 4 << 10
-	// A part that is frozen for longer, and not sealed, thaws by itself.
+	// A chunk that is not sealed within the freeze timeout unfreezes automatically.
 	FreezeTimeoutMin     = 50 * time.Millisecond
 	FreezeTimeoutDefault = 3 * time.Second
 )
 
-// Move takes ranges from one Set to another, part by part, in the order of the ranges.
+// Move is a migration. It transfers ranges from one Set to another in order, one chunk at a time.
 type Move struct {
 	ID       MoveID
 	From, To string
-	// Ranges are in normal form.
+	// Ranges are the ranges to migrate, in normal form.
 	Ranges []Range
 	State  MoveState
 	Reason string
-	// At and Next say how far it is: everything before Ranges[At] at Next has
-	// moved. At == len(Ranges) when all has; Next is 0 then.
+	// At and Next record the progress: everything before position Next of Ranges[At] has been
+	// migrated. When the migration is complete, At is len(Ranges) and Next is 0.
 	At   int
 	Next terms.Position
-	// Part is the last one opened. PartRange begins at Ranges[At] at Next while the
-	// part is under way (PartState is not PartNone).
+	// Part is the number of the most recently opened chunk. While that chunk is in progress
+	// (PartState is not PartNone), PartRange begins at position Next of Ranges[At].
 	Part      Part
 	PartRange Range
 	PartState PartState
-	// Parts, Keys and Checksum (the sum of the parts' digests) are of what has moved.
+	// Parts, Keys and Checksum describe the committed chunks. Checksum is the sum of their digests.
 	Parts    uint32
 	Keys     uint64
 	Checksum uint64
-	// Frozen tells how long parts were frozen.
+	// Frozen records how long the chunks were frozen.
 	Frozen Frozen
-	// StartedMS and EndedMS are of the leaders' clocks, for people.
+	// StartedMS and EndedMS come from the leaders' clocks and are used only for display.
 	StartedMS, EndedMS int64
 }
 
-// Over: nothing of the move is under way any more.
+// Over reports whether the migration has completed or has been aborted.
 func (m *Move) Over() bool { return m.State == MoveDone || m.State == MoveAborted }
 
-// Left are the ranges that have not moved yet.
+// Left returns the ranges that have not been migrated yet.
 func (m *Move) Left() []Range {
 	if m.At >= len(m.Ranges) {
 		return nil
@@ -119,7 +127,7 @@ func (m *Move) Left() []Range {
 	return left
 }
 
-// Moved are the ranges that have moved, in normal form.
+// Moved returns the ranges that have been migrated, in normal form.
 func (m *Move) Moved() []Range {
 	moved := append([]Range{}, m.Ranges[:m.At]...)
 	if m.At < len(m.Ranges) && m.Next > m.Ranges[m.At].Lo {
@@ -130,7 +138,7 @@ func (m *Move) Moved() []Range {
 	return moved
 }
 
-// advance steps over a part that has moved.
+// advance moves At and Next past the committed chunk r.
 func (m *Move) advance(r Range) {
 	if r.Last < m.Ranges[m.At].Last {
 		m.Next = r.Last + 1

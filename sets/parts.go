@@ -1,16 +1,16 @@
 package sets
 
-// The life of a part in the directory:
+// A migration chunk goes through these states in the directory:
 //
 //	ended --OpenPart--> open --CommitPart--> committed --EndPart--> ended
-//	                     \---AbortPart-----> aborted ----EndPart--> ended
+//	                      \---AbortPart-----> aborted ----EndPart--> ended
 //
-// Committed and aborted exclude each other for ever: that is all that the two
-// Sets rely on. EndPart is only for when both have acknowledged the verdict, so
-// at most one part of a move is under way anywhere.
+// Commit and abort are mutually exclusive and final, and the source and target Sets rely on nothing
+// else. EndPart may be called only after both Sets have acknowledged the decision, so at most one
+// chunk of a migration is in progress on any Set.
 
-// OpenPart begins the next part: r begins where the last one that moved ended.
-// p is one above the last one opened.
+// OpenPart opens the next chunk. The range r must begin where the last committed chunk ended, and p
+// must be one more than the number of the last chunk opened.
 func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	m, err := d.underWay(id)
 	if err != nil {
@@ -35,8 +35,9 @@ func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	return nil
 }
 
-// CommitPart changes the map. It is the only point of no return, and the caller
-// must have the seal of the source and both checksums equal.
+// CommitPart assigns the chunk's range to the target Set in the map. It is the only irreversible
+// step. The caller must have verified that the source has sealed the chunk and that the checksums
+// of both Sets match.
 func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenUS uint32) error {
 	m, err := d.atHand(id, p)
 	if err != nil {
@@ -63,7 +64,7 @@ func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenU
 	return nil
 }
 
-// AbortPart decides that the part will never be committed.
+// AbortPart records that the chunk will never be committed.
 func (d *Directory) AbortPart(id MoveID, p Part, reason string) error {
 	m, err := d.atHand(id, p)
 	if err != nil {
@@ -82,8 +83,8 @@ func (d *Directory) AbortPart(id MoveID, p Part, reason string) error {
 	return nil
 }
 
-// EndPart closes a part that was decided; both Sets have acknowledged the
-// verdict. With the last one the move ends.
+// EndPart closes a committed or aborted chunk after both Sets have acknowledged the decision.
+// Closing the last chunk ends the migration.
 func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 	if m, ok := d.Move(id); ok && m.Part == p && m.PartState == PartNone && p != 0 {
 		return nil
@@ -113,8 +114,8 @@ func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 	return nil
 }
 
-// AbortMove ends a move early: what has moved stays moved, and so does a part
-// that is committed; an open one is aborted.
+// AbortMove ends a migration early. Committed chunks stay with the target Set, and an open chunk is
+// aborted.
 func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	m, err := d.underWay(id)
 	if err != nil {
@@ -134,9 +135,9 @@ func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	return nil
 }
 
-// Verdict is what was decided of a part. Of one that has ended it is known whether it was
-// aborted until the next one is opened, or the move is forgotten: a target that was given
-// up may come back later than that.
+// Verdict returns the decision for a chunk. An ended chunk is reported as aborted only until the
+// next chunk is opened or the migration is dropped from Moves. An abandoned target Set that returns
+// later than that gets VerdictOver.
 func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	m, listed := d.Move(id)
 	switch {
@@ -154,7 +155,7 @@ func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 		return VerdictCommitted
 	case PartNone:
 		if m.At == len(m.Ranges) || m.Ranges[m.At].Space != m.PartRange.Space || m.Next != m.PartRange.Lo {
-			return VerdictOver // it has moved
+			return VerdictOver // the chunk was committed
 		}
 	}
 	return VerdictAborted

@@ -7,42 +7,44 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Bounds of what a directory may hold.
+// Limits on the contents of a directory.
 const (
-	// SetsMax is the most Sets of a cluster.
+	// SetsMax is the maximum number of Sets in a cluster.
 	SetsMax = 256
-	// StoresMax is the most StoreSvrs that a Set is known by.
+	// StoresMax is the maximum number of StoreSvr addresses per Set.
 	StoresMax = 16
-	// NameBytesMax is the longest name of a Set.
+	// NameBytesMax is the maximum length of a Set's name.
 	NameBytesMax = 64
-	// AddressBytesMax is the longest address of a StoreSvr.
+	// AddressBytesMax is the maximum length of a StoreSvr's address.
 	AddressBytesMax = 256
-	// EntriesMax is the most entries of a map.
+	// EntriesMax is the maximum number of entries in a map.
 	EntriesMax = 1 << 16
 )
 
-// SetInfo is how a Set is reached.
+// SetInfo holds the name and the store addresses of a Set.
 type SetInfo struct {
 	Name string
-	// Stores are the RPC addresses of its StoreSvrs, as the operator gave them.
-	// The directory's own Set may have none: whoever asks has reached it already.
+	// Stores are the RPC addresses of the Set's StoreSvrs, as given by the operator. The list may
+	// be empty for the directory Set, because a reader of the directory has already reached that
+	// Set.
 	Stores []string
 }
 
-// Published is what everyone may know of the directory. It is not changed once
-// made; Map.Version grows with every change of any part of it.
+// Published is the part of the directory that is distributed to all Sets. It is immutable, and
+// Map.Version increases whenever any of its fields changes.
 type Published struct {
 	Map Map
-	// Home is the Set that has the directory; "" in the zero Published of a node that knows none.
+	// Home is the name of the directory Set. It is empty in the zero Published of a node that has
+	// not received a map.
 	Home string
-	// Sets are sorted by name and the same as Map.Sets.
+	// Sets is sorted by name and lists the same Sets as Map.Sets.
 	Sets []SetInfo
-	// Spaces are all of the cluster's, once one was added or switched; nil before.
-	// The list only grows, at its end.
+	// Spaces lists all spaces of the cluster. It is nil until a space is added or is switched
+	// between exact and ordinary. New spaces are appended, and none is ever removed.
 	Spaces []terms.Space
 }
 
-// Info is how a Set is reached; false if there is no such Set.
+// Info returns the addresses of the named Set, or false if there is no such Set.
 func (p *Published) Info(name string) (SetInfo, bool) {
 	i, ok := slices.BinarySearchFunc(p.Sets, name, func(s SetInfo, name string) int { return strings.Compare(s.Name, name) })
 	if !ok {
@@ -51,8 +53,8 @@ func (p *Published) Info(name string) (SetInfo, bool) {
 	return p.Sets[i], true
 }
 
-// Validate tells whether the parts agree with each other and cover exactly the
-// spaces that they speak of. A zero Published is valid.
+// Validate checks that the fields are consistent with each other and that the map covers exactly
+// the listed spaces. A zero Published is valid.
 func (p *Published) Validate() error {
 	if p.Map.Version == 0 {
 		if p.Home != "" || len(p.Sets)+len(p.Map.Sets)+len(p.Map.Entries)+len(p.Spaces) > 0 {
@@ -83,7 +85,8 @@ func (p *Published) Validate() error {
 		if s.Name != p.Map.Sets[i] {
 			return refuse("set map: the map and the list of sets have not the same sets")
 		}
-		// The Set that was founded with the directory has the name it was founded with.
+		// The directory Set keeps the name it was bootstrapped with, even if checkName would reject
+		// that name.
 		if err := checkName(s.Name); err != nil && s.Name != p.Home {
 			return err
 		}

@@ -22,7 +22,7 @@ const whole64 = "18446744073709551616"
 // ErrBadRange is wrapped by every refusal of a range; the wrapping says why.
 var ErrBadRange = errors.New("invalid range")
 
-// Whole is all positions that a space has.
+// Whole returns the range of all positions of a space.
 func Whole(s terms.Space) Range {
 	if s.Kind == terms.KindUID && (s.MaxUID <= terms.DenseUIDMax || s.Unhashed) {
 		return Range{Space: s.ID, Last: terms.Position(s.MaxUID)}
@@ -68,7 +68,7 @@ func (r Range) Text() string {
 	return lo + "-" + strconv.FormatUint(uint64(r.Last)+1, 10)
 }
 
-// In is SPACE:LO-HI with the name of the space, or its id if it is not among spaces.
+// In formats the range as SPACE:LO-HI. SPACE is the space's name, or its ID if it is not in spaces.
 func (r Range) In(spaces []terms.Space) string {
 	for _, s := range spaces {
 		if s.ID == r.Space {
@@ -78,7 +78,7 @@ func (r Range) In(spaces []terms.Space) string {
 	return strconv.FormatUint(uint64(r.Space), 10) + ":" + r.Text()
 }
 
-// Texts are ranges as In says them.
+// Texts formats each range with Range.In.
 func Texts(ranges []Range, spaces []terms.Space) []string {
 	out := make([]string, 0, len(ranges))
 	for _, r := range ranges {
@@ -90,17 +90,17 @@ func Texts(ranges []Range, spaces []terms.Space) []string {
 // String is SPACE:LO-HI with the id of the space.
 func (r Range) String() string { return r.In(nil) }
 
-// Contains tells whether the position of the space lies in r.
+// Contains reports whether r contains position p of the given space.
 func (r Range) Contains(space terms.SpaceID, p terms.Position) bool {
 	return r.Space == space && r.Lo <= p && p <= r.Last
 }
 
-// Overlaps tells whether r and o share a position.
+// Overlaps reports whether r and o share a position.
 func (r Range) Overlaps(o Range) bool {
 	return r.Space == o.Space && r.Lo <= o.Last && o.Lo <= r.Last
 }
 
-// Covers tells whether all of o lies in r.
+// Covers reports whether all of o lies in r.
 func (r Range) Covers(o Range) bool {
 	return r.Space == o.Space && r.Lo <= o.Lo && o.Last <= r.Last
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The functions below work on lists of ranges in normal form: sorted, without
-// overlap, neighbours merged. They never change their argument.
+// The functions in this file work on lists of ranges in normal form: sorted, without overlap, and
+// with adjacent ranges merged. They never modify their arguments.
 
 // Normal brings ranges into normal form; ranges that overlap are joined.
 func Normal(ranges []Range) []Range {
@@ -23,7 +23,7 @@ func Normal(ranges []Range) []Range {
 	return out
 }
 
-// IsNormal tells whether the ranges are in normal form.
+// IsNormal reports whether the ranges are in normal form.
 func IsNormal(ranges []Range) bool {
 	for i, r := range ranges {
 		if r.Lo > r.Last {
@@ -36,12 +36,12 @@ func IsNormal(ranges []Range) bool {
 	return true
 }
 
-// meets: o begins where r ends.
+// adjoins reports whether o begins immediately after r ends.
 func (r Range) meets(o Range) bool {
 	return r.Space == o.Space && r.Last < o.Lo && r.Last+1 == o.Lo
 }
 
-// Has tells whether one of the ranges has the position.
+// Has reports whether any of the ranges contains the position.
 func Has(ranges []Range, space terms.SpaceID, p terms.Position) bool {
 	// The last range that starts at or before the position is the only candidate.
 	i := sort.Search(len(ranges), func(i int) bool {
@@ -51,21 +51,21 @@ func Has(ranges []Range, space terms.SpaceID, p terms.Position) bool {
 	return i >= 0 && ranges[i].Contains(space, p)
 }
 
-// CoverAll tells whether all of r lies in the ranges.
+// CoverAll reports whether all of r lies in the ranges.
 func CoverAll(ranges []Range, r Range) bool {
-	// Neighbours are merged, so it lies in one of them or reaches out.
+	// Adjacent ranges are merged, so r is covered only if a single range covers it.
 	return slices.ContainsFunc(ranges, func(o Range) bool { return o.Covers(r) })
 }
 
-// OverlapAny tells whether r shares a position with one of the ranges.
+// OverlapAny reports whether r shares a position with any of the ranges.
 func OverlapAny(ranges []Range, r Range) bool { return slices.ContainsFunc(ranges, r.Overlaps) }
 
-// With is the ranges and r.
+// With returns the union of the ranges and r.
 func With(ranges []Range, r Range) []Range {
 	return Normal(append(slices.Clone(ranges), r))
 }
 
-// Without is the ranges less all positions of r.
+// Without returns the ranges with all positions of r removed.
 func Without(ranges []Range, r Range) []Range {
 	var out []Range
 	for _, o := range ranges {
@@ -83,7 +83,7 @@ func Without(ranges []Range, r Range) []Range {
 	return out
 }
 
-// WholeSpaces are the ranges that have every position of the spaces.
+// WholeSpaces returns the ranges that cover every position of the spaces.
 func WholeSpaces(spaces []terms.Space) []Range {
 	out := make([]Range, 0, len(spaces))
 	for _, s := range spaces {

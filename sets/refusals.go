@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// refusal is why the directory does not do something; it names the thing and what to do.
+// refusal is an error that explains why the directory rejected a change, and what to do about it.
 type refusal struct {
 	format string
 	args   []any
@@ -19,7 +19,7 @@ func refuse(format string, args ...any) error { return &refusal{format, args} }
 
 func (e *refusal) Error() string { return e.text(nil) }
 
-// text tells ranges and entries by the names of their spaces.
+// text formats the error, using space names instead of IDs in ranges and entries.
 func (e *refusal) text(spaces []terms.Space) string {
 	args := slices.Clone(e.args)
 	for i, a := range args {
@@ -33,8 +33,8 @@ func (e *refusal) text(spaces []terms.Space) string {
 	return fmt.Sprintf(e.format, args...)
 }
 
-// Text is what an error says to an operator, who knows the spaces by name; its
-// Error has their ids.
+// Text returns the error's message for an operator, with spaces identified by name. The Error
+// method identifies them by ID.
 func Text(err error, spaces []terms.Space) string {
 	var of interface {
 		text(spaces []terms.Space) string
@@ -61,7 +61,8 @@ func refuseNotOwned(r Range, by string, owned Entry) error {
 	return refuse("range %s is not wholly owned by set %q: %s: name only what it owns", r, by, owned)
 }
 
-// RefuseUnknownMove is of a move that the directory does not know, or not any more.
+// RefuseUnknownMove returns the error for a migration that the directory does not know or has
+// dropped.
 func RefuseUnknownMove(id MoveID) error {
 	return refuse("there is no move %d, or it ended long ago: look at the list of moves", id)
 }

@@ -127,7 +127,7 @@ func TestValidateNamesTheOffenders(t *testing.T) {
 	}
 }
 
-// Assemble and Lookup are checked against the slow and obvious: ask each Set's ranges in turn.
+// This test compares Assemble and Lookup with a linear scan of each Set's ranges.
 func TestLookupAgreesWithTheRanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cuts := rapid.SliceOfNDistinct(rapid.Uint64Range(1, 9999), 0, 8, rapid.ID[uint64]).Draw(t, "cuts")

@@ -6,13 +6,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// textBytesMax is the longest name of a space; see also NameBytesMax.
+// textBytesMax is the maximum length of a space's name; see also NameBytesMax.
 const textBytesMax = 1 << 10
 
-// SpacesMax is the most spaces of a cluster.
+// SpacesMax is the maximum number of spaces in a cluster.
 const SpacesMax = 1 << 10
 
-// CheckSpaces refuses spaces that no cluster can have.
+// CheckSpaces validates the number, names, kinds and IDs of a cluster's spaces.
 func CheckSpaces(spaces []terms.Space) error {
 	if len(spaces) == 0 || len(spaces) > SpacesMax {
 		return refuse("set map: %d spaces: there must be 1 to %d", len(spaces), SpacesMax)
@@ -28,8 +28,8 @@ func CheckSpaces(spaces []terms.Space) error {
 	return nil
 }
 
-// AddSpace gives the cluster another space, next to those that it has. It is the home
-// Set's, until it is moved. The id of s is not looked at.
+// AddSpace adds s to the cluster's existing spaces, which has lists. The directory Set owns the new
+// space until it is migrated. The ID in s is ignored.
 func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	if err := checkNameOf("space", s.Name); err != nil {
 		return err
@@ -59,7 +59,8 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	return d.publish(next)
 }
 
-// SetExact switches one of the spaces that the cluster has, unless it is of that kind already.
+// SetExact switches the named space between exact and ordinary. It does nothing if the space is
+// already of that kind.
 func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.Space) error {
 	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
 	if i < 0 {

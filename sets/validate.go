@@ -16,8 +16,8 @@ func (e Entry) in(spaces []terms.Space) string {
 	return e.In(spaces) + "=" + e.Set
 }
 
-// Validate tells whether every position of every space belongs to exactly one
-// known Set or is declared unassigned. The error names the offenders.
+// Validate checks that every position of every space belongs to exactly one known Set or is
+// declared unassigned. The error names the offending entries.
 func (m *Map) Validate(spaces []terms.Space) error {
 	if err := m.validateForm(); err != nil {
 		return err
@@ -70,7 +70,8 @@ func (m *Map) validateForm() error {
 	return nil
 }
 
-// refuseOutside is of a range that reaches outside its space, or whose space is unknown; then s is zero.
+// refuseOutside returns the error for a range that extends beyond its space s. If the space is
+// unknown, s is zero.
 func refuseOutside(r Range, s terms.Space) error {
 	if s.ID == 0 {
 		return refuse("%s is of an unknown space: add the space first", r)
@@ -78,7 +79,8 @@ func refuseOutside(r Range, s terms.Space) error {
 	return refuse("%s reaches outside space %q, which is %s", r, s.Name, Whole(s))
 }
 
-// holeError names the entries on both sides of a hole.
+// uncoveredError returns the error for a range that no entry covers. It names the entries on both
+// sides.
 func (m *Map) holeError(hole Range) error {
 	var before, after any = "the start of the space", "the end of the space"
 	for _, e := range slices.Backward(m.Entries) {
