@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// pipe is a session stream in memory: the store's end is a seqpb.Store_SessionServer.
+// pipe is an in-memory session stream that implements seqpb.Store_SessionServer.
 type pipe struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -58,8 +58,8 @@ func (p *pipe) Send(m *seqpb.SessionDown) error {
 	}
 }
 
-// alloc is an AllocSvr's session as the store sees it: it heartbeats, hands back
-// what it is told to at once, and remembers what it was told.
+// alloc is a fake AllocSvr. It sends heartbeats, immediately releases revoked sections, and records
+// the messages that it receives.
 type alloc struct {
 	t    *testing.T
 	node string
@@ -73,14 +73,14 @@ type alloc struct {
 	routes    *seqpb.RouteTable
 	refusal   *seqpb.Refusal
 	goodbye   bool
-	lostKeys  []*seqpb.KeyRef // that an owner before it held
+	lostKeys  []*seqpb.KeyRef // keys that a previous owner held
 	acked     uint64
 	sent      uint64
-	// holds are keys with the number last issued; handed back at a release.
+	// holds maps each held key to its last issued number, which is sent to the store on release.
 	holds map[terms.Key]terms.Seq
-	quiet bool // no heartbeats
-	keep  bool // hands nothing back
-	// vacated are the parts of moves that it has vacated.
+	quiet bool // suppresses heartbeats
+	keep  bool // ignores revocations and freezes
+	// releasedChunks records the migration chunks whose keys have been released.
 	vacated map[[2]uint64]bool
 	done    chan struct{}
 }
@@ -89,7 +89,7 @@ func hello(node string) *seqpb.Hello {
 	return &seqpb.Hello{Protocol: 1, MaxVersion: state.MaxVersion, Cluster: testCluster, Node: node, Addr: node + ":7000", Version: "test"}
 }
 
-// attach opens a session and runs it. It answers when welcomed or refused.
+// attach opens and runs a session. It returns once the store has accepted or rejected the session.
 func (g *group) attach(h *seqpb.Hello) *alloc { return g.attachAt(g.leader, h) }
 
 func (g *group) attachAt(lead func() *Node, h *seqpb.Hello) *alloc {
@@ -100,10 +100,10 @@ func (g *group) attachAt(lead func() *Node, h *seqpb.Hello) *alloc {
 	return a
 }
 
-// owner is an AllocSvr that has all sections.
+// owner attaches one AllocSvr and waits until it owns all sections.
 func (g *group) owner(node string) *alloc { return g.owners(node)[0] }
 
-// pair are two that have half of them each.
+// pair attaches two AllocSvrs and waits until each owns half of the sections.
 func (g *group) pair() (a, b *alloc) {
 	all := g.owners("a1", "a2")
 	return all[0], all[1]
@@ -124,14 +124,14 @@ func (g *group) owners(nodes ...string) (all []*alloc) {
 		}
 		return true
 	})
-	time.Sleep(5 * time.Second) // wait out a new leader's patience
+	time.Sleep(5 * time.Second) // wait out a new leader's grace period
 	return all
 }
 
 func (a *alloc) open(h *seqpb.Hello) {
 	n := a.lead()
 	if h.ResumeSession != 0 && h.Pass == nil {
-		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node) // its arena has it
+		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node) // a real AllocSvr keeps the pass in its arena
 	}
 	a.pipe = dialSession(n)
 	a.pipe.up <- &seqpb.SessionUp{Hello: h}
@@ -208,7 +208,7 @@ func (a *alloc) execute(ops ...state.Op) (state.Reply, error) {
 	return executeBatch(a.lead(), cluster, b)
 }
 
-// passOf a session; node is empty for that of a session that there is.
+// passOf returns the credential of a session. For an existing session, node may be empty.
 func (n *Node) passOf(id terms.SessionID, node string) (pass []byte) {
 	_ = n.group.Read(func(st *state.State) {
 		if ses := st.Meta.Sessions[id]; ses != nil && node == "" {
@@ -232,7 +232,7 @@ func executeBatch(n *Node, cluster string, b state.Batch) (state.Reply, error) {
 	return codec.DecodeReply(rep.Outcome)
 }
 
-// extend acquires or raises a key of the default uid space.
+// extend reserves a range for a key of the default uid space.
 func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	a.t.Helper()
 	rep, err := a.execute(state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Cur: a.held(k), Step: step})
@@ -246,7 +246,7 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// issues takes it that all numbers up to last were given out.
+// issues records that all numbers of k up to last have been issued.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -271,7 +271,7 @@ func (a *alloc) held(k terms.Key) terms.Seq {
 	return a.holds[k]
 }
 
-// holding is a copy of what it holds.
+// holding returns a copy of the holds map.
 func (a *alloc) holding() map[terms.Key]terms.Seq {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -295,7 +295,7 @@ func (a *alloc) epoch(sec terms.Section) terms.Epoch {
 	return 0
 }
 
-// anyKey is a key of a section that it owns.
+// anyKey returns a key in one of the AllocSvr's sections.
 func (a *alloc) anyKey() terms.Key {
 	for i := range uint64(16) {
 		if a.epoch(uid(i*256).Section(16)) != 0 {
@@ -332,7 +332,7 @@ func (a *alloc) handBack() {
 	a.vacate(d)
 }
 
-// returns hand back what it holds of some keys.
+// releaseOps returns the operations that release the held keys selected by the filter.
 func (a *alloc) returns(of func(terms.Key) bool) (ops []state.Op) {
 	for k, cur := range a.holding() {
 		if of(k) {
@@ -342,7 +342,7 @@ func (a *alloc) returns(of func(terms.Key) bool) (ops []state.Op) {
 	return ops
 }
 
-// vacate hands back what it holds of frozen ranges.
+// releaseFrozen releases the held keys that lie in frozen migration chunks.
 func (a *alloc) vacate(d *seqpb.Directive) {
 	for _, f := range d.Frozen {
 		id := [2]uint64{f.Move, uint64(f.Part)}
@@ -366,7 +366,7 @@ func (a *alloc) vacate(d *seqpb.Directive) {
 	}
 }
 
-// crash ends the stream without a word.
+// crash closes the stream without ending the session.
 func (a *alloc) crash() {
 	a.pipe.cancel()
 	<-a.done

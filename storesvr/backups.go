@@ -16,14 +16,15 @@ const (
 	catchUpPoll    = 20 * time.Millisecond
 )
 
-// backupSource is a store as its backup.Keeper sees it.
+// backupSource adapts a store to the interface that backup.Keeper needs.
 type backupSource struct {
 	*raftnode.Group
 	node *Node
 }
 
-// AwaitCurrent waits until this store has applied what the leader had at the time of the call.
-// A follower must ask: it gets heartbeats however far behind it is.
+// AwaitCurrent waits until this store has applied everything that the leader had applied at the
+// time of the call. A follower must ask the leader, because heartbeats arrive no matter how far it
+// lags.
 func (s backupSource) AwaitCurrent(ctx context.Context) error {
 	n := s.node
 	if err := n.Ready(); err != nil {

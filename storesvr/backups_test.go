@@ -15,7 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// laggingWire delivers heartbeats to one store, but no entries after an index.
+// laggingWire is a Raft transport that delivers heartbeats to one store but drops the entries after
+// a given index.
 type laggingWire struct {
 	*raft.InmemTransport
 	lag *atomic.Pointer[lag]
@@ -58,7 +59,7 @@ func TestAStoreWritesNoBackupWhileItIsBehind(t *testing.T) {
 				w, id := newWriter(t, g.leader()), g.follower().cfg.ID
 				time.Sleep(time.Second)
 				lagging.Store(&lag{id, w.n.group.Status().Applied + 1})
-				for i := range uint64(1100) { // more than one batch of entries
+				for i := range uint64(1100) { // write more entries than one AppendEntries request holds
 					w.extend(i, i+1, 100)
 				}
 				fault(g, id)

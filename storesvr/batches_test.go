@@ -58,7 +58,8 @@ func TestNobodyActsInTheNameOfAnothersSession(t *testing.T) {
 		n, other := g.leader(), g.leader().passOf(2, "a2")
 		last := metaOf(t, n).Sessions[1].LastBatch
 
-		// A hand-back would lower a bound, and after the highest number there is no other batch.
+		// If accepted, a forged release would lower a bound, and the highest batch number would
+		// block all later batches.
 		for _, pass := range [][]byte{nil, other} {
 			for _, b := range []state.Batch{
 				{Session: 1, Incarnation: 1, Seq: last + 1, Ops: []state.Op{{Kind: state.OpReturn, Key: uid(1), Epoch: 1}}},
@@ -71,7 +72,7 @@ func TestNobodyActsInTheNameOfAnothersSession(t *testing.T) {
 				}
 			}
 		}
-		// Each of these would take the session over, or close the Set.
+		// If accepted, each of these Hello messages would take over the session or close the Set.
 		for _, session := range []uint64{1, 2, 99} {
 			h := hello("a1")
 			h.ClusterId, h.Founding, h.Pass = a.welcome.ClusterId, a.welcome.Founding, other

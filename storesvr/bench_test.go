@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// BenchmarkExtend raises random keys out of ten million on three nodes with real
-// files over loopback: callers batches at a time, each of 1000 keys.
+// BenchmarkExtend measures range reservations for random keys out of ten million, on three nodes
+// with real files over loopback. Each caller sends one batch of 1000 keys at a time.
 func BenchmarkExtend(b *testing.B) {
 	for _, callers := range []int{1, 8} {
 		b.Run(map[int]string{1: "one-caller", 8: "eight-callers"}[callers], func(b *testing.B) {

@@ -13,9 +13,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// founding are the first commands of a new Set. That of a cluster founds the
-// directory and owns everything; any other takes the cluster from the directory,
-// for which it waits, and owns nothing, unless it is founded closed to take a lost Set's place.
+// bootstrapCommands returns the first commands of a new Set. The first Set of a cluster creates the
+// directory and owns all ranges. Any other Set waits for the directory and copies the cluster's
+// settings from it. Such a Set owns nothing, unless it is bootstrapped closed to replace a lost
+// Set.
 func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
 	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, Founding: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
@@ -46,7 +47,8 @@ func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, 
 			return nil, err
 		}
 		if closed {
-			// Instead of a Set that was lost: what the directory says is its own.
+			// This Set replaces a lost one, so it takes the ranges that the directory assigns to
+			// its name.
 			g.Ranges = sets.Normal(p.Map.Owned(cfg.Set))
 		}
 		todo = append(todo, g)

@@ -9,7 +9,8 @@ import (
 )
 
 func TestFoundClosedOnOneStoreClosesTheSet(t *testing.T) {
-	// Election timeouts are random, so bootstrap until a store without the setting has led.
+	// Election timeouts are random, so repeat the bootstrap until a store without FoundClosed
+	// becomes the leader.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
 			n := g.leader()

@@ -36,8 +36,8 @@ func TestAStoreThatWasDownIsSoonUpToDate(t *testing.T) {
 	})
 }
 
-// A leader that is cut off keeps entries that nobody else has. When it is brought
-// up to date by a snapshot, they must go: as a leader again it would send them on.
+// A partitioned leader keeps entries that no other store has. Installing a snapshot must delete
+// them, or the store would replicate them if it became the leader again.
 func TestASnapshotFromTheLeaderReplacesTheLog(t *testing.T) {
 	tune := func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 20 }
 	simulate(t, 3, tune, func(t *testing.T, g *group) {
@@ -55,7 +55,7 @@ func TestASnapshotFromTheLeaderReplacesTheLog(t *testing.T) {
 		for i := range uint64(200) {
 			w.extend(i, i+1, 100)
 		}
-		time.Sleep(5 * time.Second) // a snapshot, and the log before it goes
+		time.Sleep(5 * time.Second) // let the leader take a snapshot and compact its log
 		if first, _ := w.n.st.Log.FirstIndex(); first <= lost {
 			t.Fatalf("the leader's log still begins at %d", first)
 		}
@@ -75,7 +75,7 @@ func TestASnapshotFromTheLeaderReplacesTheLog(t *testing.T) {
 	})
 }
 
-// A deposed leader's tail may be longer than all that the others have done since.
+// A deposed leader's uncommitted entries may extend beyond the end of the new leader's log.
 func TestADeposedLeaderWithALongTailCatchesUpFromASnapshot(t *testing.T) {
 	tune := func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 5 }
 	simulate(t, 3, tune, func(t *testing.T, g *group) {
@@ -101,7 +101,7 @@ func TestADeposedLeaderWithALongTailCatchesUpFromASnapshot(t *testing.T) {
 	})
 }
 
-// installs remembers what was sent with the last snapshot.
+// installs records the last InstallSnapshot request and its data.
 type installs struct {
 	mu   sync.Mutex
 	req  *raft.InstallSnapshotRequest
@@ -156,7 +156,8 @@ func TestADelayedCopyOfASnapshotChangesNothing(t *testing.T) {
 			return h
 		}
 		before := now()
-		// Its newest snapshot may be the leader's or, by now, one of its own.
+		// The follower must have applied entries beyond the leader's snapshot, so that the
+		// duplicate is stale.
 		if before.raft <= req.LastLogIndex {
 			t.Fatalf("%+v, the leader's snapshot is of %d", before, req.LastLogIndex)
 		}
@@ -168,7 +169,8 @@ func TestADelayedCopyOfASnapshotChangesNothing(t *testing.T) {
 		if after := now(); after != before {
 			t.Errorf("%+v became %+v", before, after)
 		}
-		// Raft counts as applied what it has handed on, a moment before the state has it.
+		// Raft's applied index can be briefly ahead of the state machine's, so accept either in the
+		// error.
 		says := func(has uint64) bool {
 			return strings.Contains(err.Error(), (&guard.StaleSnapshotError{Snapshot: req.LastLogIndex, Has: has}).Error())
 		}

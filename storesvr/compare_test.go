@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// spoil gives a key of one store another record, as a fault of the disk or of the program would.
+// corruptKey changes a key's record on one store, as a disk fault or a bug would.
 func spoil(t *testing.T, st durable.Storage, key uint64) {
 	t.Helper()
 	r, ok := st.Keys.Get(uid(key))

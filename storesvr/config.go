@@ -25,7 +25,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Defaults of a Config.
+// Default values for Config.
 const (
 	DefaultSections          = 1024
 	DefaultRaftTimeout       = 300 * time.Millisecond
@@ -36,81 +36,90 @@ const (
 	DefaultBackupKeep        = 5
 )
 
-// Config of a Node.
+// Config configures a Node.
 type Config struct {
-	// ID of the node in its Raft group; Cluster and Set that it is of.
+	// ID identifies the node in its Raft group. Cluster and Set name the cluster and the Set that
+	// the node belongs to.
 	ID, Cluster, Set string
-	// ClusterID that a first leader founds the cluster with; random if empty.
-	// On a node of a founded cluster it must be that cluster's, if given.
+	// ClusterID is the ID with which the first leader bootstraps the cluster; a random ID is used
+	// if it is empty. If it is set on a node of an existing cluster, it must match that cluster's
+	// ID.
 	ClusterID string
 	// RPCAddr, RaftAddr and HTTPAddr are how others reach the node.
 	RPCAddr, RaftAddr, HTTPAddr string
-	// Resolve finds where to dial a Raft address; nil: it is one. With it, Raft
-	// addresses can be names that stay while ports change.
+	// Resolve maps a Raft address to the address to dial, so that Raft addresses can be stable
+	// names while ports change. If it is nil, Raft addresses are dialed directly.
 	Resolve func(raftAddr string) string
-	// Certs secure the connections between stores; nil: they are not.
+	// Certs secures the connections between stores. If it is nil, they are unencrypted.
 	Certs *certs.Own
-	// Peers are the first members, this node among them. They count only with
-	// Bootstrap, and only on an empty directory.
+	// Peers lists the initial members, including this node. It is used only if Bootstrap is set and
+	// the data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll: the Set never had other members, and is founded at once. For clusters
-	// whose members do not change.
+	// PeersAreAll asserts that the Set has never had members other than Peers, so it can be
+	// bootstrapped without delay. It is meant for clusters with fixed membership.
 	PeersAreAll bool
-	// Directory has RPC addresses of the StoreSvrs of the Set that has the directory.
-	// Empty: this Set has it. Else its first leader takes the cluster's name, id and
-	// spaces from there, and the Set owns nothing until something is moved to it.
+	// Directory lists the RPC addresses of the directory Set's StoreSvrs. It is empty on the
+	// directory Set itself. Any other Set's first leader fetches the cluster's name, ID and spaces
+	// from there, and the Set owns nothing until a range is migrated to it.
 	Directory []string
-	// FreezeTimeout: a range that leaves for another Set and is not sealed by then is served again.
+	// FreezeTimeout is how long a migration chunk may stay frozen without being sealed. After that
+	// the source Set serves the chunk again.
 	FreezeTimeout time.Duration
-	// PartKeys is about how many keys of a move are frozen at a time.
+	// PartKeys is the approximate number of keys per migration chunk.
 	PartKeys int
-	// Sections and Spaces that a first leader founds the Set with.
+	// Sections and Spaces are the values with which the first leader bootstraps the Set.
 	Sections uint32
 	Spaces   []terms.Space
-	// LeaseTTL is how long leases are in a Set that this node founds; later that is replicated.
+	// LeaseTTL is the lease duration of a Set that this node bootstraps. Afterwards the replicated
+	// value applies.
 	LeaseTTL time.Duration
-	// RaftTimeout: a follower that hears nothing for so long begins an election.
-	// At most lease.RaftTimeoutMax(LeaseTTL), and by default not above it.
+	// RaftTimeout is how long a follower waits without hearing from the leader before it starts an
+	// election. It must not exceed lease.RaftTimeoutMax(LeaseTTL), and the default never does.
 	RaftTimeout time.Duration
-	// A snapshot is taken after SnapshotThreshold entries (looked at about every
-	// SnapshotInterval); TrailingLogs entries stay for followers that are not far behind.
+	// A snapshot is taken after SnapshotThreshold entries, which is checked about every
+	// SnapshotInterval. TrailingLogs entries are retained for followers that lag only slightly.
 	//
-	// Fewer than are under way to a follower at once (two requests of raftnode.MaxAppendEntries)
-	// may leave it behind until the leader takes a snapshot itself: a follower whose
-	// answers got lost is that far ahead of what its leader knows. If it has compacted
-	// its log meanwhile, the leader looks for an entry that both have further and
-	// further down, where this one has none.
+	// TrailingLogs should be at least the number of entries that can be in flight to a follower
+	// (two requests of raftnode.MaxAppendEntries). A follower whose responses were lost can be that
+	// far ahead of what the leader knows. If the follower has compacted those entries, the leader
+	// searches ever further back for a common entry that the follower no longer has, and the
+	// follower is stuck until the leader takes a snapshot.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
 	Clock                           clock.Clock
 	Logger                          *zap.Logger
-	// Guard is to go by the users that this store knows. Nil: nobody asks one.
+	// Guard is kept up to date with the user list that this store has applied. It may be nil.
 	Guard *access.Guard
-	// DialAdmin connects to another node's Admin service. Nil: status is of this node's own view.
+	// DialAdmin connects to another store's Admin service. If it is nil, status reports only this
+	// node's own view.
 	DialAdmin func(addr string) (admin.Conn, error)
-	// DialAlloc connects to an AllocSvr. Nil: none can be restarted.
+	// DialAlloc connects to an AllocSvr. If it is nil, AllocSvrs cannot be restarted.
 	DialAlloc func(addr string) (admin.AllocConn, error)
-	// Probe checks the advertised addresses of AllocSvrs. Nil: all count as reachable.
+	// Probe checks the advertised addresses of AllocSvrs. If it is nil, all addresses count as
+	// reachable.
 	Probe leader.Probe
-	// DialSets connects to StoreSvrs of other Sets. Nil: there are none.
+	// DialSets connects to the StoreSvrs of other Sets. It may be nil if there are no other Sets.
 	DialSets func(addr string) (moves.Conn, error)
-	// Placement has the knobs of balancing; zero fields have their defaults.
+	// Placement tunes the balancing of sections. Zero fields take their defaults.
 	Placement placement.Limits
-	// FoundClosed: a Set that is founded serves nobody until a backup was restored, or it is reopened.
+	// FoundClosed bootstraps the Set closed: it serves nothing until a backup is restored or it is
+	// reopened.
 	FoundClosed bool
 	// InitialAdmin is an administrator without a token that a new cluster starts with; empty for none.
 	InitialAdmin string
-	// BackupDir is where the node writes a backup every BackupEvery, and keeps the newest
-	// BackupKeep; empty: none.
+	// BackupDir is the directory to which the node writes a backup every BackupEvery. The newest
+	// BackupKeep backups are kept. An empty BackupDir disables scheduled backups.
 	BackupDir   string
 	BackupEvery time.Duration
 	BackupKeep  int
-	// StateFile has the bounds of what is not flushed yet; zero fields have their defaults.
+	// StateFile limits how much state may be waiting to be flushed. Zero fields take their
+	// defaults.
 	StateFile disk.Options
 	// Bugs is for fault-injection tests.
 	Bugs state.Bugs
-	// atStep, if set, is called before each step of a move that this node drives: for tests.
+	// atStep is a test hook. If set, it is called before each step of a migration that this node
+	// coordinates.
 	atStep func(step string)
 }
 
@@ -228,7 +237,7 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 	return problems
 }
 
-// raftNode is what the Raft group needs of it.
+// raftNode returns the configuration of the node's Raft group.
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
@@ -238,22 +247,22 @@ func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	}
 }
 
-// OpenDisk opens a node's directory. It refuses that of another cluster, Set or
-// node, a damaged one, and one of which a part is missing; it never resets one.
+// OpenDisk opens a node's data directory. It rejects a directory that is damaged, is incomplete, or
+// belongs to another cluster, Set or node. It never resets a directory.
 func OpenDisk(dir string, cfg Config) (durable.Storage, error) {
 	cfg = cfg.withDefaults()
 	node := cfg.raftNode(nil)
 	return durable.OpenDisk(dir, node.Identity(), cfg.Logger, cfg.StateFile)
 }
 
-// NewTransport listens for the peers on an address. It advertises cfg.RaftAddr, or
-// what it listens on if that is empty.
+// NewTransport listens for Raft peers on the given address. It advertises cfg.RaftAddr, or the
+// listening address if that is empty.
 func NewTransport(cfg Config, listen string) (*raftnet.Transport, error) {
 	cfg = cfg.withDefaults()
 	return raftnet.NewTransport(raftnet.TransportConfig{RaftAddr: cfg.RaftAddr, Resolve: cfg.Resolve, Certs: cfg.Certs, Logger: cfg.Logger}, listen)
 }
 
-// node is what those who act on this node know of it alike.
+// node returns the node description that packages leader, moves and admin share.
 func (c *Config) node(changed *notify.Signal) leader.Node {
 	return leader.Node{
 		Cluster: c.Cluster, Set: c.Set, Self: state.StoreNode{ID: c.ID, RaftAddr: c.RaftAddr, RPCAddr: c.RPCAddr, HTTPAddr: c.HTTPAddr}, LeaseTTL: c.LeaseTTL,

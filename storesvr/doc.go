@@ -1,17 +1,17 @@
-// Package storesvr is one node of a Set's durable tier. It wires what the tier is made of,
-// starts and stops it in the right order, and has no rule of its own. DESIGN.md tells what is
-// durable, and who decides.
+// Package storesvr implements a StoreSvr, one node of a Set's durable tier. It connects the tier's
+// components, and starts and stops them in the right order; the rules themselves live in the
+// subpackages. DESIGN.md describes what is durable and which component makes each decision.
 //
 // Guarantees:
-//   - What is acknowledged was applied after a quorum had it on disk. An outcome
-//     that is not known is an error that says so, never a made-up refusal.
-//   - A node that cannot read or write its disk, or cannot decode an entry,
-//     stops taking part and says so (Failed); it never skips an entry.
-//   - A leader that stops gives way before it waits for anybody.
+//   - An acknowledged command was applied after a quorum had it on disk. An unknown outcome is
+//     reported as unknown, never as a rejection.
+//   - A node that cannot read or write its disk, or cannot decode an entry, stops participating and
+//     reports the error through Failed. It never skips an entry.
+//   - A stopping leader gives up leadership before it waits for its streams to end.
 //
-// A reader starts at node.go. Then, from the bottom: state (what a command does), disk,
-// raftnode (the Raft group), leader (who owns which section) with placement, moves (ranges go
-// to another Set), and admin (what operators ask).
+// Start reading at node.go. The subpackages, from the lowest layer up, are state (the effect of
+// each command), disk, raftnode (the Raft group), leader and placement (section ownership), moves
+// (migration of ranges between Sets), and admin (operator requests).
 //
-// What it does not do: open RPC connections (they come in through interfaces).
+// The package does not open RPC connections itself; they are supplied through interfaces.
 package storesvr

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// progress is all that a drain has told.
+// progress records the progress messages of a drain.
 type progress struct {
 	ctx  context.Context
 	told []*seqpb.DrainProgress
@@ -40,7 +40,7 @@ func TestDrainMovesEverythingAndLosesNothing(t *testing.T) {
 		k := a.anyKey()
 		a.extend(k, 100)
 		a.issues(k, 57)
-		// An operator may happen to ask a follower, which names the leader.
+		// A follower rejects the drain and returns the leader's address.
 		if p := drain(t, g.follower(), "a1"); len(p) != 1 || p[0].GetRefusal().GetLeader() != g.leader().cfg.RPCAddr {
 			t.Fatalf("a follower answers %v", p)
 		}
@@ -66,7 +66,7 @@ func TestDrainMovesEverythingAndLosesNothing(t *testing.T) {
 func TestARevocationNamesTheNextOwner(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.setKeep(true) // so that the revocation stays
+		a.setKeep(true) // keep the revocation pending
 		b := g.attach(hello("a2"))
 		revoked := func() *seqpb.Directive {
 			a.mu.Lock()
@@ -97,7 +97,7 @@ func TestARevocationNamesTheNextOwner(t *testing.T) {
 func TestDrainCountsWhatACrashTakes(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a, _ := g.pair()
-		a.setKeep(true) // it neither hands back nor lives on
+		a.setKeep(true) // simulate a crash: no releases and no heartbeats
 		a.setQuiet(true)
 		progress := drain(t, g.leader(), "a1")
 		last := progress[len(progress)-1]

@@ -28,7 +28,7 @@ type realGroup struct {
 	dirs  map[string]string
 	nodes map[string]*Node
 	tune  func(*Config)
-	logs  func(id string, on raft.LogStore) raft.LogStore // what a node starts with; nil: its disk's
+	logs  func(id string, on raft.LogStore) raft.LogStore // if set, wraps each node's log store at startup
 }
 
 func newRealGroup(t testing.TB, n int, tune func(*Config)) *realGroup {
@@ -56,7 +56,8 @@ func newRealGroupOn(t testing.TB, n int, tune func(*Config), logs func(string, r
 func (g *realGroup) config(id string) Config {
 	cfg := Config{
 		ID: id, Cluster: testCluster, Set: testSet, Peers: g.peers, Bootstrap: true, Sections: 16,
-		// Long enough that a busy machine deposes no leader: these tests write through one.
+		// Use a long timeout so that a busy machine does not depose the leader that these tests
+		// write through.
 		RaftTimeout: time.Second, Logger: testLogger(g.t),
 		LeaseTTL: time.Hour, // the writer sends no heartbeats
 	}
@@ -141,7 +142,7 @@ func (g *realGroup) follower() *Node {
 	return nil
 }
 
-// writer proposes as the leader does, without an AllocSvr.
+// writer proposes commands directly to the leader's Raft group, without an AllocSvr.
 type writer struct {
 	t       testing.TB
 	n       *Node
@@ -173,7 +174,7 @@ func (w *writer) propose(c state.Command) state.Reply {
 	return rep
 }
 
-// extend gives each key of [from, to) a bound.
+// extend reserves a range for each key in [from, to).
 func (w *writer) extend(from, to uint64, step uint64) {
 	w.t.Helper()
 	w.seq++
@@ -189,7 +190,8 @@ func (w *writer) extend(from, to uint64, step uint64) {
 	}
 }
 
-// sameState waits until the node has applied all that the leader had, and compares everything.
+// sameState waits until n has caught up with the leader, then compares the meta state and the given
+// number of keys.
 func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	t.Helper()
 	// The leader commits entries of its own, such as an expired lease, so compare at one index.
@@ -262,7 +264,7 @@ func TestARestartContinuesAtExactlyTheSameState(t *testing.T) {
 					t.Fatalf("key %d: %+v, was %+v", k, got, want)
 				}
 			}
-			// A copy of an old batch is still known as such.
+			// After the restart, a duplicate of an old batch is still rejected.
 			w.n, w.seq = n, 3
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
@@ -304,7 +306,8 @@ func TestAWipedFollowerRejoinsFromASnapshot(t *testing.T) {
 		t.Fatalf("it did not come from a snapshot: %v %v", list, err)
 	}
 	eventually(t, 20*time.Second, "it takes part again", func() bool { return n.st.Identity.Identity().Joined })
-	// It counts again: with one of the others gone, the group goes on.
+	// The rejoined store must vote again, so the group keeps committing after losing the other
+	// follower.
 	for id := range g.nodes {
 		if id != victim && id != lead.cfg.ID {
 			g.kill(id)
@@ -346,7 +349,8 @@ func TestACrashBetweenReceivingAndRestoringASnapshotIsMended(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.stop("n1")
-	// An older state file beside a newer snapshot: as if the restore never happened.
+	// Pair an empty state file with a newer snapshot, as if the store had crashed before restoring
+	// the snapshot.
 	dir := g.dirs["n1"]
 	if err := os.Remove(filepath.Join(dir, files.StateFile)); err != nil {
 		t.Fatal(err)
@@ -365,8 +369,8 @@ func TestACrashBetweenReceivingAndRestoringASnapshotIsMended(t *testing.T) {
 	}
 }
 
-// failingStore is a log store that fails while err holds one. A node starts with
-// it: nothing may put one under a running node, whose Raft can read its log at any time.
+// failingStore is a log store whose writes fail while err is set. It must be installed before the
+// node starts, because a running Raft instance can read its log store at any time.
 type failingStore struct {
 	raft.LogStore
 	err *atomic.Pointer[error]
@@ -435,7 +439,7 @@ func TestAnEntryThatCannotBeDecodedFailsTheNode(t *testing.T) {
 		t.Fatal("a failed node answers")
 	}
 	g.kill("n1")
-	// It fails again rather than skip the entry.
+	// After a restart the node must fail again instead of skipping the entry.
 	n = g.mustStart("n1")
 	select {
 	case <-n.Failed():
@@ -477,7 +481,7 @@ func TestANodeWhoseFileContradictsTheSetDoesNotStart(t *testing.T) {
 				t.Fatalf("started with other %s: %v", c.key, err)
 			}
 			change = func(*Config) {}
-			n = g.mustStart("n1") // what it held is let go
+			n = g.mustStart("n1") // the failed start must have released its files and port
 		} else if err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// wipe gives nodes that are down an empty disk each.
+// wipe replaces the disks of the given stopped nodes with empty ones.
 func (g *group) wipe(ids ...string) {
 	for _, id := range ids {
 		g.disks[id] = durable.MemoryStorage()
@@ -28,7 +28,7 @@ func (g *group) others(id string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(g.nodes)), func(o string) bool { return o == id })
 }
 
-// nobodyLeads looks on for a while.
+// requireNoLeader fails the test if any node becomes the leader within 20 seconds.
 func (g *group) nobodyLeads(t *testing.T) {
 	t.Helper()
 	for range 200 {
@@ -41,12 +41,12 @@ func (g *group) nobodyLeads(t *testing.T) {
 	}
 }
 
-// Two of three stores lose their disks while the third has everything, and all are
-// configured to found the Set.
+// Two of three stores lose their disks while the third keeps all its data. All three are configured
+// to bootstrap the Set.
 func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		down bool // the third one is not there when they start
+		down bool // the intact store is down when the wiped stores start
 	}{{"beside the whole one", false}, {"alone", true}} {
 		t.Run(c.name, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
@@ -69,7 +69,7 @@ func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
 				for _, id := range wiped {
 					g.start(id)
 				}
-				time.Sleep(time.Second) // until the last leader has stepped down
+				time.Sleep(time.Second) // wait for the old leader to step down
 				g.nobodyLeads(t)
 				why := g.nodes[wiped[0]].Ready().Error()
 				if !strings.Contains(why, whole) || !c.down && !strings.Contains(why, was.Founding) {
@@ -90,7 +90,8 @@ func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
 	}
 }
 
-// Those who came later are in no store's list of peers.
+// The members that were added after the bootstrap do not appear in any store's configured peer
+// list.
 func TestFoundersThatWereWipedHearOfMembersThatCameLater(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
@@ -143,7 +144,7 @@ func TestASetIsFoundedOnlyWhenAllFoundersAreThere(t *testing.T) {
 	})
 }
 
-// One of them is killed at any moment of the founding.
+// This test kills and restarts one store at many different moments of the bootstrap.
 func TestAFoundingSurvivesACrash(t *testing.T) {
 	testenv.Slow(t)
 	for after := 5 * time.Millisecond; after < 3*time.Second; after += after / 4 {
@@ -164,7 +165,8 @@ func TestAFoundingSurvivesACrash(t *testing.T) {
 	}
 }
 
-// copyOf is a directory as it was at a moment. The state is repeated from the log.
+// copyOf returns a point-in-time copy of a store's log, vote and identity. The state is rebuilt by
+// replaying the log.
 func copyOf(t *testing.T, s durable.Storage) durable.Storage {
 	t.Helper()
 	c := durable.MemoryStorage()
@@ -195,14 +197,15 @@ func copyOf(t *testing.T, s durable.Storage) durable.Storage {
 	return c
 }
 
-// An old copy of one store's directory is put back, or none, and only a store that was not there
-// meanwhile is there with it. Both together are a majority, and lack what was committed.
+// One store restarts from a stale or empty directory, and its only reachable peer is a store that
+// missed the latest commits. The two form a majority but lack committed entries, so they must not
+// elect a leader.
 func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
-		running bool // the copy was taken while the store ran on
-		wiped   bool // there is none
+		running bool // the copy is taken while the store is running
+		wiped   bool // the store restarts with an empty disk instead of the copy
 	}{{"of a stopped store", false, false}, {"of a running store", true, false}, {"wiped", true, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
@@ -221,7 +224,7 @@ func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				g.kill(stale)
-				newWriter(t, first).extend(0, 10, 100) // committed by first and old
+				newWriter(t, first).extend(0, 10, 100) // committed only by the stores first and old
 				g.kill(old)
 				g.kill(first.cfg.ID)
 				if g.disks[old] = copied; c.wiped {
@@ -244,8 +247,8 @@ func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
 	}
 }
 
-// Two of three machines come up without their volumes, or with old copies of them. That
-// is corrected a while later.
+// Two of three stores start with empty or stale volumes. The Set must serve again after the correct
+// volumes are reattached.
 func TestAMajorityOfDisksThatIsPutBackServesAgain(t *testing.T) {
 	for _, old := range []bool{false, true} {
 		simulate(t, 3, nil, func(t *testing.T, g *group) {
@@ -285,7 +288,8 @@ func TestAMajorityOfDisksThatIsPutBackServesAgain(t *testing.T) {
 	}
 }
 
-// A wiped store takes entries from a leader. Then its last disk is put back, which lacks them.
+// A wiped store accepts entries from the leader. Then its previous disk, which lacks those entries,
+// is reattached.
 func TestADiskThatIsPutBackWhileItsSuccessorIsFilledDoesNotVote(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
@@ -297,7 +301,7 @@ func TestADiskThatIsPutBackWhileItsSuccessorIsFilledDoesNotVote(t *testing.T) {
 		g.start(wiped)
 		eventually(t, 10*time.Second, "it follows the leader", func() bool { return g.disks[wiped].Identity.Identity().Followed })
 		g.kill(stale)
-		newWriter(t, first).extend(0, 10, 100) // committed by first and the successor
+		newWriter(t, first).extend(0, 10, 100) // committed only by the leader and the wiped store's new disk
 		g.kill(first.cfg.ID)
 		g.kill(wiped)
 		g.disks[wiped] = last

@@ -37,26 +37,26 @@ type group struct {
 	t    *testing.T
 	n    int
 	tune func(*Config)
-	// wrap, if set, is put around a transport.
+	// wrap, if set, wraps each node's transport.
 	wrap  func(*raft.InmemTransport) raft.Transport
 	mu    sync.Mutex
 	nodes map[string]*Node
 	trs   map[string]*raft.InmemTransport
 	wires map[string]*wire
 	disks map[string]durable.Storage
-	// cut nodes are unreachable.
+	// cut marks the nodes that are partitioned from all others.
 	cut map[string]bool
-	// allocs have sessions, which end before the nodes stop.
+	// allocs are the attached fake AllocSvrs. Their sessions are closed before the nodes stop.
 	allocs []*alloc
 }
 
-// simulate plays with a group in simulated time.
+// simulate starts a Raft group in simulated time and runs play against it.
 func simulate(t *testing.T, nodes int, tune func(*Config), play func(t *testing.T, g *group)) {
 	t.Helper()
 	simulateOver(t, nodes, tune, nil, play)
 }
 
-// simulateOver is simulate with something put around the transports.
+// simulateOver is like simulate, but wraps each node's transport with wrap.
 func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.InmemTransport) raft.Transport, play func(t *testing.T, g *group)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -70,7 +70,7 @@ func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.I
 	})
 }
 
-// emptyGroup has disks and no nodes yet.
+// emptyGroup returns a group that has empty disks and no running nodes.
 func emptyGroup(t *testing.T, n int, tune func(*Config)) *group {
 	g := &group{t: t, n: n, tune: tune, nodes: map[string]*Node{}, trs: map[string]*raft.InmemTransport{}, wires: map[string]*wire{}, disks: map[string]durable.Storage{}, cut: map[string]bool{}}
 	for i := range n {
@@ -143,7 +143,8 @@ func (g *group) start(id string) *Node {
 	return n
 }
 
-// connect joins all that are not cut.
+// connect connects the transports of all nodes that are not partitioned, and disconnects the
+// others.
 func (g *group) connect() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -180,7 +181,7 @@ func (g *group) kill(id string) {
 	g.setCut(id, false)
 }
 
-// stop ends all sessions, and all nodes in order, one by one.
+// stop closes all sessions and then stops the nodes gracefully, one at a time.
 func (g *group) stop() {
 	for _, a := range g.allocs {
 		a.crash()
@@ -194,7 +195,7 @@ func (g *group) stop() {
 	}
 }
 
-// leader waits for one that is ready.
+// leader waits for an active, unpartitioned leader and returns it.
 func (g *group) leader() *Node {
 	g.t.Helper()
 	for range 2000 {
@@ -239,7 +240,7 @@ func (g *group) admin(addr string) (admin.Conn, error) {
 
 type directAdmin struct{ *admin.Service }
 
-// atLeader makes a call at a node, and where that names the leader, there: as operators' programs do.
+// atLeader makes a call on node n and follows a redirect to the leader, as seqctl does.
 func atLeader[R interface{ GetRefusal() *seqpb.Refusal }](g *group, n *Node, call func(*admin.Service) (R, error)) (r R, err error) {
 	_, err = stores.New(g.admin).Call([]string{n.cfg.RPCAddr}, false, func(c admin.Conn) (_ *seqpb.Refusal, err error) {
 		r, err = call(c.(directAdmin).Service)
@@ -276,10 +277,10 @@ func metaOf(t *testing.T, n *Node) state.Meta {
 	return m
 }
 
-// stateOf is a copy of a node's meta state, and how far it has applied.
+// stateOf returns a copy of a node's meta state and its applied index.
 func stateOf(n *Node) (m state.Meta, applied uint64, err error) {
 	err = n.group.Read(func(st *state.State) { m, applied = st.Meta.Clone(), st.Applied })
-	m.Events = state.Events{} // it goes on by itself, also between two looks
+	m.Events = state.Events{} // the event log changes asynchronously, so exclude it from comparisons
 	return m, applied, err
 }
 

@@ -58,7 +58,7 @@ func TestTheNextOwnerIsToldWhatALostOneHeld(t *testing.T) {
 			defer b.mu.Unlock()
 			return len(b.lostKeys) == keys
 		})
-		// It raises none of them: their holes are declared all the same.
+		// The new owner reserves none of the keys, but their gaps must still be recorded.
 		eventually(t, 10*time.Second, "no unclean epoch", func() bool {
 			for _, s := range metaOf(t, g.leader()).Sections {
 				if len(s.Unclean) > 0 {

@@ -30,7 +30,7 @@ func TestSectionsOfASilentAllocSvrMoveAfterItsLease(t *testing.T) {
 		if a.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED {
 			t.Errorf("the silent one was told %v", a.refusal)
 		}
-		// What the dead owner may have issued is a declared hole.
+		// The numbers that the dead owner may have issued are recorded as a gap.
 		r := b.extend(k, 10)
 		if r.HoleFrom != 1 || r.HoleTo != 100 || r.Floor != 100 {
 			t.Errorf("first touch after the loss: %+v", r)
@@ -46,7 +46,7 @@ func TestALeaderChangeCostsNoOwnerItsSections(t *testing.T) {
 			old := g.leader()
 			g.kill(old.cfg.ID)
 			<-a.done
-			// It comes back late, but within its lease and the new leader's patience.
+			// The AllocSvr reconnects late, but within its lease and the new leader's grace period.
 			time.Sleep(testTTL / 2)
 			h := hello("a1")
 			h.ResumeSession, h.ResumeIncarnation, h.ClusterId = a.welcome.Session, a.welcome.Incarnation, a.welcome.ClusterId
@@ -94,7 +94,7 @@ func TestADeposedLeaderAcknowledgesNothing(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			g.setCut(n.cfg.ID, true)
 			a.pipe.up <- &seqpb.SessionUp{Heartbeat: &seqpb.Heartbeat{Number: 1000}}
-			<-a.done // the cut leader notices and ends the stream
+			<-a.done // the partitioned leader steps down and ends the stream
 			a.mu.Lock()
 			if acked := a.acked == 1000; acked != bug {
 				t.Errorf("bug %v: acknowledged %v", bug, a.acked)
@@ -108,7 +108,7 @@ func TestADeposedLeaderAcknowledgesNothing(t *testing.T) {
 	}
 }
 
-// jumpy is a clock that can be set forward, as a suspended machine's is.
+// skippingClock is a clock that can jump forward, as happens when a machine is suspended.
 type jumpy struct {
 	clock.Clock
 	ahead atomic.Int64
@@ -140,7 +140,7 @@ func setLease(t *testing.T, g *group, ttl time.Duration) *seqpb.SetLeaseReply {
 	return rep
 }
 
-// toldAnew waits until the leader has the session come again, and does so.
+// awaitReconnect waits until the leader closes the session's stream, and then resumes the session.
 func (a *alloc) toldAnew() {
 	a.t.Helper()
 	<-a.done
@@ -169,15 +169,15 @@ func TestLeasesChangeTheirLengthWithoutALoss(t *testing.T) {
 	})
 }
 
-// An AllocSvr that has not heard of the shorter lease may serve until the longer one
-// ends; no leader gives its sections away before.
+// An AllocSvr that has not learned of the shorter lease may serve until its longer lease ends, so
+// no leader may reassign its sections before then.
 func TestAShorterLeaseWaitsForTheLongerOnesThatAreOut(t *testing.T) {
 	const long = 10 * time.Second
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.LeaseTTL, c.Bugs.ForgetLongLease = long, bug }, func(t *testing.T, g *group) {
 			a, b := g.attach(hello("a1")), g.attach(hello("a2"))
 			eventually(t, time.Minute, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
-			a.crash() // it is cut off, and serves on
+			a.crash() // simulate a partitioned AllocSvr that keeps serving
 			last := time.Now()
 			setLease(t, g, 2*time.Second)
 			b.toldAnew()
@@ -201,7 +201,7 @@ func TestARaftTimeoutThatALeaseDoesNotCoverIsRefused(t *testing.T) {
 		want      time.Duration
 	}{
 		{ttl: 2 * time.Second, want: 300 * time.Millisecond, ok: true},
-		{ttl: time.Second, want: 200 * time.Millisecond, ok: true}, // shortened
+		{ttl: time.Second, want: 200 * time.Millisecond, ok: true}, // the default is reduced to fit the lease
 		{ttl: 2 * time.Second, raft: 400 * time.Millisecond, want: 400 * time.Millisecond, ok: true},
 		{ttl: 2 * time.Second, raft: 401 * time.Millisecond, want: 401 * time.Millisecond},
 	} {

@@ -50,7 +50,7 @@ func TestStatusIsTheLeadersFromAnyNode(t *testing.T) {
 				t.Errorf("%s sees %d leaders", id, leaders)
 			}
 		}
-		// Without a majority a node still tells what it knows.
+		// A node without a quorum still reports its own view.
 		lead := g.leader().cfg.ID
 		for id := range g.nodes {
 			if id != lead {
@@ -92,7 +92,7 @@ func TestMembersCannotGoBelowAWorkingMajority(t *testing.T) {
 	})
 }
 
-// deafWire gets no answer, and no error either, from a machine that has gone.
+// blackholeWire is a Raft transport whose requests to one store hang until they time out.
 type deafWire struct {
 	*raft.InmemTransport
 	gone *atomic.Value
@@ -139,7 +139,8 @@ func TestARemovalThatWasCutShortCanBeRepeated(t *testing.T) {
 		if err := lead.group.Raft().RemoveServer(raft.ServerID(id), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
-		// Here the leader is lost; whoever is asked again sees the same.
+		// This is the state that a leader leaves if it fails halfway through a removal. A retry
+		// must finish the removal.
 		rep, err := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: id})
 		if err != nil || rep.Refusal != nil || len(rep.Members) != 2 {
 			t.Fatalf("%v %v", rep, err)
@@ -164,7 +165,7 @@ func TestALeaderThatIsRemovedHandsOnFirst(t *testing.T) {
 		}
 		next := g.leader()
 		rep, err = next.admin.RemoveStore(t.Context(), q)
-		for range 100 { // The one that led may not have noticed yet.
+		for range 100 { // retry while the old leader still considers itself the leader
 			if err != nil || rep.Refusal == nil {
 				break
 			}
@@ -218,7 +219,8 @@ func TestAnAddedStoreCatchesUpAndVotes(t *testing.T) {
 		if s := metaOf(t, lead).Stores["n4"]; s.RPCAddr != rpcAddr("n4") {
 			t.Fatalf("%+v", s)
 		}
-		// With two of the old ones gone, three of four are not there: with one gone they are.
+		// Kill one original follower. A quorum of three out of four then needs the new store's
+		// vote.
 		for id := range g.nodes {
 			if id != lead.cfg.ID && id != "n4" {
 				g.kill(id)
@@ -230,7 +232,7 @@ func TestAnAddedStoreCatchesUpAndVotes(t *testing.T) {
 	})
 }
 
-// The others remember the directory that was there under its name before.
+// The other stores still remember the generation token of the removed store that had the same name.
 func TestAStoreThatIsAddedUnderAnOldNameVotesAtOnce(t *testing.T) {
 	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {

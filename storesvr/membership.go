@@ -17,12 +17,13 @@ func (n *Node) Membership() (listed, votes bool) {
 	return false, false
 }
 
-// Standing is what a store's own directory says about its membership.
+// Standing describes a store's membership according to its own data directory.
 type Standing struct {
 	// BootstrapID is empty on a directory without data.
 	BootstrapID string
 	Term        uint64
-	// AlwaysAlone: it has data, is its Set's only member, and has never met another.
+	// AlwaysAlone is true if the store has data, is its Set's only member, and has never seen
+	// another store.
 	AlwaysAlone bool
 }
 
@@ -38,8 +39,8 @@ func (n *Node) Standing() Standing {
 // HasGeneration reports whether the store has the latest data of the member whose generation token is given.
 func (n *Node) HasGeneration(token string) bool { return n.group.HasGeneration(token) }
 
-// updateRaftAddress is the leader's duty after its own address has changed. Otherwise
-// stores that join later would call it at the old one.
+// updateRaftAddress runs on the leader and updates its own Raft address in the configuration if it
+// has changed. Otherwise, stores that join later would dial the old address.
 func (n *Node) updateRaftAddress(ctx context.Context, log *zap.Logger) {
 	for _, m := range n.group.Members() {
 		if m.ID != n.cfg.ID || m.RaftAddr == n.cfg.RaftAddr {

@@ -12,14 +12,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// flusher is a Backend that writes behind.
+// flusher is implemented by a Backend that writes changes to disk asynchronously.
 type flusher interface {
 	Dirty() int
-	// Flushes answers how many flushes there were and how long all took together.
+	// Flushes returns the number of flushes and their total duration.
 	Flushes() (n uint64, took time.Duration)
 }
 
-// storeDescs are all of the following.
+// storeDescs collects every descriptor that storeDesc creates.
 var storeDescs []*prometheus.Desc
 
 func storeDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -62,7 +62,7 @@ var (
 
 type collector struct{ n *Node }
 
-// Collector presents the node to a Prometheus registry of the caller's.
+// Collector returns a Prometheus collector of the node's metrics, for the caller to register.
 func (n *Node) Collector() prometheus.Collector { return collector{n} }
 
 // Describe implements prometheus.Collector.
@@ -89,7 +89,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descTerm, float64(group.Term))
 	if group.Leads {
 		gauge(descContact, 0)
-	} else if at := group.LastContact; !at.IsZero() { // else there was none yet
+	} else if at := group.LastContact; !at.IsZero() { // zero until the first contact with a leader
 		gauge(descContact, time.Since(at).Seconds())
 	}
 	var requests int
@@ -148,7 +148,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 func (n *Node) collectState(gauge func(*prometheus.Desc, float64)) {
 	var applied, mapVersion uint64
 	var sessions, sections, unowned, unclean int
-	// A failed state machine has no state to tell of.
+	// Read fails if the state machine has failed; the state metrics are then omitted.
 	if n.group.Read(func(st *state.State) {
 		mapVersion = st.Meta.Published.Map.Version
 		applied, sessions, sections = st.Applied, len(st.Meta.Sessions), len(st.Meta.Sections)
@@ -169,7 +169,8 @@ func (n *Node) collectState(gauge func(*prometheus.Desc, float64)) {
 	gauge(descUnclean, float64(unclean))
 }
 
-// requestKind is REFUSAL_NOT_LEADER as "not leader".
+// requestKind returns the metric label of a refusal code, such as "not leader" for
+// REFUSAL_NOT_LEADER.
 func requestKind(i int) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(seqpb.RefusalCode(i).String(), "REFUSAL_"), "_", " "))
 }

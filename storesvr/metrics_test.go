@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// gather is the node's metrics by name and labels; of a summary, its count.
+// gather returns the node's metrics, keyed by name and label values. For a summary it returns the
+// sample count.
 func gather(t *testing.T, n *Node) map[string]float64 {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()

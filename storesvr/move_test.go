@@ -19,18 +19,19 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// realm is several Sets that reach each other; s1 has the directory.
+// multiSet is a simulated cluster of several Sets. Set s1 keeps the directory.
 type realm struct {
 	t  *testing.T
 	mu sync.Mutex
 	of map[string]*group
-	// down Sets are not reachable by the others.
+	// down marks the Sets that are partitioned from the other Sets.
 	down map[string]bool
-	// partState, if set, changes what Sets answer each other of themselves.
+	// partState, if set, can modify or drop the PartState replies between Sets.
 	partState func(*seqpb.PartStateReply) error
-	// needsOwners: nothing moves to a Set without AllocSvrs. Most tests are not about what is served.
+	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
+	// it off.
 	needsOwners bool
-	// atStep of every node.
+	// atStep, if set, serves as every node's Config.atStep hook.
 	atStep func(step string)
 	tune   func(*Config)
 }
@@ -44,7 +45,8 @@ func (w *realm) stores(set string) (out []string) {
 	return out
 }
 
-// simulateSets plays with Sets of so many nodes each.
+// simulateSets starts Sets with the given numbers of nodes in simulated time, and runs play against
+// them.
 func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play func(t *testing.T, w *realm)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -119,13 +121,13 @@ func (w *realm) node(addr string) (*Node, error) {
 	return nil, fmt.Errorf("nobody listens at %s", addr)
 }
 
-// reach looks at each call who listens at an address.
+// setConn is a moves.Conn that looks up the node at its address on every call.
 type reach struct {
 	w          *realm
 	from, addr string
 }
 
-// at calls whoever is there now.
+// callSet calls the node that currently listens at r's address, unless either Set is down.
 func at[R any](r reach, call func(*moves.Service) (*R, error)) (*R, error) {
 	r.w.mu.Lock()
 	down := r.w.down[r.from]
@@ -174,7 +176,7 @@ func (w *realm) owner(set string) *alloc {
 	return w.of[set].owner(set + "-a")
 }
 
-// back makes sure that the owner has a session with the Set's present leader.
+// ensureSession resumes the AllocSvr's session with the current leader if its stream has ended.
 func (a *alloc) back(t *testing.T) {
 	t.Helper()
 	for range 100 {
@@ -219,7 +221,7 @@ func (w *realm) await(id uint64, within time.Duration, want string) *seqpb.MoveS
 	return w.status(id)
 }
 
-// owning are the Sets that own a key, by their own word.
+// owning returns the Sets that own a key according to their own state.
 func (w *realm) owning(k terms.Key) (out []string) {
 	for _, set := range slices.Sorted(maps.Keys(w.of)) {
 		n := w.of[set].leader()
@@ -232,7 +234,7 @@ func (w *realm) owning(k terms.Key) (out []string) {
 	return out
 }
 
-// ownedBy makes sure that one Set owns a key, and no other.
+// ownedBy fails the test unless the given Set is the only owner of the key.
 func (w *realm) ownedBy(k terms.Key, set string) {
 	w.t.Helper()
 	if got := w.owning(k); len(got) != 1 || got[0] != set {
@@ -240,7 +242,8 @@ func (w *realm) ownedBy(k terms.Key, set string) {
 	}
 }
 
-// split makes sure that the first keys of all that fill makes are s2's, and the others s1's.
+// requireSplit checks the keys created by fill: s2 must own the given number of leading keys, and
+// s1 the rest.
 func (w *realm) split(moved, all uint64) {
 	w.t.Helper()
 	for i := range all {
@@ -250,7 +253,7 @@ func (w *realm) split(moved, all uint64) {
 
 func uids(lo, last uint64) *seqpb.Range { return &seqpb.Range{Space: 1, Lo: lo, Last: last} }
 
-// fill has the owner issue numbers 1 to 57 of keys that lie 10 apart.
+// fill makes the owner issue the numbers 1 to 57 for each of the uids 0, 10, 20 and so on.
 func (a *alloc) fill(keys int) {
 	for i := range keys {
 		k := uid(uint64(i) * 10)
@@ -259,7 +262,7 @@ func (a *alloc) fill(keys int) {
 	}
 }
 
-// goesOn: the owner gets the next number of each key, and no hole.
+// requireNoGap checks that each key created by fill continues right after last, without a gap.
 func (a *alloc) goesOn(keys int, last terms.Seq) {
 	a.t.Helper()
 	for i := range keys {
@@ -293,7 +296,7 @@ func TestARangeMovesThereAndBackAndLosesNothing(t *testing.T) {
 		for k := range b.holds {
 			b.holds[k] = 63
 		}
-		// Everything that s2 has: as an operator empties a Set.
+		// Migrate everything that s2 owns, as an operator does to empty a Set.
 		w.await(w.move("s2", "s1"), time.Minute, "done")
 		a.goesOn(80, 63)
 		if rep, err := w.of["s1"].leader().admin.SetRetire(t.Context(), &seqpb.SetRetireRequest{Name: "s2"}); err != nil || rep.Refusal != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// BenchmarkMove moves idle keys between two Sets of three nodes each with real
-// files, all in this process; the calls between the Sets do not go over a network.
+// BenchmarkMove migrates idle keys between two Sets of three nodes each. The nodes use real files
+// and run in this process; calls between the Sets bypass the network.
 func BenchmarkMove(b *testing.B) {
 	const keys = 200_000
 	of := map[string]*atomic.Pointer[realGroup]{"s1": {}, "s2": {}}
@@ -60,7 +60,8 @@ func BenchmarkMove(b *testing.B) {
 		of[set].Load().leader()
 	}
 	n := of["s1"].Load().leader()
-	// Followers of s2 may hear a moment later than their leader that it is founded.
+	// Retry, because the followers of s2 may learn of the bootstrap slightly later than their
+	// leader.
 	for tries := 0; ; tries++ {
 		rep, err := n.admin.SetCreate(b.Context(), &seqpb.SetCreateRequest{Name: "s2", Stores: addrs("s2")})
 		if err == nil && rep.Refusal == nil {
@@ -92,7 +93,7 @@ func BenchmarkMove(b *testing.B) {
 		}
 	}
 	w.propose(state.Expire{Session: w.session.ID, Incarnation: 1})
-	time.Sleep(3 * time.Second) // settling, flushing
+	time.Sleep(3 * time.Second) // let the stores settle the expired session and flush
 	from, to := "s1", "s2"
 	var last *seqpb.MoveStatus
 	b.ResetTimer()

@@ -19,7 +19,7 @@ func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
 		if follower == leader {
 			follower = nodeID(1)
 		}
-		const room = 60 * 256 // bytes that a key is taken to need
+		const room = 60 * 256 // the preflight check assumes 256 bytes per key
 		older, full := func(r *seqpb.PartStateReply) { r.Version-- }, func(r *seqpb.PartStateReply) { r.FreeBytes = room - 1 }
 		for name, tt := range map[string]struct {
 			store  string
@@ -51,7 +51,7 @@ func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
 		if rep := w.tryMove(true); rep.GetMove().GetKeysTotal() != 60 {
 			t.Errorf("what just fits: %v", rep)
 		}
-		// Whoever cannot be reached counts as one that is down: that is the quorum's question.
+		// An unreachable store counts as down, which is acceptable as long as the Set has a quorum.
 		w.onPartState(func(r *seqpb.PartStateReply) error {
 			if r.Store == follower {
 				return errors.New("no way there")

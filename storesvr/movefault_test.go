@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// atNth calls f, once, before the n-th time of a step, and answers whether f has returned.
+// atNth calls f once, just before the nth occurrence of a migration step. The returned flag is set
+// after f has returned.
 func (w *realm) atNth(step string, n int32, f func()) *atomic.Bool {
 	var seen atomic.Int32
 	var done atomic.Bool
@@ -28,8 +29,8 @@ func (w *realm) atNth(step string, n int32, f func()) *atomic.Bool {
 	return &done
 }
 
-// Whoever leads one of the three Sets dies before each step of a move's second
-// part: the move gets to its end by itself, and nothing is lost.
+// For each migration step, the leader of one of the three Sets is killed just before the step's
+// second occurrence. The migration must complete without intervention and without gaps.
 func TestAMoveSurvivesTheLossOfAnyLeaderAtEachStep(t *testing.T) {
 	testenv.Long(t)
 	for _, step := range []string{"OpenPart", "Import", "Freeze", "Seal", "CommitPart", "Activate", "Drop", "EndPart"} {
@@ -90,7 +91,7 @@ func TestARangeThatIsNotVacatedInTimeIsServedAgain(t *testing.T) {
 			m := w.status(id)
 			return m.State != "done" && strings.Contains(m.Reason, "vacate")
 		})
-		// It is tried again until the owner does its part.
+		// The coordinator retries the chunk until the owner releases its keys.
 		a.setKeep(false)
 		m := w.await(id, time.Minute, "done")
 		if m.Keys != 20 {
@@ -106,7 +107,7 @@ func TestASealedRangeWaitsForTheDirectory(t *testing.T) {
 		w.await(w.move("s1", "s2", uids(0, 199)), time.Minute, "done")
 		b, c := w.owner("s2"), w.owner("s3")
 		sealed := w.atNth("CommitPart", 1, func() {
-			time.Sleep(time.Millisecond) // whoever started the move has the answer
+			time.Sleep(time.Millisecond) // let the SetMove call return first
 			go w.of["s1"].kill("n1")
 			time.Sleep(50 * time.Millisecond)
 		})
@@ -127,8 +128,8 @@ func TestASealedRangeWaitsForTheDirectory(t *testing.T) {
 	})
 }
 
-// What is sealed cannot thaw by itself: when its target cannot be compared for longer than
-// a freeze may last, the directory gives the part up, and the source serves on without it.
+// A sealed chunk cannot unfreeze on its own. If the target stays unreachable for longer than the
+// freeze timeout, the directory aborts the chunk, and the source resumes serving it.
 func TestASealedRangeIsServedAgainWhenItsTargetStaysAway(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
 		a := w.owner("s1")
@@ -164,8 +165,8 @@ func TestASealedRangeIsServedAgainWhenItsTargetStaysAway(t *testing.T) {
 	})
 }
 
-// A part whose mover is gone for good, and whose directory answers, ends by the
-// word of the directory alone.
+// Aborting a migration during its second chunk leaves the first chunk with the target and all other
+// keys with the source.
 func TestAnAbortedMoveLeavesTheRestWhereItWas(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
 		a, b := w.owner("s1"), w.owner("s2")
@@ -226,12 +227,13 @@ func TestMovesThatCannotBeAreRefusedEachWithItsReason(t *testing.T) {
 		if err != nil || len(list.Sets) != 3 || list.Sets[0].Health != "ok" || list.Sets[1].Health != "no allocsvr" || list.Sets[2].Health != "unreachable" {
 			t.Errorf("%v %v", list, err)
 		}
-		// Dry: what it would move, and nothing else.
+		// A dry run only reports what would be migrated.
 		dry, err := n.admin.SetMove(t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{uids(0, 199)}, DryRun: true})
 		if err != nil || dry.Refusal != nil || dry.Move.KeysTotal != 20 || dry.Move.Parts != 2 {
 			t.Errorf("%v %v", dry, err)
 		}
-		// Two operators at once, the second asks another Set, which names the directory's.
+		// A second, overlapping migration is requested from s2, which redirects the caller to the
+		// directory Set.
 		a.setKeep(true)
 		w.move("s1", "s2", uids(0, 199))
 		asked := 0

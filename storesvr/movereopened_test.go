@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A Set that was reopened has forgotten keys, perhaps. They begin above its margin also
-// where they are moved to, with records to bring or without.
+// A reopened Set may have lost the records of some keys. Such keys must start above the restore
+// margin in the target Set too, whether or not the migrated range contains any records.
 func TestKeysWithoutARecordKeepTheirMarginInAnotherSet(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
 		n := w.of["s1"].leader()

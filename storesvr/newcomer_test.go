@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// lossyWire loses the entries that loses says.
+// lossyWire is a Raft transport that drops the AppendEntries requests for which loses returns true.
 type lossyWire struct {
 	*raft.InmemTransport
 	loses *atomic.Pointer[func(raft.ServerID, *raft.AppendEntriesRequest) bool]
@@ -33,9 +33,9 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A wiped voter that was fed the beginning of a long log holds entries of the
-// leader's term, and still lacks others of that term that it had acknowledged. It
-// must neither vote for a node that was cut off meanwhile nor get its vote.
+// A wiped voter that has received only the start of a long log holds entries of the leader's term,
+// but lacks later entries that it acknowledged before the wipe. It must neither vote for a node
+// that was partitioned in the meantime nor receive that node's vote.
 func TestAWipedVoterThatCaughtUpHalfWayDecidesNoElection(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
@@ -60,8 +60,8 @@ func TestAWipedVoterThatCaughtUpHalfWayDecidesNoElection(t *testing.T) {
 					}
 					w.extend(uint64(i), uint64(i+1), 100)
 				}
-				// The end was committed by first and witness. Now the stale one is there
-				// for first to lead on, but gets none of it.
+				// Only first and witness have the end of the log. Reconnect the stale store so that
+				// the leader keeps its quorum, but drop all entries sent to that store.
 				loss := func(to raft.ServerID, q *raft.AppendEntriesRequest) bool {
 					if to == raft.ServerID(stale) {
 						return len(q.Entries) > 0
@@ -112,13 +112,13 @@ func TestANewGroupElectsALeaderSoon(t *testing.T) {
 	})
 }
 
-// The first leader never catches up with anybody, and must vote all the same
-// when its successor stands for election.
+// The first leader never catches up from another store, but it must still vote when its successor
+// stands for election.
 func TestTheFirstLeaderVotesForTheNextOne(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		g.allJoin()
-		// Without the third, the successor needs the first leader's vote.
+		// With the third store down, the successor needs the first leader's vote.
 		g.kill(g.follower().cfg.ID)
 		heir := g.follower().cfg
 		if err := first.group.Raft().LeadershipTransferToServer(raft.ServerID(heir.ID), raft.ServerAddress(heir.RaftAddr)).Error(); err != nil {
@@ -131,7 +131,7 @@ func TestTheFirstLeaderVotesForTheNextOne(t *testing.T) {
 	})
 }
 
-// deadConns is a transport with connections that a restarted peer has left dead.
+// deadConns is a transport that simulates pooled connections broken by a peer's restart.
 type deadConns struct {
 	*raft.InmemTransport
 	dead *atomic.Int32
@@ -150,7 +150,7 @@ func TestDeadConnectionsDoNotKeepLeadershipFromBeingHandedOn(t *testing.T) {
 		lead := g.leader()
 		time.Sleep(time.Second)
 		_, term := lead.Leading()
-		dead.Store(3) // as many connections as are kept of a peer
+		dead.Store(3) // the size of the connection pool per peer
 		lead.handOn(t.Context())
 		if now := lead.group.Raft().State(); now == raft.Leader || lead.group.Raft().CurrentTerm() == term {
 			t.Fatalf("it is %v still, in term %d", now, lead.group.Raft().CurrentTerm())
@@ -158,7 +158,8 @@ func TestDeadConnectionsDoNotKeepLeadershipFromBeingHandedOn(t *testing.T) {
 	})
 }
 
-// With AckBeforeCommit a client is told of numbers that no quorum ever had.
+// With the injected bug AckBeforeCommit, the leader acknowledges a reservation that no quorum has
+// stored.
 func TestNothingIsAcknowledgedWithoutAQuorum(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.Bugs.AckBeforeCommit = bug }, func(t *testing.T, g *group) {

@@ -33,7 +33,7 @@ type Node struct {
 	st    durable.Storage
 	log   *zap.Logger
 	group *raftnode.Group
-	// changed is given when meta state, leadership or readiness may have changed.
+	// changed is signaled when the meta state, leadership or readiness may have changed.
 	changed *notify.Signal
 	leader  *leader.Leader
 	moves   *moves.Service
@@ -52,12 +52,12 @@ type Node struct {
 	failed   chan error
 }
 
-// Start runs a node on its storage, which it closes when it stops. On an error
-// the storage and the transport are closed.
+// Start runs a node on the given storage, which the node closes when it stops. If Start fails, it
+// closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	sections, spaces := cfg.Sections, cfg.Spaces
 	if len(cfg.Directory) > 0 {
-		spaces = nil // they are the directory's
+		spaces = nil // the directory Set defines the spaces
 	}
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -128,11 +128,11 @@ func (n *Node) tellFailure() {
 	}
 }
 
-// Failed tells once why the node has stopped taking part: its process should
-// end, loudly.
+// Failed returns a channel that delivers, once, the error that made the node stop participating.
+// The process should then log the error and exit.
 func (n *Node) Failed() <-chan error { return n.failed }
 
-// Leader has the node's Store service, and its Seq service.
+// Leader returns the component that implements the node's Store and Seq services.
 func (n *Node) Leader() *leader.Leader { return n.leader }
 
 // Moves is the node's Sets service.
@@ -141,9 +141,9 @@ func (n *Node) Moves() *moves.Service { return n.moves }
 // Admin is the node's Admin and SetAdmin service.
 func (n *Node) Admin() *admin.Service { return n.admin }
 
-// Stop hands leadership on, ends everything in order, flushes the state and
-// closes the storage. What it could not do in time it names; the storage is
-// closed and nothing is lost in any case.
+// Stop transfers leadership, shuts the components down in order, flushes the state and closes the
+// storage. The error lists the steps that did not finish in time. In any case the storage is closed
+// and no data is lost.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stopOnce.Do(func() {
 		n.stopErr = n.stop(ctx, true)
@@ -153,7 +153,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	return n.stopErr
 }
 
-// Kill stops as a crash does: nothing is handed on or flushed.
+// Kill stops the node as a crash would, without transferring leadership or flushing.
 func (n *Node) Kill() {
 	n.stopOnce.Do(func() {
 		n.stopErr = n.stop(context.Background(), false)
@@ -162,9 +162,9 @@ func (n *Node) Kill() {
 	<-n.stopped
 }
 
-// stop has an order. A leader gives leadership away first, so that nobody waits for
-// an election; if it cannot, it must fall silent before it waits for its streams,
-// which may take longer than a lease.
+// stop shuts the node down. A leader first transfers leadership, so that clients need not wait for
+// an election. If the transfer fails, the node must leave Raft before it waits for its streams,
+// because that wait can be longer than a lease.
 func (n *Node) stop(ctx context.Context, orderly bool) error {
 	if orderly {
 		n.flushGrowth(ctx)
@@ -184,13 +184,14 @@ func (n *Node) stop(ctx context.Context, orderly bool) error {
 	return errors.Join(errs...)
 }
 
-// handOn gives leadership to a peer, if there is one.
+// transferLeadership transfers leadership to a peer, if this node leads and has one.
 func (n *Node) handOn(ctx context.Context) {
 	if !n.group.Status().Leads || len(n.group.Members()) < 2 || n.group.Err() != nil || n.leader.Releasing() {
 		return
 	}
 	if err := n.group.Transfer(ctx); err != nil {
-		// No harm: the others notice and elect. When the whole Set stops at once there is nobody to notice.
+		// The failure is harmless, because the peers will hold an election. It is expected when the
+		// whole Set stops at once.
 		n.log.Info("leadership transfer failed; the peers will hold an election", zap.Error(err))
 	}
 }

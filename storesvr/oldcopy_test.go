@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// again is the Hello of a process that resumes, with all that its arena should know.
+// resumeHello returns the Hello of a process that resumes this session from an up-to-date arena.
 func (a *alloc) again() *seqpb.Hello {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -38,7 +38,7 @@ func TestAnArenaThatKnowsLessThanWasHeardIsNotResumed(t *testing.T) {
 				a.extend(uid(1), 100)
 				a.extend(uid(1), 200)
 				time.Sleep(time.Second)
-				synctest.Wait() // the leader has heard a heartbeat sent at this instant
+				synctest.Wait() // let the leader receive any heartbeat that was just sent
 				a.crash()
 				h := a.again()
 				older(h)
@@ -82,7 +82,7 @@ func TestOneAllocSvrThatWasToldMoreThanTheStoresKnowClosesTheSet(t *testing.T) {
 				if err != nil || !strings.Contains(rep.Sets[0].Closed, "old copy") {
 					t.Errorf("status: %+v %v", rep, err)
 				}
-				// It comes back, and is told why it gets no numbers.
+				// An AllocSvr that reconnects learns why the Set is closed.
 				d := g.attach(hello("a2"))
 				eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.told(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
 				eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })

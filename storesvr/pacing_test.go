@@ -38,7 +38,7 @@ func TestSlowFollowerStopsAcceptingEntries(t *testing.T) {
 		w := newWriter(t, lead)
 		keys.from.Store(lead.group.Status().Applied + 3)
 		defer keys.from.Store(0)
-		// Fewer entries than Raft's own queue holds, but about 16 MB.
+		// Write about 16 MB in fewer entries than Raft's own queue can hold.
 		for range 100 {
 			w.extend(1<<31, 1<<31+10_000, 1<<50)
 			time.Sleep(time.Millisecond)

@@ -39,7 +39,7 @@ func TestReadIsLinearizableAndAcquiresNothing(t *testing.T) {
 	})
 }
 
-// eagerKeys tells of each lookup.
+// observedKeys is a Backend that calls got on every lookup.
 type eagerKeys struct {
 	durable.Backend
 	got func()
@@ -50,7 +50,8 @@ func (e eagerKeys) Get(k terms.Key) (state.Record, bool) {
 	return e.Backend.Get(k)
 }
 
-// waitsToApply: somebody wants to change the state, and waits for those who read it.
+// waitsToApply reports whether the state machine is blocked waiting for readers to release the
+// state lock.
 func waitsToApply() bool {
 	stacks := make([]byte, 1<<20)
 	return applierWaits.Match(stacks[:runtime.Stack(stacks, true)])
@@ -58,11 +59,11 @@ func waitsToApply() bool {
 
 var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\(`)
 
-// Each lookup may be a read of the disk, and nothing is applied and no lease
-// renewed meanwhile.
+// Each lookup may read from disk, and no entry is applied and no lease is renewed while the read
+// lock is held.
 func TestALongReadLetsOthersHaveTheirTurn(t *testing.T) {
 	testenv.Slow(t)
-	const atOnce = 64 // keys that a leader reads before it lets others in
+	const atOnce = 64 // keys that the leader reads per acquisition of the lock
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)
 		st := durable.MemoryStorage()
@@ -84,7 +85,7 @@ func TestALongReadLetsOthersHaveTheirTurn(t *testing.T) {
 		}
 		lookups, waited := 0, 0
 		proposed := make(chan error, 1)
-		got = func() { // with the state locked for reading
+		got = func() { // runs with the state's read lock held
 			if lookups++; lookups == 1 {
 				go func() {
 					_, err := n.group.Propose(context.Background(), state.SetDraining{Node: "a1", Draining: true})

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// ErrNotReady is wrapped by Ready's answers.
+// ErrNotReady is wrapped by every error that Ready returns.
 var ErrNotReady = errors.New("store is not ready")
 
-// Ready answers nil when the node takes part in a founded Set with a leader.
+// Ready returns nil if the node participates in a bootstrapped Set that has a leader.
 func (n *Node) Ready() error {
 	if err := n.group.Err(); err != nil {
 		return fmt.Errorf("%w: it has failed: %w", ErrNotReady, err)
@@ -44,7 +44,7 @@ func (n *Node) Ready() error {
 	return nil
 }
 
-// WaitReady waits for Ready to answer nil.
+// WaitReady waits until Ready returns nil.
 func (n *Node) WaitReady(ctx context.Context) error {
 	for {
 		changed := n.changed.Wait()
@@ -52,7 +52,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// Learning of another node's leadership is no event here, so look again now and then.
+		// The changed signal does not fire when another node becomes the leader, so poll as well.
 		t := time.NewTimer(n.cfg.RaftTimeout / 10)
 		select {
 		case <-changed:
@@ -65,14 +65,14 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}
 }
 
-// Leading tells whether the node leads and acts as the leader, and its Raft term.
+// Leading reports whether the node is the active leader, and returns its Raft term.
 func (n *Node) Leading() (bool, uint64) {
 	return n.leader.Leading() != nil, n.group.Status().Term
 }
 
-// Inspect runs f on the state as far as this node has applied it, while nothing
-// is applied. f must neither change nor keep what it sees. It is how tests
-// compare replicas; the answer of one node is not linearizable.
+// Inspect calls f with this node's applied state and blocks further applies until f returns. f must
+// not modify or retain the state. Tests use Inspect to compare replicas; the read is not
+// linearizable.
 func (n *Node) Inspect(f func(applied uint64, st *state.State)) error {
 	return n.group.Read(func(st *state.State) { f(st.Applied, st) })
 }

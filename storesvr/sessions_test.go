@@ -36,7 +36,7 @@ func TestLostWelcomesDoNotCostTheSession(t *testing.T) {
 		a.crash()
 		h := hello("a1")
 		h.ResumeSession, h.ResumeIncarnation, h.Pass = 1, 1, a.welcome.Pass
-		for range 3 { // each resumes, and its welcome is lost
+		for range 3 { // each attempt resumes the session but discards the Welcome
 			p := dialSession(g.leader())
 			p.up <- &seqpb.SessionUp{Hello: h}
 			<-p.down
@@ -50,7 +50,8 @@ func TestLostWelcomesDoNotCostTheSession(t *testing.T) {
 		}
 		eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 		a.crash()
-		// Incarnation 5 has acted: whoever only knows 1 has a stale arena.
+		// Incarnation 5 has sent a heartbeat, so a process that knows only incarnation 1 has a
+		// stale arena.
 		b := g.attach(h)
 		if b.welcome.GetResumed() || b.welcome.GetNotResumed() == "" || b.welcome.Session == 1 {
 			t.Fatalf("a stale arena was resumed: %+v %+v", b.welcome, b.refusal)
@@ -95,7 +96,7 @@ func TestHellosThatDoNotBelongAreRefused(t *testing.T) {
 		if err := <-p.err; err == nil {
 			t.Error("a stream without a hello was served")
 		}
-		p = dialSession(g.leader()) // never says anything
+		p = dialSession(g.leader()) // this stream never sends a message
 		if err := <-p.err; err == nil {
 			t.Error("a silent stream was served")
 		}
@@ -149,7 +150,8 @@ func TestLeavingHandsEverythingOnWithoutAHole(t *testing.T) {
 		if !a.goodbye {
 			t.Fatalf("no goodbye: %v", a.refusal)
 		}
-		// The goodbye and the other's directive travel on streams of their own.
+		// The Goodbye and the other AllocSvr's directive use separate streams, so the directive may
+		// arrive later.
 		eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
 		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
 			t.Fatalf("%+v", r)

@@ -19,7 +19,7 @@ func (w *realm) abort(id uint64, lost bool) *seqpb.SetMoveReply {
 	return rep
 }
 
-// down makes a Set unreachable, or reachable again.
+// setDown makes a Set unreachable, or reachable again.
 func (w *realm) setDown(set string, down bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -30,7 +30,8 @@ func TestAMoveToALostSetEndsWhenItIsGivenUpAndTheSetServesNothingWhenItComesBack
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
 		a := w.owner("s1")
 		a.fill(60)
-		// The move waits there, so that it does not go on while its target is asked for.
+		// Pause the migration at this step, so that it makes no progress while the abort checks the
+		// target.
 		reached, goOn := make(chan struct{}), make(chan struct{})
 		cut := w.atNth("Freeze", 2, func() {
 			close(reached)
@@ -61,7 +62,7 @@ func TestAMoveToALostSetEndsWhenItIsGivenUpAndTheSetServesNothingWhenItComesBack
 		if moved == 0 || moved >= 60 {
 			t.Fatalf("%d keys have moved", moved)
 		}
-		// All that was not committed is served on by the source, and by nobody else for ever.
+		// The source keeps serving all keys that were not committed, and no other Set owns them.
 		w.split(moved, 60)
 		n := w.of["s2"].leader()
 		if in := metaOf(t, n).In[1]; in == nil || in.Phase != state.InImporting {
@@ -91,7 +92,7 @@ func TestATargetThatWasGivenUpLetsGoEvenWhenItsMoveIsForgotten(t *testing.T) {
 			t.Fatal(rep)
 		}
 		moved := w.status(id).Keys
-		// As many others that the directory has none of it left.
+		// Run enough further migrations that the directory drops the aborted one.
 		for i := range sets.EndedMax {
 			way := [][2]string{{"s1", "s3"}, {"s3", "s1"}}[i%2]
 			w.await(w.move(way[0], way[1], uids(1000, 1099)), time.Minute, "done")

@@ -8,10 +8,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// untilSilent: by then the session's heartbeats are overdue and its lease is not over.
+// untilSilent is a delay after which a session's heartbeats are overdue but its lease has not
+// expired.
 const untilSilent = 2 * testTTL / 5
 
-// moveAgain lets sections be balanced as soon as they have moved.
+// noCoolDown lets the leader rebalance sections immediately after they have moved.
 func moveAgain(c *Config) { c.Placement.CoolDown = 1 }
 
 func setDraining(t *testing.T, g *group, node string, draining bool) {
@@ -70,7 +71,8 @@ func TestLostSectionsGoToWhoIsHeardOf(t *testing.T) {
 	})
 }
 
-// With nobody to prefer, silence is no reason to leave a section to nobody.
+// If no responsive AllocSvr exists, assigning a section to an unresponsive one is better than
+// leaving it unowned.
 func TestLostSectionsGoToASilentNodeRatherThanNobody(t *testing.T) {
 	simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
 		a, b := g.pair()
@@ -81,7 +83,8 @@ func TestLostSectionsGoToASilentNodeRatherThanNobody(t *testing.T) {
 	})
 }
 
-// A machine that was lost and is back says Hello long before its lease is over.
+// A machine that reboots sends a new Hello long before its old lease expires, which shows that the
+// old session is dead.
 func TestAMoveGetsAnotherTargetWhenItsOwnIsNotHeardOf(t *testing.T) {
 	for name, silences := range map[string]func(*testing.T, *group, *alloc){
 		"overdue": func(_ *testing.T, _ *group, b *alloc) { b.setQuiet(true) },
@@ -96,7 +99,7 @@ func TestAMoveGetsAnotherTargetWhenItsOwnIsNotHeardOf(t *testing.T) {
 			simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
 				all := g.owners("a1", "a2", "a3")
 				a, b := all[0], all[1]
-				a.setKeep(true) // so that the moves stay under way
+				a.setKeep(true) // keep the handovers pending
 				setDraining(t, g, "a1", true)
 				heads := func() (to map[string]bool) {
 					to = map[string]bool{}

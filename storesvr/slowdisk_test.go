@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// slowDisk takes its time to write entries.
+// slowDisk is a log store that delays every write.
 type slowDisk struct {
 	raft.LogStore
 	delay *atomic.Int64
@@ -25,8 +25,8 @@ func (d slowDisk) StoreLogs(l []*raft.Log) error {
 	return d.LogStore.StoreLogs(l)
 }
 
-// A leader whose disk takes 2 s for each write would acknowledge no heartbeat for
-// longer than the lease. Another one leads, and serves, well before.
+// A leader whose disk takes 2 s per write would acknowledge no heartbeat for longer than the lease.
+// Another store must take over well before the lease expires.
 func TestALeaderWithAStuckDiskGivesWayWithinTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
@@ -47,7 +47,7 @@ func TestALeaderWithAStuckDiskGivesWayWithinTheLease(t *testing.T) {
 			_, err := old.group.Propose(t.Context(), state.SetDraining{Node: "x", Draining: true})
 			written <- err
 		}()
-		// One split vote is allowed for.
+		// The timeout allows for one split vote.
 		took := eventually(t, testTTL*3/4, "another leader", func() bool {
 			for id, n := range g.nodes {
 				if ok, _ := n.Leading(); ok && id != old.cfg.ID {

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
-// heldEntries is a transport whose requests with entries hang while held is set,
-// and its heartbeats do not.
+// heldEntries is a transport that blocks requests with log entries while held is set. Heartbeats
+// still pass.
 type heldEntries struct {
 	*raft.InmemTransport
 	held    *atomic.Bool
@@ -33,7 +33,8 @@ func (h heldEntries) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *r
 	return h.InmemTransport.AppendEntries(id, to, q, r)
 }
 
-// Who has just lost leadership may be asked to hand it on before he notices.
+// A store that has just lost leadership may be asked to transfer it before the store has noticed
+// the loss.
 func TestHandingOnWhatOneDoesNotHaveIsRefusedAsByAnyFollower(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		if err := g.follower().group.Transfer(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {
@@ -42,8 +43,8 @@ func TestHandingOnWhatOneDoesNotHaveIsRefusedAsByAnyFollower(t *testing.T) {
 	})
 }
 
-// A goroutine that is lost fails the test, since its bubble cannot end. Whether one
-// would be is for the scheduler to say, half of the times.
+// A leaked goroutine fails the test, because the synctest bubble cannot end. The leak depends on
+// scheduling and would occur in about half of the runs, so the scenario is repeated.
 func TestHandingOnToPeersThatAreGoneLeavesNothingBehind(t *testing.T) {
 	for range 8 {
 		handOnToNobody(t)
@@ -74,7 +75,7 @@ func handOnToNobody(t *testing.T) {
 		close(release)
 		g.setCut(first.cfg.ID, false)
 
-		// It can lead again.
+		// The former leader must be able to lead again.
 		time.Sleep(5 * time.Second)
 		if next := g.leader(); next != first {
 			if err := next.group.Raft().LeadershipTransferToServer(raft.ServerID(first.cfg.ID), raft.ServerAddress(first.cfg.RaftAddr)).Error(); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Names that were forced to one position go to another Set and back in one part,
-// however small parts are, and each goes on at its own next number.
+// Names whose hashes collide at one position migrate to another Set and back in a single chunk,
+// however small the chunk size is. Each name continues from its own counter.
 func TestNamesOfOnePositionMoveTogetherAndKeepTheirCounters(t *testing.T) {
 	tune := func(c *Config) { c.PartKeys = 2 }
 	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, tune, func(t *testing.T, w *realm) {

@@ -11,10 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A cluster that was upgraded while stopped is ready within a few attempts; a rolling upgrade can take days.
+// These constants bound the backoff of enableVersion. A cluster that was upgraded while stopped is
+// ready within a few attempts, but a rolling upgrade can take days.
 const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
 
-// raiseVersion is the leader's duty to enable this binary's cluster version once every node supports it.
+// enableVersion runs on the leader and enables this binary's cluster version once every node
+// supports it.
 func (n *Node) raiseVersion(ctx context.Context, log *zap.Logger) {
 	reason := ""
 	for pause := versionRetryMin; n.group.ClusterVersion() < state.MaxVersion; pause = min(pause*5/4, versionRetryMax) {
@@ -36,7 +38,8 @@ func (n *Node) raiseVersion(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// checkOtherSets makes the directory Set go last, because all Sets read what it publishes.
+// checkOtherSets makes the directory Set enable a new version last, because all other Sets read
+// what it publishes.
 func (n *Node) checkOtherSets(ctx context.Context) error {
 	var names []string
 	if err := n.group.Read(func(st *state.State) {

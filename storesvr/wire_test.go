@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// wire is a transport in memory whose nodes exchange preambles before anything else, as
-// they do over TCP: once for each pair of processes.
+// wire is an in-memory Raft transport that exchanges preambles before any other request, once per
+// pair of processes, as the TCP transport does.
 type wire struct {
 	raft.Transport
 	g  *group
@@ -19,7 +19,7 @@ type wire struct {
 
 	mu   sync.Mutex
 	host raftnet.Host
-	// met has the process at an address that this one has a connection with.
+	// met maps each address to the peer process with which preambles have been exchanged.
 	met map[string]raftnet.Host
 }
 
@@ -37,7 +37,7 @@ func (w *wire) speaker() raftnet.Host {
 	return w.host
 }
 
-// at is who can be reached at an address; nil if nobody.
+// at returns the host that is reachable at an address, or nil if there is none.
 func (w *wire) at(addr string) raftnet.Host {
 	w.g.mu.Lock()
 	defer w.g.mu.Unlock()

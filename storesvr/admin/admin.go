@@ -20,47 +20,51 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// peerTimeout bounds asking another node for its view.
+// peerTimeout limits a status request to another store.
 const peerTimeout = 500 * time.Millisecond
 
-// errNobodyToAsk: whoever could answer is not known, or cannot be called from here.
+// errNobodyToAsk means that no store address is known, or that this node cannot dial other stores.
 var errNobodyToAsk = errors.New("no store is available")
 
-// Config of a Service.
+// Config configures a Service.
 type Config struct {
 	leader.Node
-	// Dial connects to another store. Nil: status is of this node's own view.
+	// Dial connects to another store. If it is nil, status reports only this node's own view.
 	Dial func(addr string) (Conn, error)
-	// DialAlloc connects to an AllocSvr, to restart it. Nil: that cannot be done from here.
+	// DialAlloc connects to an AllocSvr in order to restart it. If it is nil, restarts are
+	// unavailable.
 	DialAlloc func(addr string) (AllocConn, error)
 	// RaftTimeout bounds how short leases may become.
 	RaftTimeout time.Duration
-	// Backups are those that this node makes by itself.
+	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
 	// Missing is reported in the status: see durable.Storage.
 	Missing func() string
 	// Certs are reported in the status; nil without TLS.
 	Certs *certs.Own
-	// InitialAdmin is the user created at bootstrap, whom a backup's users replace.
+	// InitialAdmin is the user created at bootstrap. Restoring a backup replaces it with the
+	// backup's users.
 	InitialAdmin string
-	// BootstrapsAlone is reported in the status: the store is its own only peer.
+	// BootstrapsAlone is reported in the status. It is true if the store is configured to bootstrap
+	// with itself as the only peer.
 	BootstrapsAlone bool
 }
 
-// Conn is what a store asks of another one's Admin service.
+// Conn is the part of another store's Admin service that this package calls.
 type Conn interface {
 	Status(context.Context, *seqpb.StatusRequest) (*seqpb.StatusReply, error)
 	AddStore(context.Context, *seqpb.AddStoreRequest) (*seqpb.StoreChangeReply, error)
 	Close() error
 }
 
-// AllocConn is what a store asks of an AllocSvr.
+// AllocConn is the part of an AllocSvr's API that this package calls.
 type AllocConn interface {
 	GoOnAnew(context.Context, *seqpb.RestartRequest) (*seqpb.SuccessorReply, error)
 	Close() error
 }
 
-// status is what another store says of itself and, if not local, of the others.
+// status requests the status from the store at addr. If local is set, that store does not forward
+// the request to its leader.
 func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.StatusReply, error) {
 	return c.ask(ctx, addr, &seqpb.StatusRequest{Local: local})
 }
@@ -77,7 +81,7 @@ func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (
 	return conn.Status(ctx, q)
 }
 
-// Service answers operators. It is the Admin and the SetAdmin service, put together from one type for each subject.
+// Service implements the Admin and SetAdmin services. It is composed of one type per subject.
 type Service struct {
 	members
 	allocs
@@ -97,7 +101,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader, m
 	return &Service{members: members{n}, allocs: allocs{node: n}, thisSet: thisSet{n}, directory: directory{n}, overview: overview{n}}
 }
 
-// node is what all subjects share.
+// node holds the dependencies that all parts of Service share.
 type node struct {
 	cfg    Config
 	ctx    context.Context
@@ -105,13 +109,15 @@ type node struct {
 	group  *raftnode.Group
 	leader *leader.Leader
 	moves  *moves.Service
-	// directed counts the calls for the directory that were sent elsewhere.
+	// redirects counts the calls that were redirected to the directory Set.
 	directed atomic.Uint32
-	// users is held during a change of the user list, so that none overwrites another.
+	// users is held during a change of the user list, so that concurrent changes do not overwrite
+	// each other.
 	users sync.Mutex
 }
 
-// leading ends with this leadership; an error if this node does not lead.
+// leading returns a context that ends with the current leadership, or an error if this node is not
+// the leader.
 func (n *node) leading() (context.Context, error) {
 	if ctx := n.leader.Leading(); ctx != nil {
 		return ctx, nil
@@ -119,7 +125,8 @@ func (n *node) leading() (context.Context, error) {
 	return nil, raftnode.ErrNotLeader
 }
 
-// directing refuses what only the directory's leader can do, and names whom to ask.
+// requireDirectoryLeader returns nil on the leader of the directory Set. On any other store it
+// returns an error that redirects the caller.
 func (n *node) directing() error {
 	if n.moves.HasDirectory() {
 		_, err := n.leading()
@@ -128,21 +135,22 @@ func (n *node) directing() error {
 	home := n.moves.Home()
 	r := status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "set %q does not have the directory, set %q has", n.cfg.Set, home)
 	if addrs := n.moves.Addresses(home); len(addrs) > 0 {
-		// In turns: any of them may be down.
+		// Rotate through the addresses, because any of the stores may be down.
 		r.Leader = addrs[int(n.directed.Add(1))%len(addrs)]
 	}
 	return &status.Refused{Refusal: r}
 }
 
-// refused ends a call: an error that says that nothing was done is the reply's refusal.
+// refused is deferred by handlers. If *err means that the request was not executed, refused moves
+// it into the reply's refusal.
 func (n *node) refused(r **seqpb.Refusal, err *error) {
 	if why := n.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
 	}
 }
 
-// noted is refused, and writes down who wanted to change what, from where, and what came of
-// it. What only tells something is not written down, but for a backup, which has everything.
+// audit is like refused, and also records the caller, the requested change and its outcome in the
+// event log. Read-only calls are not recorded, except backups, which expose all data.
 func (n *node) noted(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)
@@ -151,7 +159,7 @@ func (n *node) noted(ctx context.Context, kind, about string, r **seqpb.Refusal,
 func (n *node) note(ctx context.Context, kind, about, detail string, r *seqpb.Refusal, err error) {
 	switch r.GetCode() {
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY, seqpb.RefusalCode_REFUSAL_BUSY:
-		return // nobody has tried; the caller asks another store
+		return // nothing was attempted, and the caller retries on another store
 	}
 	c := access.From(ctx)
 	e := state.Event{Kind: kind, About: about, User: c.User, From: c.Addr, Detail: detail, Failed: err != nil || r != nil}

@@ -14,11 +14,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// announceEvery is how often a member with new addresses tries to make them known.
+// announceEvery is how often a member retries announcing its new addresses.
 const announceEvery = time.Second
 
-// Announce makes this node's addresses known when they differ from those on record, as
-// after a restart elsewhere. It runs until the node stops, or fails. A leader does so itself when it begins.
+// Announce sends this node's addresses to the leader when they differ from the recorded ones, as
+// after a restart on another host. It runs until the node stops or fails. A leader records its own
+// addresses when its term begins.
 func (s members) Announce() {
 	t := time.NewTicker(announceEvery)
 	defer t.Stop()
@@ -47,7 +48,8 @@ func (s members) Announce() {
 	}
 }
 
-// newAddress answers whom to tell, the leader first, if this node is on record with other addresses.
+// newAddress reports whether this node's addresses differ from the recorded ones, and returns the
+// stores to notify, the leader first.
 func (s members) newAddress() (via []string, changed bool) {
 	leader := s.leader.Address()
 	_ = s.group.Read(func(st *state.State) {
@@ -62,7 +64,7 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
-	// A leader records itself in two steps, and may have been deposed between them.
+	// A leader records its own addresses in two steps, and may have been deposed between them.
 	for _, m := range s.group.Members() {
 		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
 	}
@@ -74,8 +76,8 @@ var (
 	errOldCopy  = errors.New("this store has an old copy of a member's directory: give it its own name and an empty directory")
 )
 
-// announceTo asks first whether we are still a member: one that was removed must
-// not add itself again.
+// announceTo sends this node's addresses to another store. It first checks that this node is still
+// a member, because a removed store must not add itself again.
 func (s members) announceTo(c Conn) (*seqpb.Refusal, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, peerTimeout)
 	defer cancel()

@@ -13,11 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// backupChunk is how many bytes travel in one message.
+// backupChunk is the maximum number of backup bytes in one message.
 const backupChunk = 256 << 10
 
-// Backup sends a backup of the Set, as a file has it; see package backup. The leader alone
-// answers: it has everything that was acknowledged.
+// Backup streams a backup of the Set in the file format of package backup. Only the leader serves
+// it, because the leader has every acknowledged write.
 func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
 	ctx := s.Context()
 	defer func() { t.note(ctx, "backup", t.cfg.Set, "", nil, err) }()
@@ -44,8 +44,9 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	return s.Send(&seqpb.BackupChunk{Done: true})
 }
 
-// BackupCoverage reports whether this store knows a backup that covers the Set, or why the
-// newest does not. Both are zero for a Set that is closed, or was never backed up or restored.
+// BackupCoverage reports whether this store knows a backup that covers the Set, or else why the
+// newest backup does not. Both results are zero for a Set that is closed or was never backed up or
+// restored.
 func (o overview) BackupCoverage() (covers bool, outdated string) {
 	now, open := o.group.Coverage(false)
 	var downloaded, scheduled state.Coverage
@@ -73,11 +74,11 @@ func (o overview) LeaderApplied(ctx context.Context) (uint64, error) {
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }
 
-// Write sends what it is given in messages that are not too large.
+// Write sends p in messages of at most backupChunk bytes.
 func (w chunkWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		part := p[n:min(len(p), n+backupChunk)]
-		// A copy: the message may be encoded after Send has returned.
+		// Copy the data, because the message may be encoded after Send has returned.
 		if err := w.s.Send(&seqpb.BackupChunk{Data: append([]byte(nil), part...)}); err != nil {
 			return n, err
 		}

@@ -1,9 +1,10 @@
-// Package admin is what operators ask of a store: status, draining, members of the Set, the
-// list of Sets.
+// Package admin implements a store's operator API: status, draining, Set membership, and the list
+// of Sets.
 //
-// It decides nothing: it checks a wish, proposes a command and reports what became of it. A
-// follower refuses and names the leader, and a Set without the directory names the one that
-// has it; only status is answered by any node. A member with new addresses makes them known.
+// The package makes no decisions of its own. It validates a request, proposes a command, and
+// reports the outcome. A follower rejects a request with the leader's address, and a Set without
+// the directory redirects to the directory Set; only status is served by every node. The package
+// also announces a member's changed addresses.
 //
-// A reader starts at admin.go: the service is put together from one type for each subject.
+// Start reading at admin.go, where Service is composed of one type per subject.
 package admin

@@ -14,14 +14,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// allocs are this Set's AllocSvrs.
+// allocs implements the operations on this Set's AllocSvrs.
 type allocs struct {
 	*node
-	// restarting has those that somebody restarts.
+	// restarting holds the names of the AllocSvrs that are being restarted.
 	restarting sync.Map
 }
 
-// Drain moves every section off a node and tells how far it is.
+// Drain moves every section off an AllocSvr and streams the progress.
 func (a *allocs) Drain(q *seqpb.DrainRequest, s seqpb.Admin_DrainServer) error {
 	ctx := s.Context()
 	last, err := a.drain(ctx, q.Node, s.Send)
@@ -33,7 +33,8 @@ func (a *allocs) Drain(q *seqpb.DrainRequest, s seqpb.Admin_DrainServer) error {
 	return err
 }
 
-// drain tells of progress whenever there is some, until nothing is left. It answers the last.
+// drain calls tell whenever the drain makes progress, until no section remains. It returns the last
+// progress message.
 func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainProgress) error) (last *seqpb.DrainProgress, err error) {
 	leading, err := a.leading()
 	if err != nil {
@@ -68,14 +69,14 @@ func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainP
 	}
 }
 
-// drainWatch counts what becomes of the sections that a node had.
+// drainWatch tracks what happens to the sections that an AllocSvr owned.
 type drainWatch struct {
 	*allocs
 	node  string
 	began time.Time
-	// had are the epochs in which the node owned sections at the beginning.
+	// had maps each section that the AllocSvr owned at the start to its epoch.
 	had map[terms.Section]terms.Epoch
-	// lost are those of them that ended without a hand-back.
+	// lost marks the sections whose epoch ended without a release.
 	lost map[terms.Section]bool
 }
 
@@ -83,7 +84,7 @@ func (a *allocs) watchNode(node string) *drainWatch {
 	return &drainWatch{allocs: a, node: node, began: time.Now(), had: map[terms.Section]terms.Epoch{}, lost: map[terms.Section]bool{}}
 }
 
-// note what the node has.
+// note records the sections that the AllocSvr currently owns.
 func (w *drainWatch) note(m *state.Meta) {
 	for i := range m.Sections {
 		if o := m.Sessions[m.Sections[i].Owner]; o != nil && o.Node == w.node {
@@ -92,7 +93,7 @@ func (w *drainWatch) note(m *state.Meta) {
 	}
 }
 
-// begin has the node drained, unless it is already.
+// begin marks the AllocSvr as draining, unless it already is.
 func (w *drainWatch) begin(ctx context.Context) error {
 	var known, others, already bool
 	if err := w.group.Read(func(st *state.State) {
@@ -182,8 +183,8 @@ func knowsNode(m *state.Meta, node string) bool {
 	return false
 }
 
-// Rebalance spreads the sections now, whatever the hysteresis and the hold-off of
-// nodes that were lost say; dry: what it would move.
+// Rebalance balances the sections immediately, ignoring the hysteresis and the hold-off for
+// recently lost nodes. A dry run only reports the plan.
 func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Events answers the newest events of the whole cluster.
+// Events returns the newest events of the whole cluster.
 func (d directory) Events(_ context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
 	rep = &seqpb.EventsReply{}
 	defer d.refused(&rep.Refusal, &err)

@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// HandOverIfUnreached is a leader's duty. It transfers leadership when no AllocSvr reaches
-// this store's RPC port, but one reaches a follower. Raft does not notice that fault,
-// because it has its own port. The transfer normally precedes the expiry of the leases.
+// HandOverIfUnreached runs on the leader. It transfers leadership when no AllocSvr reaches this
+// store's RPC port but an AllocSvr reaches a follower. Raft does not notice that fault, because it
+// uses a separate port. The transfer normally happens before the leases expire.
 func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	previous := ""
 	for {
@@ -25,7 +25,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 		if o.leader.SinceContact() >= ttl/2 {
 			successor = o.reachedFollower(ctx, ttl/4)
 		}
-		// The second look gives an AllocSvr that was only just redirected time to arrive.
+		// Require two consecutive checks, so that an AllocSvr that was just redirected has time to
+		// connect.
 		if successor != "" && previous != "" {
 			log.Warn("no AllocSvr reaches this leader: transferring leadership", zap.String("addr", o.cfg.Self.RPCAddr), zap.String("to", successor))
 			if err := o.group.TransferTo(ctx, successor); err != nil && ctx.Err() == nil {
@@ -38,7 +39,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// reachedFollower returns a voter that has redirected an AllocSvr which then failed to arrive; "" for none.
+// reachedFollower returns the ID of a voter that recently redirected an AllocSvr which then did not
+// reach this leader. It returns "" if there is none.
 func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) string {
 	for _, member := range o.group.Members() {
 		if member.ID == o.cfg.Self.ID || !member.Voter || member.Silent > 0 {
@@ -49,7 +51,7 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
 		cancel()
-		// The factor allows for the time between a redirect and the hello that followed it.
+		// The factor of 3/4 allows for the time between a redirect and the Hello that follows it.
 		ago := time.Duration(s.GetReport().GetRedirectedMsAgo()) * time.Millisecond
 		if err == nil && ago > 0 && ago < min(o.leader.SinceContact()*3/4, redirectIsRecent) {
 			return member.ID
@@ -58,5 +60,6 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 	return ""
 }
 
-// redirectIsRecent exceeds an AllocSvr's connection timeout. After that it has asked again, or has stopped.
+// redirectIsRecent exceeds an AllocSvr's connection timeout. After that time, the AllocSvr has
+// either retried or stopped.
 const redirectIsRecent = 3 * time.Second

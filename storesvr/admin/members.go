@@ -20,15 +20,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// catchUpPoll is how often a joining store is asked how far it is.
+// catchUpPoll is how often the leader polls a joining store's progress.
 const catchUpPoll = 50 * time.Millisecond
 
-// stores are the members of this Set's Raft group.
+// members implements the membership changes of this Set's Raft group.
 type members struct{ *node }
 
-// AddStore makes a store a member: it is fed as a non-voter until it has caught
-// up, so that the quorum never depends on an empty disk, and then given a vote.
-// Repeating it continues where it was.
+// AddStore adds a store to the Raft group. The store replicates as a non-voter until it has caught
+// up, so that the quorum never depends on an empty disk, and then becomes a voter. Repeating the
+// call resumes an interrupted addition.
 func (s members) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
 	defer s.noted(ctx, "add store", q.Id+" at "+q.RaftAddr, &rep.Refusal, &err)
@@ -88,7 +88,7 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 // waitCaughtUp waits until the store has applied what was committed when it was added.
 func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) error {
 	if s.cfg.Dial == nil {
-		return nil // nobody to ask; Raft feeds it all the same
+		return nil // the store cannot be polled, but Raft replicates to it anyway
 	}
 	target := s.group.Status().Applied
 	for {
@@ -108,9 +108,9 @@ func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) err
 	}
 }
 
-// waitKnown waits until the others have heard of a new member's vote, but not for those
-// that do not answer. A store that has not refuses to elect the new one, and cannot be
-// elected itself: were the leader lost in that moment, the Set would have none.
+// waitKnown waits until the other responsive stores have learned that the new member is a voter. A
+// store that has not learned this refuses to vote for the new member and cannot be elected itself,
+// so losing the leader at that moment would leave the Set without one.
 func (s members) waitKnown(ctx, leading context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -127,8 +127,8 @@ func (s members) waitKnown(ctx, leading context.Context) {
 	}
 }
 
-// RemoveStore takes a store's membership away. A leader that is to go first
-// hands leadership on; its successor is to be asked again.
+// RemoveStore removes a store from the Raft group. If that store is the leader, it only transfers
+// leadership, and the caller must repeat the request on the new leader.
 func (s members) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
 	defer s.noted(ctx, "remove store", q.Id, &rep.Refusal, &err)
@@ -158,14 +158,14 @@ func (s members) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (
 	return rep, nil
 }
 
-// halfRemoved: the membership is gone already, and the leader that took it away
-// was lost before it struck the store off the list that everybody reads.
+// halfRemoved reports whether a store has left the Raft configuration but is still in the
+// replicated store list. That happens when the leader fails between the two steps of a removal.
 func (s members) halfRemoved(id string) (yes bool) {
 	_ = s.group.Read(func(st *state.State) { _, yes = st.Meta.Stores[id] })
 	return yes && !slices.ContainsFunc(s.group.Members(), func(m raftnode.Member) bool { return m.ID == id })
 }
 
-// checkRemove refuses what would leave a group without a working majority.
+// checkRemove rejects a removal that would leave the group without a responsive majority.
 func (s members) checkRemove(ctx context.Context, id string) error {
 	known, voters, alive := false, 0, 0
 	for _, m := range s.group.Members() {
@@ -192,8 +192,9 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 	return nil
 }
 
-// answers asks a member, too: Raft notices one that has gone without a word only
-// when a request to it times out, and a new leader has not noticed anything yet.
+// isResponsive reports whether a member is up. It also sends the member a request, because Raft
+// detects a silent failure only when a request times out, and a new leader has detected nothing
+// yet.
 func (s members) answers(ctx context.Context, m raftnode.Member) bool {
 	if m.Silent != 0 {
 		return false
@@ -203,7 +204,7 @@ func (s members) answers(ctx context.Context, m raftnode.Member) bool {
 		return false
 	}
 	if s.cfg.Dial == nil || addr == "" {
-		return true // nobody to ask
+		return true // the member cannot be probed, so trust Raft's view
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -211,7 +212,7 @@ func (s members) answers(ctx context.Context, m raftnode.Member) bool {
 	return err == nil
 }
 
-// addrOf is where a member answers calls; empty if it is not known.
+// addrOf returns a member's RPC address, or "" if it is unknown.
 func (s members) addrOf(m raftnode.Member) (addr string, err error) {
 	err = s.group.Read(func(st *state.State) { addr = st.Meta.Stores[m.ID].RPCAddr })
 	return addr, err

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// reopenCommand settles the margin, and fills in the reply.
+// reopenCommand determines the restore margin, builds the Reopen command, and fills in the reply.
 func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetReply) (c state.Reopen, err error) {
 	var m state.Meta
 	if err := t.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
@@ -61,7 +61,8 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
 	if status.AwaitsRestore(m.Closed) && len(saved.List) > 0 &&
 		slices.Equal(m.Users.List, []access.User{{Name: t.cfg.InitialAdmin, Role: access.Admin}}) {
-		// The lost cluster may have removed that user, or given it a token.
+		// Drop the initial administrator, because the lost cluster may have removed that user or
+		// given it a token.
 		m.Users.List, m.Users.Version = nil, 0
 	}
 	switch {
@@ -77,7 +78,8 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 	return err == nil, err
 }
 
-// mergeUsers adds the saved users to those of a new cluster, which win where the names are equal.
+// mergeUsers adds a backup's users to those of a new cluster. If both have a user of the same name,
+// the new cluster's user is kept.
 func mergeUsers(own, saved access.Users) (_ access.Users, err error) {
 	own.Key = access.NewToken()
 	if len(own.List) == 0 {

@@ -13,15 +13,17 @@ import (
 )
 
 const (
-	// restartPatience is for a node that tries its new program before it answers.
+	// restartReplyTimeout limits the wait for an AllocSvr's reply. The AllocSvr tests its new
+	// binary before it replies.
 	restartPatience = 20 * time.Second
-	// successorPatience is for one that hands everything back before it restarts.
+	// successorTimeout limits the wait for the new process. It allows for an AllocSvr that releases
+	// all its keys before it restarts.
 	successorPatience = 2 * time.Minute
-	// restartPoll is how often a node is looked for that restarts.
+	// restartPoll is how often the leader checks whether a restarting AllocSvr is back.
 	restartPoll = 2 * time.Millisecond
 )
 
-// Restart has an AllocSvr go on as a new process, and answers when that has renewed the lease.
+// Restart restarts an AllocSvr in place, and returns when the new process has renewed the lease.
 func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seqpb.RestartReply, err error) {
 	rep = &seqpb.RestartReply{}
 	defer func() {
@@ -66,7 +68,8 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 	return rep, w.awaitSuccessor(ctx, leading, before, next.HandsBack, rep)
 }
 
-// awaitSuccessor waits for the process after the one that has just said that it goes.
+// awaitSuccessor waits until a new process has replaced the AllocSvr process that agreed to
+// restart.
 func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.Session, handsBack bool, rep *seqpb.RestartReply) error {
 	ctx, cancel := context.WithTimeout(ctx, successorPatience)
 	defer cancel()
@@ -92,7 +95,7 @@ func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.S
 	rep.Ms, rep.Moved, rep.Lost = p.Ms, p.Moved, uint32(p.Lost)
 	resumed := w.leader.Serving(w.node).ID == before.ID
 	return w.group.Read(func(st *state.State) {
-		if !resumed { // What the old session still owns is lost when its lease expires.
+		if !resumed { // The old session's remaining sections are lost when its lease expires.
 			abandoned := uint32(len(st.Owned(before.ID)))
 			rep.Moved, rep.Lost = rep.Moved+abandoned, rep.Lost+abandoned
 		}

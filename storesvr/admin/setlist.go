@@ -11,10 +11,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// setAskTimeout bounds asking another Set how it is.
+// setAskTimeout limits a status request to another Set.
 const setAskTimeout = time.Second
 
-// SetList tells of all Sets, each asked for a short time how it is.
+// SetList lists all Sets with their health, which it queries with a short timeout.
 func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *seqpb.SetListReply, err error) {
 	rep = &seqpb.SetListReply{}
 	defer o.refused(&rep.Refusal, &err)
@@ -52,7 +52,7 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 	return rep, nil
 }
 
-// look asks a Set how it is. It takes setAskTimeout at most.
+// fillHealth queries a Set's status and fills in its summary. It takes at most setAskTimeout.
 func (o overview) look(ctx context.Context, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
@@ -90,7 +90,7 @@ func (o overview) look(ctx context.Context, s *seqpb.SetSummary) {
 	}
 }
 
-// statusOf is the first answer of a Set's stores, all of which are asked at once.
+// statusOf queries all stores of a Set concurrently and returns the most complete reply.
 func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.StatusReply, error) {
 	if s.Name == o.cfg.Set {
 		return o.Status(ctx, &seqpb.StatusRequest{})
@@ -111,7 +111,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	}
 	var out *seqpb.StatusReply
 	var errs []error
-	// All are waited for: none may outlive the call. The leader's view is the best.
+	// Wait for every request, so that none outlives the call. Prefer the leader's view.
 	for range s.Stores {
 		a := <-answers
 		switch {
@@ -127,7 +127,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	return out, nil
 }
 
-// better: it knows of more leases.
+// hasMoreLeases reports whether status a lists more active leases than status b.
 func better(a, b *seqpb.StatusReply) bool {
 	count := func(r *seqpb.StatusReply) (n int) {
 		for _, s := range r.Sets {

@@ -13,11 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// directory is what one Set decides for all: which Sets there are and what each has, the
-// spaces, the users, and the log of events.
+// directory implements the cluster-wide operations of the directory Set: the Sets and their ranges,
+// the spaces, the users, and the event log.
 type directory struct{ *node }
 
-// decree commits a command of the directory.
+// commit commits a command, provided that this store leads the directory Set.
 func (d directory) decree(ctx context.Context, c state.Command) error {
 	if err := d.directing(); err != nil {
 		return err
@@ -26,14 +26,14 @@ func (d directory) decree(ctx context.Context, c state.Command) error {
 	return err
 }
 
-// SetCreate puts a Set that runs already into the map.
+// SetCreate adds an already running Set to the Set map.
 func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
 	defer d.noted(ctx, "create set", q.Name, &rep.Refusal, &err)
 	if err := d.directing(); err != nil {
 		return rep, err
 	}
-	// The directory's own reasons first: they need nobody else.
+	// Run the directory's own validation first, because it needs no network calls.
 	var wrong error
 	if err := d.group.Read(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
 		return rep, err
@@ -55,7 +55,7 @@ func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (re
 	return rep, d.changeMap(ctx, state.CreateSet{Name: q.Name, Stores: q.Stores}, rep)
 }
 
-// SetRetire takes a Set that owns nothing out of the map.
+// SetRetire removes a Set that owns no ranges from the Set map.
 func (d directory) SetRetire(ctx context.Context, q *seqpb.SetRetireRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
 	defer d.noted(ctx, "retire set", q.Name, &rep.Refusal, &err)
@@ -69,7 +69,8 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
-// SpaceAdd gives the cluster another space, or switches one. Every node learns of it with the map.
+// SpaceAdd adds a space, or switches a space between exact and ordinary. Nodes learn of the change
+// with the Set map.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
@@ -101,7 +102,8 @@ func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep 
 	})
 }
 
-// checkStore asks a store whether it is what the operator says.
+// checkStore verifies that the store at addr is bootstrapped and belongs to this cluster and the
+// named Set.
 func (d directory) checkStore(ctx context.Context, set, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
@@ -122,7 +124,7 @@ func (d directory) checkStore(ctx context.Context, set, addr string) error {
 	return nil
 }
 
-// SetMoves answers the moves.
+// SetMoves returns the status of migrations.
 func (d directory) SetMoves(_ context.Context, q *seqpb.SetMovesRequest) (rep *seqpb.SetMovesReply, err error) {
 	rep = &seqpb.SetMovesReply{}
 	defer d.refused(&rep.Refusal, &err)
@@ -133,7 +135,7 @@ func (d directory) SetMoves(_ context.Context, q *seqpb.SetMovesRequest) (rep *s
 	return rep, err
 }
 
-// SetMove starts a move, or says what it would do.
+// SetMove starts a migration, or only reports its plan in a dry run.
 func (d directory) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *seqpb.SetMoveReply, err error) {
 	rep = &seqpb.SetMoveReply{}
 	defer func() {
@@ -149,7 +151,7 @@ func (d directory) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *s
 	return rep, err
 }
 
-// SetAbort ends a move early: what has moved by then stays moved.
+// SetAbort ends a migration early. Chunks that are already committed stay with the target Set.
 func (d directory) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (rep *seqpb.SetMoveReply, err error) {
 	rep = &seqpb.SetMoveReply{}
 	defer d.noted(ctx, "abort move", fmt.Sprint(q.Id), &rep.Refusal, &err)

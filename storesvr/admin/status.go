@@ -15,10 +15,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// overview tells how Sets and nodes are.
+// overview reports the status of Sets and nodes.
 type overview struct{ *node }
 
-// Status answers from any node: the leader's view where it can be had, else this node's own.
+// Status can be called on any store. It returns the leader's view if the leader is reachable, and
+// this store's own view otherwise.
 func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if !q.GetLocal() && o.leader.Leading() == nil {
 		// The leader itself may wait peerTimeout for an unresponsive store.
@@ -41,14 +42,14 @@ func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.St
 	return rep, err
 }
 
-// leaderlessStatus is this store's own view, with the stores that it cannot reach.
+// leaderlessStatus returns this store's own view, and marks the stores that it cannot reach.
 func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, error) {
 	rep, err := o.localStatus()
 	if err != nil || o.cfg.Dial == nil {
 		return rep, err
 	}
 	stores := rep.Sets[0].Stores
-	if o.leader.Leading() != nil { // It has won an election meanwhile.
+	if o.leader.Leading() != nil { // This store has won an election in the meantime.
 		o.probe(ctx, stores)
 		return rep, nil
 	}
@@ -101,7 +102,7 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	return rep, nil
 }
 
-// addBackups tells of the backups that this node makes by itself.
+// addBackups adds the state of this store's scheduled backups to the status.
 func (o overview) addBackups(set *seqpb.SetStatus) {
 	k := o.cfg.Backups
 	if k == nil || k.Every() == 0 {
@@ -184,13 +185,15 @@ func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (faile
 
 var errJoining = errors.New("it has not caught up with the leader yet")
 
-// appliedBy asks another store how far it has applied. It is an error, too, that its vote does not count yet.
+// appliedBy requests another store's applied index. It also returns an error if that store may not
+// vote yet.
 func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error) {
 	s, err := c.ownStatus(ctx, addr, id)
 	return s.GetApplied(), err
 }
 
-// ownStatus asks another store for its own entry of the status. It reports errJoining for an empty or stale one.
+// ownStatus requests another store's own entry of the status. It returns errJoining if that store
+// is empty or stale.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.ask(ctx, addr, &seqpb.StatusRequest{Local: true, NoProbes: true})
 	if status.CodeOf(err) == seqpb.Code_CODE_NOT_READY {

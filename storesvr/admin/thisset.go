@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// thisSet is what is done to this Set as a whole.
+// thisSet implements the operations on this Set as a whole.
 type thisSet struct{ *node }
 
 // CloseSet stops the Set until it is reopened. Repeating it is harmless.
@@ -30,7 +30,7 @@ func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *s
 	return rep, nil
 }
 
-// ReopenSet raises every counter by the margin and has the Set served again.
+// ReopenSet adds the restore margin to every counter and resumes serving.
 func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	rep = &seqpb.ReopenSetReply{}
 	defer t.noted(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
@@ -49,14 +49,13 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if closed == "" {
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
 	}
-	// Before the wait, so that every node has them when the Set opens.
+	// Restore the users before the wait below, so that every node has them when the Set opens.
 	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
 		return rep, err
 	}
-	// While the Set is closed no lease is given, by this leader or any later one; whatever
-	// one from before may still hold has run out after a whole lease and its margin. That
-	// is counted from here, so that it does not matter when the Set was closed, or since
-	// when this node leads.
+	// No leader grants a lease while the Set is closed, so every earlier lease has expired after
+	// one full lease duration plus its margin. The wait starts now, which makes it independent of
+	// when the Set was closed and when this node became the leader.
 	most = max(most, t.cfg.LeaseTTL)
 	if !notify.Pause(ctx, most+lease.Margin(most)) {
 		return rep, ctx.Err()
@@ -75,7 +74,8 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	return rep, t.group.Read(func(st *state.State) { rep.Raised = uint64(st.Meta.Raised) })
 }
 
-// SetLease changes how long leases are, or only tells.
+// SetLease changes the lease duration. If the requested duration is zero, it only reports the
+// current one.
 func (t thisSet) SetLease(ctx context.Context, q *seqpb.SetLeaseRequest) (rep *seqpb.SetLeaseReply, err error) {
 	rep = &seqpb.SetLeaseReply{}
 	ttl := time.Duration(q.TtlMs) * time.Millisecond

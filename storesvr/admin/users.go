@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// UserAdd makes a user known.
+// UserAdd adds a user, or updates one if the request carries an update.
 func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *seqpb.UserChangeReply, err error) {
 	if q.Update != nil {
 		return d.userUpdate(ctx, q.Update)
@@ -27,7 +27,7 @@ func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *s
 	return rep, d.changeUsers(ctx, state.PutUser{User: user, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Add(user, "any") })
 }
 
-// UserRemove has a user forgotten; what they have open ends.
+// UserRemove removes a user, which also ends the user's open streams.
 func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.noted(ctx, "remove user", q.Name, &rep.Refusal, &err)
@@ -81,7 +81,8 @@ func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
 	return nil
 }
 
-// changeUsers commits a change that tried finds possible: what is refused is not written to the log.
+// changeUsers commits c only if tried succeeds on the current user list, so that rejected changes
+// are not written to the Raft log.
 func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(access.Users) (access.Users, error)) error {
 	return d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		_, err := tried(m.Users)
@@ -125,7 +126,7 @@ func userOf(pb *seqpb.User) (access.User, error) {
 	return u, err
 }
 
-// UserList answers who may do what.
+// UserList returns all users with their roles and restrictions.
 func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb.UserListReply, err error) {
 	rep = &seqpb.UserListReply{}
 	defer d.refused(&rep.Refusal, &err)
@@ -141,7 +142,8 @@ func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb
 	})
 }
 
-// CutoverBegin makes a cut-over known to all nodes, as a user is.
+// CutoverBegin starts a cutover, or changes the connection settings of the running one. Nodes learn
+// of it with the user list.
 func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	pb := q.Cutover
@@ -162,14 +164,14 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 	return rep, d.changeUsers(ctx, state.BeginCutover{Cutover: c, Key: access.NewToken()}, func(u access.Users) (access.Users, error) { return u.Begin(c, "any") })
 }
 
-// CutoverEnd has nothing more asked of the other server.
+// CutoverEnd ends a cutover, after which the nodes no longer contact the Redis server.
 func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.noted(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
 	return rep, d.changeUsers(ctx, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
 }
 
-// CutoverGet answers the cut-over that is on, without the password.
+// CutoverGet returns the running cutover, without its password.
 func (d directory) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
 	rep = &seqpb.CutoverGetReply{}
 	defer d.refused(&rep.Refusal, &err)

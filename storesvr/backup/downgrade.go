@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// newerFields holds what a restore needs of the metadata that was left out of a snapshot for
-// the sake of an older seqctl. It travels in the heading, where such a reader ignores it.
+// newerFields holds the metadata that a restore needs but that was omitted from the snapshot so
+// that an older seqctl can read it. It is stored in the heading, where older readers ignore it.
 type newerFields struct {
 	Version  uint32         `json:"version"`
 	Recovery state.Recovery `json:"recovery"`
-	// Spaces lists only those that lost a setting.
+	// Spaces lists only the spaces that lost a setting in the downgrade.
 	Spaces []terms.Space `json:"spaces,omitempty"`
 }
 
@@ -37,7 +37,7 @@ func (n *newerFields) restore(m *state.Meta) {
 	}
 }
 
-// withMeta is a snapshot with other metadata.
+// withMeta wraps a snapshot source and replaces its metadata.
 type withMeta struct {
 	snapshots.Source
 	meta *state.Meta
@@ -65,7 +65,8 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 			newer.Spaces = append(newer.Spaces, space)
 		}
 	}
-	// A file that the old reader rejects is better than one that lacks a setting.
+	// If the newer fields do not fit in the heading, skip the downgrade. A file that the old reader
+	// rejects is better than a file that lacks a setting.
 	if line := h.lineWith(newer); len(line) <= headingMax {
 		source = withMeta{source, &reduced}
 	} else {

@@ -20,12 +20,13 @@ import (
 //
 //	SEQBACKUP 1 · CRC32C of the rest, in hex · the heading as JSON
 type Heading struct {
-	// Made: the backup has all that was issued until then.
+	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers is zero in backups of a data directory, and in those of release d9bce59.
+	// Covers is zero in backups made from a data directory, and in backups written by version
+	// 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
-	// Applied is a log index that the Set had reached; zero where Covers is.
+	// Applied is a log index that the Set had reached. It is zero whenever Covers is zero.
 	Applied uint64 `json:"applied,omitzero"`
 }
 
@@ -36,7 +37,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrNotOne is wrapped by the error of a file that is no backup, or a damaged one.
+// ErrNotOne is wrapped by the error for a file that is not a backup or is damaged.
 var ErrNotOne = errors.New("not a whole backup")
 
 // storedHeading is the JSON of the first line.
@@ -48,7 +49,7 @@ type storedHeading struct {
 func (h Heading) line() []byte { return h.lineWith(nil) }
 
 func (h Heading) lineWith(newer *newerFields) []byte {
-	text, _ := json.Marshal(storedHeading{h, newer}) // plain data: it cannot fail
+	text, _ := json.Marshal(storedHeading{h, newer}) // marshaling plain data cannot fail
 	return fmt.Appendf(nil, "%s%08x %s\n", headingMagic, crc32.Checksum(text, castagnoli), text)
 }
 
@@ -68,13 +69,13 @@ func readHeading(r *bufio.Reader) (h storedHeading, err error) {
 	return h, nil
 }
 
-// Summary is what a backup has.
+// Summary describes the contents of a backup.
 type Summary struct {
 	Heading
 	Keys uint64
-	// Sets are those of the cluster then.
+	// Sets names the cluster's Sets at the time of the backup.
 	Sets []string
-	// Untouched is what a key that is not in the backup stands at.
+	// Untouched is the counter value of every key that has no record in the backup.
 	Untouched terms.Seq
 	Checksum  string
 	// Meta has the spaces, users and cutover.
@@ -86,7 +87,7 @@ func (s *Summary) PeakRate() uint64 {
 	return max(s.Covers.PeakRate, s.Meta.Recovery.Growth.PeakAt(s.Made))
 }
 
-// Counter is a key of a backup. Of a name there is only the hash.
+// Counter is one key of a backup. For a named key, the backup has only the hash of the name.
 type Counter struct {
 	Space terms.Space
 	Key   terms.Key
@@ -94,8 +95,8 @@ type Counter struct {
 	Most terms.Seq
 }
 
-// Read verifies a whole backup and gives its keys to each, which may be nil. What each is
-// given counts only if Read succeeds.
+// Read verifies a whole backup and calls each, which may be nil, for every key. The keys are valid
+// only if Read succeeds.
 func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 	if each == nil {
 		return ReadHistory(r, nil)
@@ -131,7 +132,7 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 // reader is the sink of a snapshot that is read for its counters.
 type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
-	// failed is the error of each, which says nothing about the file.
+	// failed is the error returned by the each callback. It does not indicate a damaged file.
 	failed error
 	newer  *newerFields
 	meta   *state.Meta

@@ -19,44 +19,47 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// KeeperConfig of a Keeper.
+// KeeperConfig configures a Keeper.
 type KeeperConfig struct {
-	// Dir has the backups; empty: none are made. Every is how often, and Keep how many stay.
+	// Dir is the backup directory; if it is empty, no backups are made. Every is the interval
+	// between backups, and Keep is how many are retained.
 	Dir   string
 	Every time.Duration
 	Keep  int
-	// Set and Node that they are of.
+	// Set and Node identify the store that is backed up.
 	Set, Node string
 	Logger    *zap.Logger
 }
 
-// Keeper makes backups of a running store by itself.
+// Keeper writes scheduled backups of a running store.
 type Keeper struct {
 	cfg  KeeperConfig
 	from Source
 	// postponed is when Run last logged that the store is behind.
 	postponed time.Time
-	// inherited is the newest backup from before this process, and inheritedFile its path.
+	// inherited is the newest backup that existed when this process started, and inheritedFile is
+	// its path.
 	inherited     Heading
 	inheritedFile string
 
 	mu       sync.Mutex
 	newest   time.Time
-	file     string // of the newest
+	file     string // path of the newest backup
 	covers   state.Coverage
 	failure  string
 	failures uint64
 }
 
-// NewKeeper makes a Keeper; Run is its life.
+// NewKeeper returns a Keeper. Call Run to start making backups.
 func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	k := &Keeper{cfg: cfg, from: from}
 	k.loadNewest()
 	return k
 }
 
-// NewerThan returns a backup that proves the state to be a stale copy, or "". The state must
-// include every committed entry. A later backup, restore or reopen supersedes the proof.
+// NewerThan returns the path of a backup that is newer than st, which proves that st is stale, or
+// "" if there is none. st must include every committed entry. A later backup, restore or reopen
+// voids the proof.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -65,7 +68,7 @@ func (k *Keeper) NewerThan(st *state.State) string {
 	return ""
 }
 
-// Every is how often a backup is to be made; 0: none is.
+// Every returns the interval between backups, or 0 if backups are disabled.
 func (k *Keeper) Every() time.Duration {
 	if k.cfg.Dir == "" {
 		return 0
@@ -82,7 +85,8 @@ func (k *Keeper) Newest() (made time.Time, failure string) {
 	return k.newest, cmp.Or(k.failure, lost)
 }
 
-// lost says why the newest backup's file cannot be found; empty if it can, or if there never was one.
+// lost returns an error message if the newest backup's file is missing. It returns "" if the file
+// exists or no backup was ever made.
 func (k *Keeper) lost() string {
 	k.mu.Lock()
 	file := k.file
@@ -114,12 +118,13 @@ func (k *Keeper) Covers() state.Coverage {
 }
 
 const (
-	// retryAfter is the pause after a backup that failed, at most.
+	// retryAfter is the maximum pause after a failed backup.
 	retryAfter = time.Minute
-	// coveragePoll is how often the newest backup is compared with the Set. It also
-	// keeps file names, which count seconds, distinct.
+	// coveragePoll is how often the Keeper checks whether the newest backup still covers the Set.
+	// It also keeps file names distinct, because their timestamps have a resolution of one second.
 	coveragePoll = time.Second
-	// restFactor keeps unscheduled backups to about a tenth of the time during a long import or move.
+	// restFactor limits unscheduled backups to about a tenth of the time during a long import or
+	// migration.
 	restFactor = 10
 )
 
@@ -155,18 +160,19 @@ func (k *Keeper) loadNewest() {
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err == nil {
-		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged file covers nothing
+		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged heading is treated as covering nothing
 		h.Made = st.ModTime()
 		k.note(h.Heading, f.Name())
 		k.inherited, k.inheritedFile = h.Heading, f.Name()
 	}
 }
 
-// awaitDue waits until a backup is due, and for at least rest unless it is a scheduled one.
-// A closed Set is never due: its empty or stale state would displace the backups that it needs.
+// awaitDue waits until a backup is due. Before an unscheduled backup it waits for at least rest. A
+// closed Set is never due, because backups of its empty or stale state would displace the ones
+// needed to restore it.
 func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	made, failure := k.Newest()
-	// A clock that was ahead has dated the newest into the future.
+	// Cap the wait, because a clock that was ahead may have dated the newest backup in the future.
 	scheduled := min(time.Until(made.Add(k.cfg.Every)), k.cfg.Every)
 	if failure != "" {
 		scheduled = min(retryAfter, k.cfg.Every)
@@ -181,8 +187,8 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	return false
 }
 
-// current reports whether the store has caught up and is still open. A store that is
-// behind would write old counters under a new date.
+// current reports whether the store has caught up and the Set is still open. A lagging store would
+// write old counters under a new date.
 func (k *Keeper) current(ctx context.Context) bool {
 	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
 	if !ok {
@@ -220,7 +226,8 @@ func FilePrefix(set, node string) string { return set + "-" + node + "-" }
 
 func (k *Keeper) prefix() string { return FilePrefix(k.cfg.Set, k.cfg.Node) }
 
-// files are this store's backups, the oldest first. The name of another one may begin like this one's.
+// files returns the paths of this store's backups, oldest first. It parses the whole name, because
+// another store's prefix may begin with this store's.
 func (k *Keeper) files() []string {
 	var files []string
 	entries, _ := os.ReadDir(k.cfg.Dir)
@@ -247,7 +254,7 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	}
 	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
-	// Those of a later time than this one were made when the clock was ahead. They go first.
+	// Backups dated later than this one were made while the clock was ahead, so delete them first.
 	files := k.files()
 	this := slices.Index(files, path) + 1
 	files = append(files[this:], files[:this]...)

@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-// source is a store of which only the time of its backups matters.
+// source is a fake store that returns a fixed snapshot, dated with the current time.
 type source struct{ fails atomic.Bool }
 
 func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
@@ -60,7 +60,7 @@ func TestAKeeperKeepsTheNewestAndSaysWhatFails(t *testing.T) {
 	})
 }
 
-// The clock was years ahead for a while, and is right again.
+// The directory holds backups dated years in the future, from a time when the clock was wrong.
 func TestAKeeperGoesOnAfterAClockThatWasAhead(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -74,7 +74,7 @@ func TestAKeeperGoesOnAfterAClockThatWasAhead(t *testing.T) {
 		for i := range 3 {
 			put("s1-n1-", time.Now().AddDate(30, 0, i))
 		}
-		others := put("s1-n1-2-", time.Now().Add(-time.Hour)) // node n1-2 has the same directory
+		others := put("s1-n1-2-", time.Now().Add(-time.Hour)) // another store, n1-2, shares the backup directory
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 2, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
 		ctx, stop := context.WithCancel(t.Context())
 		go k.Run(ctx)

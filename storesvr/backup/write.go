@@ -16,12 +16,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Source is a running store; a raftnode.Group is one.
+// Source is a running store that can be backed up. raftnode.Group implements it.
 type Source interface {
 	Backup(context.Context) (made time.Time, r io.ReadCloser, err error)
 }
 
-// coverageOf is raftnode.Group.Coverage, for a Source that has it.
+// coverageOf calls the source's Coverage method (see raftnode.Group.Coverage), if it has one.
 func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
 	if measured, ok := from.(interface {
 		Coverage(bool) (state.Coverage, bool)
@@ -57,8 +57,8 @@ func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version
 	return h, snapshots.CopyWithoutRequests(w, r)
 }
 
-// WriteFromDir writes a backup of the store that a directory is of, which must not run.
-// scratch is where a copy of the state finds room for a while.
+// WriteFromDir writes a backup from the data directory of a stopped store. It keeps a temporary
+// copy of the state in the scratch directory.
 func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	id, ok, err := disk.LoadIdentity(dir)
 	if err != nil {
@@ -72,7 +72,8 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	// The heading comes first and says what is known last.
+	// Write the snapshot to a temporary file first, because the heading precedes it but needs the
+	// time that Salvage returns.
 	body, err := os.Create(filepath.Join(tmp, "snapshot"))
 	if err != nil {
 		return err
@@ -91,7 +92,7 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	return snapshots.CopyWithoutRequests(w, body)
 }
 
-// File has f write a file that is there whole, or not at all.
+// File creates a file atomically with the content that f writes.
 func File(path string, f func(io.Writer) error) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
 	if err != nil {

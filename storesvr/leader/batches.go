@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// batchOpsMax bounds one batch and one round, as raftnode.EntryMax does.
+	// batchOpsMax limits the operations in one batch and in one round. raftnode.EntryMax limits
+	// their size in bytes.
 	batchOpsMax = 4096
-	// batchesMissedMax is by how much a batch's number may be above the last one that was
-	// applied. After the highest there is no other.
+	// batchesMissedMax is how far a batch number may exceed the last applied one. Without the
+	// limit, one batch with the highest possible number would block the session forever.
 	batchesMissedMax = 1 << 32
 )
 
-// Execute commits a batch of an AllocSvr and answers its outcome. An error means
-// that the outcome is unknown, unless it says otherwise.
+// Execute commits an AllocSvr's batch and returns its outcome. An error means that the outcome is
+// unknown, unless the error's code states otherwise.
 func (l *Store) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
 	type outcome struct {
 		rep *seqpb.ExecuteReply
@@ -41,8 +42,9 @@ func (l *Store) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.Ex
 	}
 }
 
-// StartExecute is Execute without waiting. It keeps q.Batch, and commits batches in the
-// order of the calls. done is called once, perhaps before it returns, and must not block.
+// StartExecute is the asynchronous form of Execute. It retains q.Batch, and commits batches in the
+// order of the calls. done is called exactly once, possibly before StartExecute returns, and must
+// not block.
 func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
 	refuse := func(r *seqpb.Refusal) {
 		l.counts.refused(r)
@@ -94,7 +96,8 @@ func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	return out
 }
 
-// roundLimit is how much one log entry holds. Until a rolling upgrade is complete, that is one batch.
+// roundLimit returns how many batches and operations one log entry may hold. Until a rolling
+// upgrade is complete, an entry holds only one batch.
 func (l *Leader) roundLimit() (batches, ops int) {
 	if l.group.ClusterVersion() < state.RoundVersion {
 		return 1, batchOpsMax
@@ -141,12 +144,13 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 	return b, l.checkSession(&b, q.Pass)
 }
 
-// checkSession refuses a batch that is not of the session in whose name it comes.
+// checkSession rejects a batch whose session has ended, whose session token is wrong, or whose
+// number is implausibly high.
 func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	if err := l.group.Read(func(st *state.State) {
 		ses, g := st.Meta.Sessions[b.Session], &st.Meta.Genesis
 		switch {
-		case ses == nil && g.Key == "": // the state machine says what is wrong
+		case ses == nil && g.Key == "": // no session token to check; the state machine rejects the batch
 		case ses == nil:
 			r = status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended", b.Session)
 		case !g.Shows(pass, b.Session, ses.Node):
@@ -160,7 +164,7 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	return r
 }
 
-// acted notes that an incarnation has done something.
+// acted records that an incarnation of a session has sent a batch.
 func (t *term) acted(id terms.SessionID, inc terms.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -169,8 +173,8 @@ func (t *term) acted(id terms.SessionID, inc terms.Incarnation) {
 	}
 }
 
-// ackBeforeCommit is the bug of that name: it answers what the batch would do,
-// and proposes it without waiting.
+// ackBeforeCommit implements the injected bug AckBeforeCommit. It replies with the batch's
+// predicted outcome, and proposes the batch without waiting for the commit.
 func (l *Store) ackBeforeCommit(b state.Batch) (*seqpb.ExecuteReply, error) {
 	var rep state.Reply
 	err := l.group.Read(func(st *state.State) {

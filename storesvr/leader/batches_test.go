@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// A follower that is behind gets so many entries at once, in one request that has
-// raftnode.IOTimeout, on a link of 100 Mbit/s.
+// A lagging follower receives up to raftnode.MaxAppendEntries entries in one request. That request
+// must fit within raftnode.IOTimeout on a 100 Mbit/s link.
 func TestTheLargestRequestToAFollowerFitsIntoItsTime(t *testing.T) {
 	const linkBytes = 100e6 / 8
 	b := state.Batch{Session: 1 << 20, Incarnation: 1 << 10, Seq: 1 << 40}

@@ -13,78 +13,83 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// move is a section that its owner was told to hand back.
+// move is a section handover in progress: the leader has told the owner to release the section.
 type move struct {
 	section  terms.Section
 	epoch    terms.Epoch
 	from, to terms.SessionID
-	// permit proves to the next owner that the section comes from this one.
+	// permit proves to the next owner that the handover comes from the current owner.
 	permit string
 }
 
-// sectionLoad is what a heartbeat said of a section.
+// sectionLoad is the load of one section, as reported in a heartbeat.
 type sectionLoad struct {
 	keys uint64
 	rate float64
 }
 
-// load is what a session last said of itself.
+// load is the load that a session reported in its latest heartbeat.
 type load struct {
 	keys     uint64
 	rate     float64
-	steps    []*seqpb.SpaceSteps // for status, as is:
+	steps    []*seqpb.SpaceSteps // this and the next two fields are only reported in the status
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// released has the last epochs of its former sections, while it has none.
+	// released maps the session's former sections to their last epochs. It is set only while the
+	// session owns no section.
 	released map[terms.Section]terms.Epoch
 }
 
-// situation is all that the leader decides on.
+// situation is the complete input of the leader's decisions.
 type situation struct {
 	now     time.Duration
 	meta    *state.Meta
 	expired []lease.Session
-	// attached sessions have an open stream; silent ones are not heard of over it.
+	// attached marks the sessions that have an open stream. silent reports whether a session's
+	// heartbeats are overdue.
 	attached map[terms.SessionID]bool
 	silent   func(terms.SessionID) bool
 	reach    map[terms.SessionID]reach
 	loads    map[terms.SessionID]*load
 	moves    map[terms.Section]move
 	movedAt  map[terms.Section]time.Duration
-	// movedLoad is what a section's last owner said of it: the next one has yet to measure it.
+	// movedLoad is each section's load as reported by its previous owner. It is used until the new
+	// owner has measured the load.
 	movedLoad map[terms.Section]sectionLoad
 	holdOff   func(node string) bool
 	limits    placement.Limits
-	// balancing, unevenFor and force are as in placement.Input.
+	// balancing, force and unevenFor correspond to the fields of placement.Input.
 	balancing, force bool
 	unevenFor        time.Duration
-	// releasing: see Leader.ReleaseAll. returnBy: see awaitsPreviousOwners.
+	// releasing is true while Leader.ReleaseAll is in effect. returnBy is the deadline of
+	// awaitsPreviousOwners.
 	releasing bool
 	returnBy  time.Duration
 }
 
-// decision is what to do, in this order.
+// decision lists the leader's next actions, in the order in which they are carried out.
 type decision struct {
-	// over are moves that need no more watching: done, or their owner lost the section.
+	// over lists the handovers that have ended, either because they completed or because the owner
+	// lost the section.
 	over []move
-	// expire ends sessions whose lease ran out.
+	// expire ends the sessions whose leases have expired.
 	expire []state.Expire
-	// leave ends sessions that wanted to go and own nothing any more.
+	// leave ends the sessions that asked to leave and no longer own any section.
 	leave []state.Leave
-	// assign gives unowned sections away.
+	// assign assigns unowned sections.
 	assign []state.Assignment
-	// revoke starts moves, or gives one under way another target.
+	// revoke starts handovers, or changes the target of a handover in progress.
 	revoke    []move
 	balancing bool
-	// uneven is placement.Uneven.
+	// uneven is the result of placement.Uneven.
 	uneven bool
-	// forceDone: an operator's rebalancing has nothing left to do.
+	// forceDone is true when a rebalance requested by an operator has finished.
 	forceDone bool
 }
 
-// decide is pure. When something is to expire it decides nothing else: what
-// follows is decided once that is committed.
+// decide computes the leader's next actions without side effects. If any session must expire, it
+// plans no departures or placement; those are decided after the expiry is committed.
 func decide(s *situation) decision {
 	d := decision{balancing: s.balancing}
 	for _, sec := range slices.Sorted(maps.Keys(s.moves)) {
@@ -94,7 +99,7 @@ func decide(s *situation) decision {
 	}
 	for _, e := range s.expired {
 		if s.releasing {
-			break // Nobody needs its sections, and it may still resume from its arena.
+			break // No AllocSvr needs the sections, and the session may still resume from its arena.
 		}
 		d.expire = append(d.expire, state.Expire{Session: e.ID, Incarnation: e.Incarnation})
 	}
@@ -108,13 +113,13 @@ func decide(s *situation) decision {
 	return d
 }
 
-// isOver: the section is not any more where the move began.
+// isOver reports whether the section's owner or epoch has changed since the handover began.
 func (s *situation) isOver(m move) bool {
 	st := &s.meta.Sections[m.section]
 	return st.Owner != m.from || st.Epoch != m.epoch
 }
 
-// leavers own nothing any more, and want to go.
+// leavers returns the Leave commands for the sessions that asked to leave and own no section.
 func (s *situation) leavers() []state.Leave {
 	owning := map[terms.SessionID]bool{}
 	for i := range s.meta.Sections {
@@ -129,8 +134,8 @@ func (s *situation) leavers() []state.Leave {
 	return out
 }
 
-// place turns placement's plan into assignments and revocations. What cannot be
-// carried out now, because one of the two has no open stream, is left for when it has.
+// place turns the placement plan into assignments and revocations. It skips a handover whose source
+// or target has no open stream; a later decision picks it up.
 func (s *situation) place(d *decision) {
 	in := s.placementInput()
 	moves := placement.Plan(in)
@@ -181,7 +186,7 @@ func (s *situation) placementInput() placement.Input {
 		case !s.isOver(m):
 			p.Moving, p.To = true, m.to
 		case st.Owner == 0 && st.Epoch == m.epoch:
-			p.Last = m.from // which handed it back for one that may not have it any more
+			p.Last = m.from // the owner released it for a target that is no longer eligible
 		}
 		if l := s.loads[st.Owner]; l != nil {
 			sl := l.sections[terms.Section(i)]
@@ -196,7 +201,7 @@ func (s *situation) placementInput() placement.Input {
 	return in
 }
 
-// measuredAfter: by then a new owner's smoothed rate of a section says what it is.
+// measuredAfter is how long a new owner needs until its smoothed rate for a section is accurate.
 const measuredAfter = 30 * time.Second
 
 func (s *situation) contact(id terms.SessionID) placement.Contact {
@@ -209,7 +214,7 @@ func (s *situation) contact(id terms.SessionID) placement.Contact {
 	return placement.Heard
 }
 
-// liveSessions in the order of their ids.
+// liveSessions returns the sessions sorted by ID.
 func liveSessions(m *state.Meta) []*state.SessionState {
 	return slices.SortedFunc(maps.Values(m.Sessions), func(a, b *state.SessionState) int { return cmp.Compare(a.ID, b.ID) })
 }

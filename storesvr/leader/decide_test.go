@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// sit is a situation with sections owned as listed and all sessions attached.
+// newSituation returns a situation with the given section owners, all of which are attached.
 func sit(owners ...terms.SessionID) *situation {
 	m := &state.Meta{Sessions: map[terms.SessionID]*state.SessionState{}, Draining: map[string]bool{}}
 	s := &situation{
@@ -67,7 +67,7 @@ func TestAMoveIsOverWhenItsEpochIs(t *testing.T) {
 	}
 }
 
-// Its next owner was drained when it was on its way there.
+// The handover's target was drained while the handover was in progress.
 func TestASectionThatNobodyMayTakeGoesBackToWhoKnowsIt(t *testing.T) {
 	s := sit(0, 1, 1, 1)
 	s.join(2)

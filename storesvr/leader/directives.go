@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// tell sends the stream what it lacks: acknowledgements first, then what it owns, who may
-// do what, and routes; last what is only a hint.
+// sendLoop sends pending updates to the AllocSvr in order of priority: heartbeat acknowledgements,
+// the cluster version, the directive, the user list, the routes, and finally hints about held keys.
 func (st *stream) tell(ctx context.Context, s seqpb.Store_SessionServer) error {
 	t := st.term
 	var sent *seqpb.Directive
@@ -62,7 +62,7 @@ func (st *stream) tell(ctx context.Context, s seqpb.Store_SessionServer) error {
 	}
 }
 
-// next is the acknowledgement that is due, or the last word.
+// next returns the pending heartbeat acknowledgement or, if the stream is over, its final message.
 func (st *stream) next() (m *seqpb.SessionDown, over bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -76,7 +76,8 @@ func (st *stream) next() (m *seqpb.SessionDown, over bool) {
 	return nil, false
 }
 
-// news is the directive if it has changed, else the users if they have, else the routes.
+// nextUpdate returns the first of the directive, the user list and the routes that has changed
+// since it was last sent, or nil if none has.
 func (st *stream) news(sent **seqpb.Directive, known *routesKnown, users *uint64) *seqpb.SessionDown {
 	t := st.term
 	t.mu.Lock()
@@ -106,7 +107,7 @@ func (st *stream) news(sent **seqpb.Directive, known *routesKnown, users *uint64
 	return m
 }
 
-// directive is the whole truth of what a session owns and is to hand back.
+// directive returns the complete list of sections that a session owns and must release.
 func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	d := &seqpb.Directive{}
 	if m.Closed != "" {
@@ -128,8 +129,9 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	return d
 }
 
-// sayFrozen lists what is frozen here, for every session alike: a part counts until
-// it has thawed or is gone, also for one that has vacated it or came later.
+// addFrozen adds this Set's frozen migration chunks to a directive. Every session gets the same
+// list until the chunk is unfrozen or dropped, even a session that has already released its keys or
+// that joined later.
 func sayFrozen(d *seqpb.Directive, m *state.Meta) {
 	for _, id := range slices.Sorted(maps.Keys(m.Out)) {
 		o := m.Out[id]
@@ -143,8 +145,9 @@ func sayFrozen(d *seqpb.Directive, m *state.Meta) {
 	}
 }
 
-// sayNext says to whom the section last added to Revoke is planned to go, so that
-// its owner can pass on there what is not in the log. fillNext has the last word.
+// addNextOwner adds the planned next owner of the section that was last appended to Revoke, so that
+// the current owner can send it the state that is not in the Raft log. fillNext makes the final
+// choice.
 func (t *term) sayNext(d *seqpb.Directive, m *state.Meta, mv move) {
 	to := m.Sessions[mv.to]
 	if to == nil || t.streams[mv.to] == nil {
@@ -158,7 +161,8 @@ func (t *term) sayNext(d *seqpb.Directive, m *state.Meta, mv move) {
 	}
 }
 
-// permitOf a move; empty if nobody is to get the section, or the Set has no key.
+// permitOf returns the permit for a handover. It is empty if the handover has no target or the Set
+// has no key.
 func permitOf(m *state.Meta, mv *move) string {
 	to := m.Sessions[mv.to]
 	if to == nil {

@@ -1,18 +1,18 @@
-// Package leader decides who owns which section. It answers AllocSvrs and, while this
-// node leads, keeps leases, assigns sections and moves them between AllocSvrs.
+// Package leader decides which AllocSvr owns each section. It serves the AllocSvrs' requests and,
+// while this node is the Raft leader, tracks leases, assigns sections and hands them over between
+// AllocSvrs.
 //
 // Guarantees:
-//   - A heartbeat is acknowledged only after leadership was verified following its
-//     receipt, and never once the leader has decided that the lease ran out. Raft counts
-//     answers that were under way already, hence RaftTimeout ≤ 2 margins
+//   - A heartbeat is acknowledged only if leadership was verified after the heartbeat arrived, and
+//     never after the leader has decided that the lease expired. Raft's verification also counts
+//     responses that were already in flight, so RaftTimeout must not exceed two lease margins
 //     (docs/develop/decisions.md#lease-timing).
-//   - A new leader acts only after it has applied all that was ever committed, and expires
-//     no owner that it has not heard from before TTL + margin.
-//   - It only proposes: the state machine may refuse.
+//   - A new leader acts only after it has applied every committed entry. It waits for the lease TTL
+//     plus the margin before it expires an owner that it has not heard from.
+//   - The leader only proposes commands; the state machine may reject them.
 //
-// A reader starts at leader.go, then term.go (the loop of one leadership) and decide.go
-// (what it decides, pure); session.go and batches.go are what AllocSvrs call.
+// Start reading at leader.go, then term.go (the main loop of one term) and decide.go (the decision
+// logic, without I/O). AllocSvrs call into session.go and batches.go.
 //
-// What it does not do: know of other Sets (package moves), or say who should own what
-// (package placement).
+// Other Sets are handled by package moves, and the placement policy by package placement.
 package leader

@@ -12,27 +12,28 @@ import (
 )
 
 const (
-	// eventsMax is how many events wait for the directory. More than that are only in this node's log.
+	// eventsMax is how many events may be queued for the directory. Further events are written only
+	// to this node's log output.
 	eventsMax = 256
-	// eventsPause follows a log that did not take them.
+	// eventsPause is the delay before retrying a failed commit of events.
 	eventsPause = time.Second
-	// storeLostAfter is for how long a store is silent before that is an event.
+	// storeLostAfter is how long a store must be unresponsive before the leader records an event.
 	storeLostAfter = 3 * time.Second
 )
 
-// Events are on their way to the directory's log. Nobody waits for them.
+// Events queues events for the directory's event log and commits them asynchronously.
 type Events struct {
 	set   string
 	log   *zap.Logger
 	queue chan state.Event
 }
 
-// NewEvents makes a queue of a Set's events; Run sends them.
+// NewEvents returns an event queue for a Set. Run sends the queued events.
 func NewEvents(set string, log *zap.Logger) *Events {
 	return &Events{set: set, log: log, queue: make(chan state.Event, eventsMax)}
 }
 
-// Note writes an event down. It does not wait. A nil Events forgets it.
+// Note queues an event without blocking. A nil Events discards it.
 func (e *Events) Note(ev state.Event) {
 	if e == nil {
 		return
@@ -46,8 +47,8 @@ func (e *Events) Note(ev state.Event) {
 	}
 }
 
-// Run has commit write what is noted, several at once, until ctx ends. Commit is asked
-// again when it fails: an event that is there already is not written twice.
+// Run passes queued events to commit in batches until ctx ends. It retries a failed commit, which
+// is safe because the event log ignores duplicates.
 func (e *Events) Run(ctx context.Context, commit func(context.Context, state.Note) error) {
 	for {
 		var c state.Note
@@ -75,7 +76,7 @@ func (e *Events) Run(ctx context.Context, commit func(context.Context, state.Not
 	}
 }
 
-// watchStores notes when a store falls silent and when it is back.
+// watchStores records an event when a store becomes unresponsive and when it recovers.
 func (t *term) watchStores() {
 	for _, m := range t.l.group.Members() {
 		switch lost := m.Silent >= storeLostAfter; {

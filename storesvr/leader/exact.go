@@ -17,14 +17,14 @@ import (
 // switchPause is the time that owners have to release their keys before the next scan.
 const switchPause = 100 * time.Millisecond
 
-// finishSwitches has the owners release all reservations in spaces that have become exact,
-// so that a later machine loss leaves no gap there. No new ones are granted, so the
-// first scan that finds none is final.
+// finishSwitches makes the owners release all reservations in spaces that have become exact, so
+// that a later machine loss leaves no gap there. No new reservations are granted in such a space,
+// so the first scan that finds none is final.
 func (t settler) finishSwitches() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
 		var todo []terms.Space
-		_ = t.l.group.Read(func(st *state.State) { // a failed state machine is reported by itself
+		_ = t.l.group.Read(func(st *state.State) { // a state machine failure is reported elsewhere
 			todo = slices.DeleteFunc(slices.Clone(st.Spaces()), func(sp terms.Space) bool { return !st.Switching(sp) })
 		})
 		if len(todo) == 0 {

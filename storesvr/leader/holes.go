@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// settlePage is how many keys at risk are looked up at once.
+	// settlePage is how many keys the settler reads per scan.
 	settlePage = 4096
-	// settlePause follows each page, so that settling never crowds out serving.
+	// settlePause follows each page, so that recording gaps does not slow down serving.
 	settlePause = 10 * time.Millisecond
 	settleRetry = time.Second
 )
 
-// uncleanEpoch is an epoch of a section that ended without a hand-back.
+// uncleanEpoch is an epoch of a section that ended without a release.
 type uncleanEpoch struct {
 	section terms.Section
 	epoch   terms.Epoch
 }
 
-// settler sees to what lost owners held.
+// settler records the gaps of the keys that lost owners had reserved.
 type settler struct{ *term }
 
-// run declares, in the background, the holes of epochs that ended
-// uncleanly, so that the lists of such epochs stay short.
+// run records the gaps of unclean epochs in the background, so that the sections' lists of unclean
+// epochs stay short.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -55,7 +55,7 @@ func (t settler) run() {
 
 func (t settler) unclean() map[uncleanEpoch]bool {
 	todo := map[uncleanEpoch]bool{}
-	// A failed state machine is reported by itself.
+	// A state machine failure is reported elsewhere.
 	_ = t.l.group.Read(func(st *state.State) {
 		for i := range st.Meta.Sections {
 			for _, e := range st.Meta.Sections[i].Unclean {
@@ -66,7 +66,8 @@ func (t settler) unclean() map[uncleanEpoch]bool {
 	return todo
 }
 
-// atRisk wants the keys of which the epochs' owners may have issued more than is known.
+// atRisk returns a filter for the keys that still have a reserved range from one of the given
+// epochs.
 func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	f := disk.Filter{Of: map[terms.Section]bool{}, Match: func(sec terms.Section, r state.Record) bool {
 		return r.Floor < r.Bound && todo[uncleanEpoch{sec, r.Epoch}]
@@ -77,8 +78,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle goes once over the keys. All epochs of todo are over, and no record
-// ever joins a past epoch, so one pass finds all there are.
+// settle records the gaps of the given epochs in one pass over the keys. One pass is enough,
+// because all of these epochs have ended and no record can join a past epoch.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0
@@ -113,17 +114,18 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 }
 
 const (
-	// ownersWait is how long lost sections may be without an owner before nobody is told of
-	// their keys, and streamWait how long one owner may take to be told of some.
+	// ownersWait is how long the settler waits for lost sections to get new owners before it skips
+	// the prefetch hints. streamWait is how long it waits for one owner's stream to accept a page
+	// of keys.
 	ownersWait = time.Second
 	streamWait = time.Second
-	// raiseWait is the time that owners have to raise the keys themselves. It declares their
-	// holes too, many at a time, and leaves little to settle.
+	// prefetchWait is the time that new owners get to reserve the hinted keys. Those batched
+	// reservations also record the gaps, which leaves little for settle to do.
 	raiseWait = 2 * time.Second
 )
 
-// tellHeld tells the owners of sections that were lost with their last one which keys that
-// one held, so that they are raised ahead of their callers. It is a hint, and may be lost.
+// sendHeldKeys tells the new owners of lost sections which keys the previous owner held, so that
+// they can prefetch ranges before callers need them. The message is only a hint and may be lost.
 func (t settler) tellHeld(todo map[uncleanEpoch]bool) error {
 	if !t.awaitOwners(todo) {
 		return t.ctx.Err()
@@ -151,7 +153,7 @@ func (t settler) tellHeld(todo map[uncleanEpoch]bool) error {
 	return t.ctx.Err()
 }
 
-// awaitOwners waits until all of the sections have one; false if that takes too long.
+// awaitOwners waits until all the given sections have owners. It returns false on timeout.
 func (t settler) awaitOwners(todo map[uncleanEpoch]bool) bool {
 	late := time.NewTimer(ownersWait)
 	defer late.Stop()
@@ -175,7 +177,8 @@ func (t settler) awaitOwners(todo map[uncleanEpoch]bool) bool {
 	}
 }
 
-// tellOwner hands keys to a session's stream; false if there is none that takes them.
+// tellOwner passes keys to a session's stream. It returns false if the session has no stream or the
+// stream does not accept them in time.
 func (t settler) tellOwner(id terms.SessionID, keys []*seqpb.KeyRef) bool {
 	t.mu.Lock()
 	st := t.streams[id]

@@ -23,32 +23,34 @@ import (
 )
 
 const (
-	// executesMax bounds the batches of AllocSvrs under way; more are told Busy.
+	// executesMax limits the AllocSvr batches in flight. Further batches are rejected as busy.
 	executesMax = 1024
-	// streamsMax bounds open streams, of sessions and of routes.
+	// streamsMax limits the total number of open session and route streams.
 	streamsMax = 4096
 )
 
-// Node is the one that a Leader is on. Who else acts there knows the same of it.
+// Node describes the store on which a Leader runs. Packages moves and admin share the same
+// description.
 type Node struct {
 	Cluster, Set string
-	// Self is this node as it is to be on record.
+	// Self holds this store's ID and addresses, as they should be recorded in the replicated state.
 	Self state.StoreNode
-	// LeaseTTL is how long leases are in a Set that does not say so yet.
+	// LeaseTTL is the lease duration to use until the Set has a replicated one.
 	LeaseTTL time.Duration
-	// Events take what is worth to be known later; nil: nobody does.
+	// Events receives entries for the cluster's event log. It may be nil.
 	Events *Events
-	// Changed is given when the meta state, leadership or readiness may have changed.
+	// Changed is signaled when the meta state, leadership or readiness may have changed.
 	Changed *notify.Signal
 	Logger  *zap.Logger
 	// Bugs is for fault-injection tests only.
 	Bugs state.Bugs
 }
 
-// Config of a Leader. All but the knobs of Placement and the Bugs must be there.
+// Config configures a Leader. Placement and Bugs may be zero; other fields are required unless
+// their comments state otherwise.
 type Config struct {
 	Node
-	// Peers say where a leader is reached before the Set is founded.
+	// Peers supplies the leader's address before the Set is bootstrapped.
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock
@@ -56,17 +58,19 @@ type Config struct {
 	Probe Probe
 	// RequestsMax is how many request IDs of exact spaces the Set keeps; 0 for no limit.
 	RequestsMax int
-	// NewerBackup, which may be nil, returns a file that proves the state to be a stale copy.
+	// NewerBackup, which may be nil, returns the path of a backup that proves the state to be
+	// stale, or "" if there is none.
 	NewerBackup func(*state.State) string
 }
 
-// Duty is something that a leader does beside its own loops, until ctx ends.
+// Duty is a background task that runs while this node is the leader. It must return when ctx ends.
 type Duty func(ctx context.Context, log *zap.Logger)
 
-// Founding answers the first commands of a Set without state.
+// Founding returns the bootstrap commands for a Set that has no state yet.
 type Founding func(ctx context.Context, log *zap.Logger) ([]state.Command, error)
 
-// Leader decides who owns which section. There is one on every node; it acts while the node leads.
+// Leader decides which AllocSvr owns each section. Every store has a Leader, but it acts only while
+// the store is the Raft leader.
 type Leader struct {
 	cfg     Config
 	ctx     context.Context
@@ -86,12 +90,12 @@ type Leader struct {
 	combiner *combiner.Combiner
 }
 
-// Store is what AllocSvrs ask of a Leader.
+// Store implements the Store service, which AllocSvrs call.
 type Store struct{ *Leader }
 
 var _ seqpb.Store = (*Store)(nil)
 
-// Store is the service of that name.
+// Store returns the Leader's implementation of the Store service.
 func (l *Leader) Store() *Store { return &Store{l} }
 
 // New makes a Leader, which serves until ctx ends.
@@ -104,7 +108,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 	return l
 }
 
-// Run follows the leadership until ctx, or the node's part in the group, ends.
+// Run starts and ends terms as Raft leadership changes, until ctx ends or the Raft group fails.
 func (l *Leader) Run(found Founding, duties ...Duty) {
 	defer l.endTerm()
 	for {
@@ -130,11 +134,12 @@ func (l *Leader) endTerm() {
 	l.changed.Give()
 }
 
-// Close lets no more streams in and waits for those that are open; false if ctx ended first.
+// Close rejects new streams and waits for the open ones to end. It returns false if ctx ends first.
 func (l *Leader) Close(ctx context.Context) bool { return l.streams.Close(ctx) }
 
-// Leading ends with this leadership. It is nil if this node does not lead, or may not
-// act yet. Take it once for a call and keep it: a second look may be of another leadership.
+// Leading returns a context that ends with the current leadership. It returns nil if this node is
+// not the leader or is not ready to act. Call it once per request and keep the result, because a
+// second call may return the context of a later term.
 func (l *Leader) Leading() context.Context {
 	if t := l.acting(); t != nil {
 		return t.ctx
@@ -142,7 +147,8 @@ func (l *Leader) Leading() context.Context {
 	return nil
 }
 
-// acting answers the term if it is ready to act, else nil.
+// acting returns the current term if this node is the leader and is ready to act, and nil
+// otherwise.
 func (l *Leader) acting() *term {
 	if t := l.term.Load(); t != nil && t.ready.Load() {
 		return t
@@ -150,7 +156,7 @@ func (l *Leader) acting() *term {
 	return nil
 }
 
-// Address is the leader's, as far as this node knows; empty if not.
+// Address returns the RPC address of the current leader, or "" if it is unknown.
 func (l *Leader) Address() string {
 	id := l.group.Status().Leader
 	if id == "" {
@@ -169,7 +175,8 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// Founding answers of which founding this store is, whoever leads. The leader adds its members.
+// Founding returns this store's bootstrap ID. Any store serves it, and the leader also returns the
+// member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr}
 	if raft := l.group.Status(); raft.Leads {
@@ -189,12 +196,13 @@ func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.Foundi
 	return rep, err
 }
 
-// Refusal says why this node does not answer: who leads instead, or that it is not ready.
+// Refusal explains why this node cannot serve a request: another store is the leader, or this one
+// is not ready.
 func (l *Leader) Refusal() *seqpb.Refusal {
 	leader := l.Address()
 	switch leader {
 	case l.cfg.Self.RPCAddr:
-		// It leads, and is not ready to act, or stops.
+		// This store is the Raft leader, but it is not ready to act yet or is stopping.
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this store has just become the leader")
 	case "":
 		if why := l.group.Waits(); why != "" {
@@ -205,8 +213,8 @@ func (l *Leader) Refusal() *seqpb.Refusal {
 	return &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER, Leader: leader, Message: "this store does not lead"}
 }
 
-// RefusalOf is the Refusal for an error after which nothing surely happened; nil if
-// the command may have had an effect.
+// RefusalOf converts an error to a Refusal if the error guarantees that nothing was executed. It
+// returns nil if the command may have taken effect.
 func (l *Leader) RefusalOf(err error) *seqpb.Refusal {
 	var refused *status.Refused
 	switch {
@@ -222,7 +230,8 @@ func (l *Leader) RefusalOf(err error) *seqpb.Refusal {
 	return nil
 }
 
-// Decree commits what somebody has asked for. What the state machine refuses is a status.Refused.
+// Decree commits a command on behalf of a caller. If the state machine rejects the command, the
+// error is a *status.Refused.
 func (l *Leader) Decree(ctx context.Context, c state.Command) (rep state.Reply, err error) {
 	if l.acting() == nil {
 		return rep, raftnode.ErrNotLeader
@@ -246,8 +255,8 @@ func (l *Leader) CheckCluster(id string) *seqpb.Refusal {
 	return nil
 }
 
-// CheckFile compares what a node's file says with what the Set has replicated. The length
-// of leases can be changed, and is only worth a word.
+// CheckFile compares the node's configuration with the Set's replicated settings. A different lease
+// duration only causes a warning, because it can be changed at runtime.
 func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	var m state.Meta
 	if err := l.group.Read(func(st *state.State) { m = st.Meta }); err != nil || m.Genesis.Sections == 0 {
@@ -257,8 +266,9 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// Those that were added since the founding may be in the file, or not; a Set that was
-	// founded later has them from its founding.
+	// The configuration may omit spaces that were added after the cluster's bootstrap. Only the
+	// directory Set knows which those are, because a later Set is bootstrapped with all spaces that
+	// exist by then.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)
@@ -268,7 +278,7 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("spaces: this node's configuration says %v, but the cluster has %v, which cannot change: correct it", spaces, now)
 	}
 	if len(spaces) > both {
-		// This node may only not have caught up yet.
+		// Only warn, because this node may not have caught up yet.
 		l.log.Warn("the configuration has spaces that this node does not know of: if seqctl space list does not show "+
 			"them either, add them with seqctl space add", zap.Stringers("spaces", spaces[both:]))
 	}
@@ -279,7 +289,7 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// checkCaller refuses an AllocSvr of another cluster, or of another founding of this Set.
+// checkCaller rejects an AllocSvr that has a different cluster ID or bootstrap ID.
 func (l *Store) checkCaller(clusterID, founding string) *seqpb.Refusal {
 	if r := l.CheckCluster(clusterID); r != nil || founding == "" {
 		return r
@@ -298,10 +308,10 @@ func (l *Leader) otherFounding(own, founding string) string {
 	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, founding)
 }
 
-// Linearizable waits until what is read then is not older than anything that was
-// acknowledged before the call: this node led after the call began, it had
-// applied all of its predecessors' entries before it became ready, and it
-// acknowledges its own only once it has applied them.
+// Linearizable waits until a subsequent read is guaranteed to see every write that was acknowledged
+// before the call. That holds because this node was the leader after the call began, it applied all
+// entries of earlier leaders before it became ready, and it acknowledges its own entries only after
+// applying them.
 func (l *Leader) Linearizable(ctx context.Context) *seqpb.Refusal {
 	if l.acting() == nil {
 		return l.Refusal()

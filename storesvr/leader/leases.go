@@ -10,21 +10,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// All nodes must agree on how long leases are, so that is replicated; what a node's file
-// says only founds a Set. After a change, sessions come again one by one to be told the new
-// length, and until all have, leaders count with the longest lease that may still be out.
+// All nodes must agree on the lease duration, so it is replicated; a node's configured value
+// applies only at bootstrap. After a change, each session reconnects to learn the new duration.
+// Until all have done so, leaders assume the longest lease that may still be outstanding.
 
-// heartbeatOf a lease: so often is it renewed.
+// heartbeatOf returns the interval at which a lease of the given duration is renewed.
 func heartbeatOf(ttl time.Duration) time.Duration { return ttl / 5 }
 
-// measure has the book count with the longest lease that may be out. It needs t.mu.
+// updateLeaseLength makes the lease book and the liveness tracker use the longest lease that may be
+// outstanding. The caller must hold t.mu.
 func (t *term) measure(m *state.Meta) {
 	t.book.SetLength(m.LeaseMax, lease.Margin(m.LeaseMax))
 	t.pulses.overdue = overdueBeats * heartbeatOf(m.LeaseMax)
 }
 
-// settleLease has sessions come again that were welcomed with another length than the
-// present one, and says so in the log when none is left.
+// settleLease makes sessions reconnect if they were welcomed with an outdated lease duration. Once
+// all sessions use the new duration, it commits a SettleLease command.
 func (t *term) settleLease() error {
 	var again []*stream
 	var now time.Duration
@@ -39,11 +40,12 @@ func (t *term) settleLease() error {
 			}
 		}
 		for id := range m.Sessions {
-			// Its first heartbeat proves that it goes by that length.
+			// A session's first heartbeat proves that it uses the duration from its Welcome.
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.beaten
 		}
-		// Closing ended sessions whose leases may still be out: whoever reopens waits for the longest.
+		// Closing the Set ends sessions whose leases may still be valid, so keep LeaseMax for
+		// ReopenSet to wait out.
 		settled = settled && m.LeaseMax != m.Lease && m.Closed == ""
 	})
 	t.mu.Unlock()
@@ -60,20 +62,21 @@ func (t *term) settleLease() error {
 	return nil
 }
 
-// overdueBeats: a session that was not heard of for so many heartbeat intervals
-// is silent. One heartbeat is lost or late then, not merely under way; and most
-// of its lease (five intervals) is still to come, for which it would keep from
-// being served what it is given if it is dead.
+// overdueBeats is the number of heartbeat intervals without contact after which a session counts as
+// silent. By then a heartbeat is lost or late, not merely in flight. Most of the lease (five
+// intervals) still remains, and if the session is dead, any section assigned to it would go
+// unserved for that long.
 const overdueBeats = 2
 
-// pulses is when a leader last heard of each session. Unlike the book of leases,
-// which says when a session has certainly stopped, it says whether one is likely
-// to be there. No other node knows it, so it goes into plans, never into the log.
-// It is pure, and not safe for concurrent use.
+// liveness records when the leader last heard from each session. The lease book determines when a
+// session has certainly stopped; liveness only estimates whether it is still running. This data is
+// local to the leader, so it influences placement but is never written to the Raft log. It is not
+// safe for concurrent use.
 type pulses struct {
 	overdue time.Duration
 	last    map[terms.SessionID]time.Duration
-	// doubted is when another process of a session's node was last heard of.
+	// doubted records when another process last sent a Hello with the same node name as the
+	// session.
 	doubted map[terms.SessionID]time.Duration
 }
 
@@ -85,9 +88,9 @@ func (p *pulses) heard(id terms.SessionID, at time.Duration) {
 	p.last[id] = max(p.last[id], at)
 }
 
-// doubt notes that another process said Hello in the name of the session's node:
-// the session's own is dead, most likely, and its machine has lost its arena. If
-// it is not, its next heartbeat says so.
+// doubt records that another process sent a Hello with the session's node name. Most likely the
+// session's process is dead and its machine has lost the arena. If the process is alive, its next
+// heartbeat clears the doubt.
 func (p *pulses) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
 
 func (p *pulses) forget(id terms.SessionID) {
@@ -95,7 +98,8 @@ func (p *pulses) forget(id terms.SessionID) {
 	delete(p.doubted, id)
 }
 
-// again is for a leader that was held up: what it has not read yet is no silence.
+// reset treats every session as just heard from. The leader calls it after a stall, because
+// heartbeats may be waiting unread.
 func (p *pulses) again(now time.Duration) {
 	for id := range p.last {
 		p.last[id] = now
@@ -108,5 +112,5 @@ func (p *pulses) silent(id terms.SessionID, now time.Duration) bool {
 	return other && p.last[id] <= doubted || now >= p.silentAt(id)
 }
 
-// silentAt is when the session is silent if nothing more is heard of it.
+// silentAt returns the time at which the session becomes silent unless another heartbeat arrives.
 func (p *pulses) silentAt(id terms.SessionID) time.Duration { return p.last[id] + p.overdue }

@@ -13,7 +13,7 @@ func TestASessionIsSilentOnceItsHeartbeatsAreOverdue(t *testing.T) {
 	if p.silent(1, now+2*beat-1) || !p.silent(1, now+2*beat) {
 		t.Error("not silent after exactly two intervals")
 	}
-	p.heard(1, now-beat) // read late
+	p.heard(1, now-beat) // an older heartbeat that is processed late
 	if p.silent(1, now+2*beat-1) {
 		t.Error("an older heartbeat made it silent")
 	}
@@ -22,7 +22,7 @@ func TestASessionIsSilentOnceItsHeartbeatsAreOverdue(t *testing.T) {
 		t.Error("silent although it was heard of again")
 	}
 	p.doubt(1, now+4*beat)
-	p.heard(1, now+4*beat-1) // sent before the other's Hello
+	p.heard(1, now+4*beat-1) // this heartbeat predates the other process's Hello
 	if !p.silent(1, now+4*beat) {
 		t.Error("not silent although another process speaks for its node")
 	}

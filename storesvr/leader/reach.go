@@ -24,17 +24,18 @@ const (
 	probeTimeout = 1500 * time.Millisecond
 	// unreachableAfter is how long probes must fail before a node loses its sections.
 	unreachableAfter = 2 * time.Second
-	// probesToRecover keeps sections from following a link that flaps.
+	// probesToRecover is how many consecutive probes an unreachable node must pass, so that a
+	// flapping link does not move sections back and forth.
 	probesToRecover = 3
 )
 
-// reach is the leader's opinion of an advertised address.
+// reach is the leader's assessment of whether an AllocSvr's advertised address is reachable.
 type reach uint8
 
 const (
-	// reachable is also the opinion of a leader that does not probe.
+	// reachable means that probes pass, or that the leader does not probe.
 	reachable reach = iota
-	// unchecked lasts until the first probe ends. Placement waits for it.
+	// unchecked means that the first probe has not finished. Placement waits for its result.
 	unchecked
 	// doubtful means that no probe has passed yet. The node keeps its sections but gets no more.
 	doubtful
@@ -42,20 +43,22 @@ const (
 	unreachable
 )
 
-// reachability turns the probes of one stream into an opinion. term.mu guards it.
+// reachability derives a reach value from the probes of one stream. term.mu guards it.
 type reachability struct {
 	reach reach
 	// reason is the error of the last failed probe.
 	reason string
 	// passes counts the consecutive probes that passed.
 	passes int
-	// failing is set while probes fail. The first of them ran from failingSince to firstFailure.
+	// failing is set while probes fail. The first failed probe began at failingSince and ended at
+	// firstFailure.
 	failing                    bool
 	failingSince, firstFailure time.Duration
 }
 
-// record takes a probe's result. heard is the last heartbeat before the probe began: a
-// node that is paused or dead is a matter for its lease.
+// record applies a probe's result. heard is the time of the last heartbeat before the probe began.
+// A node counts as unreachable only if it still sends heartbeats; lease expiry handles a paused or
+// dead node.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
@@ -109,8 +112,9 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach is the opinion of a new stream. A node that failed before is not waited for,
-// so that it cannot hold up placement by reconnecting. It needs t.mu.
+// firstReach returns the initial reach of a new stream. Placement does not wait for a node that has
+// failed probes before, so such a node cannot delay placement by reconnecting. The caller must hold
+// t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:
@@ -121,7 +125,7 @@ func (t *term) firstReach(node string) reach {
 	return unchecked
 }
 
-// awaitsProbes reports whether a node's first probe is under way.
+// awaitsProbes reports whether any node's first probe is still in progress.
 func (s *situation) awaitsProbes() bool {
 	for _, r := range s.reach {
 		if r == unchecked && !s.releasing {
@@ -131,8 +135,8 @@ func (s *situation) awaitsProbes() bool {
 	return false
 }
 
-// avoidUnreachable keeps sections from nodes that fail their probes, provided that another
-// node can take them. If none can, the fault may be the leader's, and all keep serving.
+// avoidUnreachable keeps sections away from nodes that fail their probes, provided that another
+// node can take them. If no node can, the fault may be the leader's, so all nodes keep serving.
 func (s *situation) avoidUnreachable(sessions []placement.Session) {
 	alternative := false
 	for _, ses := range sessions {

@@ -14,12 +14,12 @@ import (
 const (
 	// readKeysMax bounds the keys of one Read.
 	readKeysMax = 16 << 10
-	// readAtOnce is how many of them are looked up before those who want to apply,
-	// or to renew a lease, have their turn: each may be a read of the disk.
+	// readAtOnce is how many keys are looked up per acquisition of the state's read lock. Each
+	// lookup may read from disk, and the lock blocks applying entries and renewing leases.
 	readAtOnce = 64
 )
 
-// Read answers what the durable tier knows of keys, linearizably.
+// Read returns the stored values of keys. The read is linearizable.
 func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	if len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys, at most %d are allowed", len(q.Keys), readKeysMax)
@@ -31,7 +31,7 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 		return &seqpb.ReadReply{Refusal: r}, nil
 	}
 	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys))}
-	// Later ones may be newer, which is as linearizable.
+	// Later chunks may see newer state, which is still linearizable for each key.
 	for part := range slices.Chunk(q.Keys, readAtOnce) {
 		var bad error
 		err := l.group.Read(func(st *state.State) {
@@ -63,8 +63,8 @@ func reserved(st *state.State, k terms.Key) bool {
 	return st.Reserved(k, rec)
 }
 
-// ReadGaps answers the declared holes of keys, linearizably. It has no cluster
-// id to check: the caller's connection is to this cluster's leader.
+// ReadGaps returns the recorded gaps of keys. The read is linearizable. The request has no cluster
+// ID to check, because the caller is already connected to this cluster's leader.
 func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error) {
 	if len(q.Keys) == 0 || len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys: want 1 to %d", len(q.Keys), readKeysMax)

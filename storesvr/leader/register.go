@@ -43,7 +43,7 @@ func (l *Store) checkHello(h *seqpb.Hello) error {
 	return nil
 }
 
-// attach registers or resumes, and makes the stream the session's.
+// attach registers a new session or resumes an existing one, and creates the session's stream.
 func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*stream, *seqpb.Welcome, error) {
 	t.enableForFirstSession(ctx, h)
 	t.mu.Lock()
@@ -102,8 +102,8 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter makes st the session's stream. That it was committed after the Hello
-// came proves leadership, so the Hello counts as a heartbeat.
+// enter installs st as the session's stream. The registration or resumption was committed after the
+// Hello arrived, which proves leadership, so the Hello counts as a heartbeat.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]
@@ -122,9 +122,8 @@ func (t *term) enter(st *stream, at time.Duration) {
 	t.poke()
 }
 
-// nodeInUse: a live stream of the node is open. Since another process said Hello
-// at the given time it is doubted: a machine that is lost is often back, with
-// nothing, long before its lease has ended.
+// nodeInUse reports whether the named node already has an open stream. If so, it marks that session
+// as doubted, because a lost machine often reboots without its arena long before its lease expires.
 func (t *term) nodeInUse(node string, at time.Duration) (terms.SessionID, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,7 +143,7 @@ func (t *term) welcome(ses *state.SessionState, resumed bool, whyNot string) *se
 		Set: cfg.Set, Session: uint64(ses.ID), Incarnation: uint32(ses.Incarnation), Resumed: resumed, NotResumed: whyNot,
 		BatchSeq: uint64(ses.LastBatch), StoreId: cfg.Self.ID,
 	}
-	// A failed state machine refuses everything that follows.
+	// If the state machine has failed, all later requests fail anyway.
 	_ = t.l.group.Read(func(st *state.State) {
 		g := &st.Meta.Genesis
 		ttl := st.Meta.Lease

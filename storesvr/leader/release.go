@@ -36,7 +36,8 @@ func (l *Leader) ReleaseAll() (done bool, err error) {
 	return t.released, nil
 }
 
-// Releasing reports whether ReleaseAll is in effect. Another leader would not know of it.
+// Releasing reports whether ReleaseAll is in effect. This state is local, so a leadership transfer
+// would lose it.
 func (l *Leader) Releasing() bool {
 	t := l.acting()
 	if t == nil {
@@ -47,7 +48,8 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
-// dropStaleReleases forgets what a session reported before it was given a section.
+// dropStaleReleases discards the release reports of sessions that have since been assigned a
+// section.
 func (s *situation) dropStaleReleases() {
 	for _, sec := range s.meta.Sections {
 		if l := s.loads[sec.Owner]; l != nil {
@@ -56,7 +58,8 @@ func (s *situation) dropStaleReleases() {
 	}
 }
 
-// allReleased ignores sessions whose lease has run out: they cannot release anything.
+// allReleased reports whether all sections have been released. It ignores sessions whose leases
+// have expired, because they cannot release anything.
 func (s *situation) allReleased() bool {
 	waitsFor := func(id terms.SessionID) bool {
 		return id != 0 && !slices.ContainsFunc(s.expired, func(e lease.Session) bool { return e.ID == id })
@@ -72,13 +75,13 @@ func (s *situation) allReleased() bool {
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
 }
 
-// awaitsPreviousOwners reports whether all sections were released under an earlier
-// leader, and an AllocSvr has yet to say which of them it had.
+// awaitsPreviousOwners reports whether all sections were released under an earlier leader and an
+// AllocSvr has not yet reported which of them it owned.
 func (s *situation) awaitsPreviousOwners() bool {
 	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
 		return false
 	}
-	// By node, because a rebooted one has a new session beside its old one.
+	// Track reports by node name, because a rebooted node has both a new and an old session.
 	reported := map[string]bool{}
 	for id, session := range s.meta.Sessions {
 		reported[session.Node] = reported[session.Node] || s.loads[id] != nil

@@ -12,17 +12,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// notResumed says what is against a resumption; empty: nobody asked for one. The process
-// starts as a new session then.
+// notResumed is the reason why a session was not resumed, and is empty if the Hello did not request
+// a resumption. In either case the process gets a new session.
 type notResumed string
 
 func (e notResumed) Error() string { return string(e) }
 
 func notResumedf(format string, args ...any) error { return notResumed(fmt.Sprintf(format, args...)) }
 
-// resume continues a session, if that is what the Hello asks, and answers a notResumed if
-// not. Two memories meet here, the arena's and the store group's: any other error refuses
-// what follows, as when one of them is an old copy.
+// resume continues the session that the Hello names. It returns a notResumed error if the process
+// should get a new session instead. Any other error rejects the Hello, for example when comparing
+// the arena with the stores shows that one of them is stale.
 func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err error) {
 	if h.ResumeSession == 0 {
 		return rep, notResumed("")
@@ -44,13 +44,14 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	}
 	switch {
 	case !shows:
-		// Before anything is believed: some of what follows would close the Set.
+		// Check the token first, because some of the cases below close the Set.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case ses != nil && ses.Node != h.Node:
 		if h.Founding == "" || h.BatchAcked == 0 {
 			return rep, notResumedf("session %d belongs to node %q", id, ses.Node)
 		}
-		// A Set gives each session out once. It has forgotten this one, and given it out again.
+		// A Set never reuses a session ID, so the stores must have been rolled back and then
+		// reissued this ID.
 		reason := fmt.Sprintf("node %q had session %d, which the stores have given to node %q since: an old copy of their data was put back", h.Node, id, ses.Node)
 		if rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason}); err != nil {
 			return rep, err
@@ -72,8 +73,9 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	return t.proposeResume(ctx, h, from, why)
 }
 
-// proposeResume asks the state machine, also for a session that is not known: it judges
-// whether it should be. why is what is said if it should not.
+// proposeResume commits a Resume command. It does so even for an unknown session, because the state
+// machine decides whether that proves the stores stale. why is the reason to report if the session
+// has simply ended.
 func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Incarnation, why string) (state.Reply, error) {
 	id := terms.SessionID(h.ResumeSession)
 	rep, err := t.l.group.Propose(ctx, state.Resume{
@@ -92,7 +94,8 @@ func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Inc
 	return rep, err
 }
 
-// closed: the Set's own data is an old copy.
+// closed logs that the Set was closed because its data is stale, and returns the refusal for the
+// AllocSvr.
 func (t *term) closed(reason string) error {
 	t.log.Error("the set is closed", zap.String("reason", reason))
 	t.l.cfg.Events.Note(state.Event{Kind: "set closed", Detail: reason, Failed: true})
@@ -102,7 +105,7 @@ func (t *term) closed(reason string) error {
 // AwaitsRestore is the stored reason of a Set bootstrapped with found_closed.
 const AwaitsRestore = status.FoundClosed
 
-// closedText says why a Set is closed, and what to do.
+// closedText explains why a Set is closed and what the operator should do.
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
@@ -117,17 +120,17 @@ func oldArena(what string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: it was replaced by a stale copy", what)
 }
 
-// lastBeat is the last heartbeat that this leader has heard of a session.
+// lastBeat returns the number of the last heartbeat that this leader has received from a session.
 func (t *term) lastBeat(id terms.SessionID) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.beats[id]
 }
 
-// mayResume: the process knows the newest incarnation that has acted. The
-// session's own may be newer when the answers to earlier Hellos were lost: such
-// an incarnation never did anything. By how many, this leader knows from what it
-// has heard itself; of its predecessors' time it knows whose batches were applied.
+// mayResume reports whether the process knows the newest incarnation that has sent a heartbeat or a
+// batch. The session's incarnation may be higher if replies to earlier Hellos were lost, but such
+// incarnations never acted. For its own term the leader knows which incarnations acted; for earlier
+// terms it relies on which incarnation's batches were applied.
 func (t *term) mayResume(ses *state.SessionState, from terms.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -12,17 +12,18 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// routesKnown are the versions of the Set map and of this Set's routes that
-// somebody has; zero for nothing.
+// routesKnown holds the versions of the Set map and of this Set's routes that a subscriber has
+// received. Zero means none.
 type routesKnown struct{ mapVersion, set uint64 }
 
-// routesSince is what somebody lacks who knows earlier versions, and what is known
-// then; nil if nothing. A newer map comes whole, with where the other Sets' stores are.
+// routesSince returns the route update for a subscriber with the known versions, and the versions
+// that the subscriber has afterwards. The update is nil if nothing has changed. A newer Set map is
+// sent in full, with the store addresses of the other Sets.
 func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKnown) {
 	p := &m.Published
 	now := routesKnown{mapVersion: p.Map.Version, set: m.RouteVersion}
-	// A Set that is not in the map, because it is yet to be put there or has been
-	// retired, has no routes to tell of. It is told whole once it is there.
+	// A Set that has not been added to the map yet, or has been retired, has no routes to send. Its
+	// routes are sent in full once it is in the map.
 	listed := p.Map.Has(m.Genesis.Set)
 	if !listed {
 		now.set = 0
@@ -74,9 +75,8 @@ func routeNodes(m *state.Meta) []router.Node {
 	return nodes
 }
 
-// Routes answers clients' questions for routes with what a StoreSvr knows:
-// the Set map, and the owners in its own Set. It is the Seq service of a
-// StoreSvr, which serves no numbers.
+// Routes serves clients' route requests from a StoreSvr's state: the Set map and the section owners
+// of its own Set. It implements the Seq service, but rejects all requests for numbers.
 type Routes struct{ l *Leader }
 
 var _ seqpb.Seq = (*Routes)(nil)
@@ -100,7 +100,7 @@ func (s *Routes) since(known routesKnown) (*seqpb.RouteTable, routesKnown, error
 	return t, known, err
 }
 
-// GetRoutes answers as soon as the Set is founded.
+// GetRoutes returns the whole route table. It fails until the Set is bootstrapped.
 func (s *Routes) GetRoutes(_ context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
 	if err := s.check(q); err != nil {
 		return nil, err
@@ -112,7 +112,8 @@ func (s *Routes) GetRoutes(_ context.Context, q *seqpb.RoutesRequest) (*seqpb.Ro
 	return t, err
 }
 
-// WatchRoutes sends the whole and then what changes, until the caller or the node goes.
+// WatchRoutes sends the whole route table and then each change, until the caller disconnects or the
+// node stops.
 func (s *Routes) WatchRoutes(q *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesServer) error {
 	if err := s.check(q); err != nil {
 		return err
@@ -152,27 +153,27 @@ func (s *Routes) noNumbers() error {
 	return status.Refusef(seqpb.Code_CODE_NOT_READY, "this is a StoreSvr of set %q: it serves no numbers, ask an AllocSvr (GetRoutes says where they are)", s.l.cfg.Set)
 }
 
-// Alloc is refused.
+// Alloc always fails, because a StoreSvr does not serve numbers.
 func (s *Routes) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
 	return nil, s.noNumbers()
 }
 
-// Current is refused.
+// Current always fails, because a StoreSvr does not serve numbers.
 func (s *Routes) Current(context.Context, *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
 	return nil, s.noNumbers()
 }
 
-// Advance is refused.
+// Advance always fails, because a StoreSvr does not serve numbers.
 func (s *Routes) Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
 	return nil, s.noNumbers()
 }
 
-// Gaps is refused.
+// Gaps always fails, because a StoreSvr does not serve numbers.
 func (s *Routes) Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	return nil, s.noNumbers()
 }
 
-// WatchKeys implements seqpb.Seq: there are no numbers here.
+// WatchKeys always fails, because a StoreSvr does not serve numbers.
 func (s *Routes) WatchKeys(*seqpb.WatchKeysRequest, seqpb.Seq_WatchKeysServer) error {
 	return s.noNumbers()
 }

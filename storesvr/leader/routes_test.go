@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Whoever hears of a Set before it is in the map, when it gets there, while it is,
-// and after it is retired can merge everything that it is told, and lacks nothing.
+// A subscriber must be able to merge every route update, and must miss nothing, as the Set is added
+// to the map, retired, and added again.
 func TestWhatIsToldOfASetFollowsItIntoTheMapAndOutOfIt(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	published := func(version uint64, names ...string) sets.Published {
@@ -32,7 +32,7 @@ func TestWhatIsToldOfASetFollowsItIntoTheMapAndOutOfIt(t *testing.T) {
 	for _, step := range []struct {
 		name   string
 		change func()
-		owner  terms.SessionID // of section 1 as is to be known then; 0: the Set is not
+		owner  terms.SessionID // expected owner of section 1; 0 if there is none or the Set is unlisted
 	}{
 		{"before it is in the map", func() { m.Published = published(1, "s1") }, 0},
 		{"it changes unseen", func() { m.RouteVersion = 9 }, 0},

@@ -20,13 +20,12 @@ import (
 const (
 	// sessionProtocol is the version that a Hello must have.
 	sessionProtocol = 1
-	// helloTimeout bounds how long a stream may stay silent at first.
+	// helloTimeout is how long the leader waits for a new stream's Hello.
 	helloTimeout = 5 * time.Second
 )
 
-// stream is one AllocSvr's open session stream. What is to be sent is kept as
-// the newest of each kind, so a slow peer costs nothing: it is told the present
-// state when it can take it.
+// stream is one AllocSvr's open session stream. It keeps only the newest pending message of each
+// kind, so a slow peer causes no backlog and receives the current state when it is ready.
 type stream struct {
 	term        *term
 	node, addr  string
@@ -34,23 +33,26 @@ type stream struct {
 	incarnation terms.Incarnation
 	// maxVersion is the highest cluster version that the AllocSvr announced.
 	maxVersion uint32
-	// toldVersion is the cluster version that it was sent last. Only the sender uses it.
+	// toldVersion is the cluster version that was last sent to the AllocSvr. Only the sending
+	// goroutine uses it.
 	toldVersion uint32
-	// ttl is the length of leases that it was welcomed with, beaten that a heartbeat has
-	// come since. term.mu guards it.
+	// ttl is the lease duration that was sent in the Welcome, and gotHeartbeat is set once a
+	// heartbeat has arrived since. term.mu guards both.
 	ttl    time.Duration
 	beaten bool
 	reachability
 
 	mu sync.Mutex
-	// ack is the newest verified heartbeat, acked the newest acknowledged one.
+	// ack is the number of the newest heartbeat that may be acknowledged, and acked is the newest
+	// one that has been.
 	ack, acked uint64
 	over       bool
-	// last is what a stream that is over ends with; nil: it ends without a word.
+	// last is the final message to send once the stream is over. If it is nil, the stream closes
+	// without a message.
 	last *seqpb.SessionDown
-	// poked has room for one: there is something to send.
+	// poked signals the sending goroutine that there is something to send. It has a buffer of one.
 	poked chan struct{}
-	// held are keys to be told, a message at a time; see tellHeld.
+	// held carries keys to send as prefetch hints, one message at a time; see sendHeldKeys.
 	held chan []*seqpb.KeyRef
 }
 
@@ -74,8 +76,8 @@ func (st *stream) verified(number uint64) {
 	st.poke()
 }
 
-// Session serves one AllocSvr for as long as this node leads. Recv must return when this
-// has: the goroutine that hears the peer ends with it.
+// Session serves one AllocSvr's stream while this node is the leader. The stream's Recv must
+// unblock when Session returns, so that the receiving goroutine can exit.
 func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	if !l.streams.Enter() {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "%v", raftnode.ErrStopping)
@@ -139,7 +141,7 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	return st.tell(ctx, s)
 }
 
-// refuse ends a stream that was never the session's.
+// refuse sends a refusal on a stream that was never attached to a session.
 func (l *Store) refuse(s seqpb.Store_SessionServer, err error) error {
 	r := l.RefusalOf(err)
 	if r == nil {
@@ -149,7 +151,7 @@ func (l *Store) refuse(s seqpb.Store_SessionServer, err error) error {
 	return s.Send(&seqpb.SessionDown{Refusal: r})
 }
 
-// received is a message with the time at which it was.
+// received is a message with its arrival time.
 type received struct {
 	msg *seqpb.SessionUp
 	at  time.Duration
@@ -187,7 +189,7 @@ func refused(code seqpb.RefusalCode, format string, args ...any) error {
 	return &status.Refused{Refusal: status.Refusal(code, format, args...)}
 }
 
-// comeAgain ends a stream of which nothing else is wrong.
+// reconnectRequest returns a final message that asks the AllocSvr to reconnect.
 func comeAgain(why string) *seqpb.SessionDown {
 	return &seqpb.SessionDown{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%s", why)}
 }
@@ -202,14 +204,15 @@ func (st *stream) detach() {
 	t.poke()
 }
 
-// hear carries out what the peer says.
+// handle processes one message from the AllocSvr.
 func (st *stream) hear(ctx context.Context, r received) {
 	t := st.term
 	switch {
 	case r.msg.GetHeartbeat() != nil:
 		hb := r.msg.Heartbeat
-		// After the receipt, so a leader that was deposed before acknowledges nothing; nor does
-		// a term that is over, since the next one of this node does not know what it promised.
+		// Verify leadership after the heartbeat arrived, so that a deposed leader acknowledges
+		// nothing. A term that has ended must not acknowledge either, because this node's next term
+		// would not know of the renewal.
 		if t.l.group.Verify(ctx) != nil || t.ctx.Err() != nil {
 			return
 		}
@@ -225,7 +228,8 @@ func (st *stream) hear(ctx context.Context, r received) {
 	}
 }
 
-// heard renews the lease in the book; false if it must not be acknowledged.
+// heard renews the session's lease in the lease book. It returns false if the heartbeat must not be
+// acknowledged.
 func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	t := st.term
 	t.mu.Lock()
@@ -246,7 +250,7 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	st.beaten = true
 	t.book.Heard(st.session, st.incarnation, at)
 	if t.pulses.silent(st.session, at) {
-		t.poke() // it may have sections again
+		t.poke() // the session can receive sections again
 	}
 	t.pulses.heard(st.session, at)
 	t.adopted[st.session] = st.incarnation
@@ -256,7 +260,7 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	return true
 }
 
-// loadOf reads a heartbeat's load; nil if it makes no sense.
+// loadOf extracts the load from a heartbeat. It returns nil if the data is inconsistent.
 func loadOf(hb *seqpb.Heartbeat, sections uint32) *load {
 	n := len(hb.Section)
 	if n > int(sections) || len(hb.SectionKeys) != n || len(hb.SectionRate) != n {

@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Allocs is what is known of the AllocSvrs in m. Only a leader knows of leases and loads.
+// Allocs returns the status of the AllocSvrs in m. Leases and loads are filled in only on the
+// leader.
 func (l *Leader) Allocs(m *state.Meta) []*seqpb.AllocStatus {
 	owned := map[terms.SessionID]uint32{}
 	for i := range m.Sections {
@@ -44,7 +45,7 @@ func (l *Leader) Allocs(m *state.Meta) []*seqpb.AllocStatus {
 	return out
 }
 
-// addTo adds what only this leader remembers.
+// addTo adds the lease, load and reachability, which only the leader knows.
 func (t *term) addTo(a *seqpb.AllocStatus) {
 	id := terms.SessionID(a.Session)
 	t.mu.Lock()
@@ -61,7 +62,8 @@ func (t *term) addTo(a *seqpb.AllocStatus) {
 	}
 }
 
-// Serving is the process of an AllocSvr that has renewed its lease since it came; zero if none has.
+// Serving returns the session and incarnation of the named AllocSvr if it has renewed its lease
+// since it connected. Otherwise it returns the zero value.
 func (l *Leader) Serving(node string) lease.Session {
 	t := l.acting()
 	if t == nil {
@@ -77,7 +79,7 @@ func (l *Leader) Serving(node string) lease.Session {
 	return lease.Session{}
 }
 
-// Moving is how many sections are being moved; only the leader knows, others say 0.
+// Moving returns the number of section handovers in progress. It is always 0 on a follower.
 func (l *Leader) Moving() int {
 	t := l.acting()
 	if t == nil {
@@ -88,8 +90,8 @@ func (l *Leader) Moving() int {
 	return len(t.moves)
 }
 
-// Rebalance spreads the sections now, whatever the hysteresis and the hold-off of
-// nodes that were lost say; dry: what it would move.
+// Rebalance balances the sections immediately, ignoring the hysteresis and the hold-off for
+// recently lost nodes. If dry is set, it only reports the plan.
 func (l *Leader) Rebalance(rep *seqpb.RebalanceReply, dry bool) error {
 	t := l.acting()
 	if t == nil {
@@ -100,7 +102,7 @@ func (l *Leader) Rebalance(rep *seqpb.RebalanceReply, dry bool) error {
 	err := l.group.Read(func(st *state.State) {
 		s := t.situation(&st.Meta, l.cfg.Clock.Now())
 		s.force = true
-		// All of it, not only what may move at once.
+		// Lift the concurrency limit, so that the reply lists the whole plan.
 		s.limits.MovingMax = len(st.Meta.Sections) + 1
 		for _, m := range placement.Plan(s.placementInput()) {
 			if m.Reason != placement.Balance {
@@ -125,22 +127,22 @@ func nodeOf(m *state.Meta, id terms.SessionID) string {
 	return "nobody"
 }
 
-// Counts are what a Leader has done since its start.
+// Counts holds a Leader's counters since the process started.
 type Counts struct {
-	// Batches and Ops were committed.
+	// Batches and Ops count the committed batches and their operations.
 	Batches, Ops atomic.Uint64
-	// Requests, RefusedBatches and RefusedOps are by their number, which is a
-	// seqpb.RefusalCode for requests and a state.Refusal for the others.
+	// Requests, RefusedBatches and RefusedOps count refusals by code. The code is a
+	// seqpb.RefusalCode for requests and a state.Refusal for the other two.
 	Requests, RefusedBatches, RefusedOps Refusals
 }
 
-// Counts goes on counting.
+// Counts returns the live counters.
 func (l *Leader) Counts() *Counts { return &l.counts }
 
-// RefusalKindsMax is above every refusal's number; what is beyond is counted as the last.
+// RefusalKindsMax exceeds every known refusal code. Larger codes are counted in the last slot.
 const RefusalKindsMax = 32
 
-// Refusals are counted by their number.
+// Refusals holds one counter per refusal code.
 type Refusals [RefusalKindsMax]atomic.Uint64
 
 func (r *Refusals) add(kind uint32) { r[min(kind, RefusalKindsMax-1)].Add(1) }
@@ -151,7 +153,7 @@ func (c *Counts) refused(r *seqpb.Refusal) {
 	}
 }
 
-// executed counts a batch and what became of its ops.
+// executed counts a batch and the outcomes of its operations.
 func (c *Counts) executed(rep *state.Reply) {
 	if rep.Refusal != state.OK {
 		c.RefusedBatches.add(uint32(rep.Refusal))

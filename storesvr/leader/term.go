@@ -22,59 +22,63 @@ import (
 )
 
 const (
-	// balanceEvery is how often loads are looked at when nothing else happens.
+	// balanceEvery is how often the leader checks the load balance when nothing else wakes it.
 	balanceEvery = time.Second
-	// retryPause follows a proposal that failed while the node still leads.
+	// retryPause is the delay after a proposal fails while this node is still the leader.
 	retryPause = 50 * time.Millisecond
-	// stepMin bounds how soon a deadline is looked at again.
+	// stepMin is the shortest delay before a deadline is checked again.
 	stepMin = time.Millisecond
 )
 
-// term is what a Leader knows and does while it leads: one loop decides,
-// one settles. It lasts from Raft's notice to the next; the book of leases and
-// the moves under way are only in its memory.
+// term holds the state of one period of leadership, from one Raft leadership notification to the
+// next. One loop makes the decisions, and another records gaps. The lease book and the handovers in
+// progress exist only in this struct and are not replicated.
 type term struct {
 	l      *Leader
 	log    *zap.Logger
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	// number is Raft's.
+	// number is the Raft term.
 	number uint64
 	found  Founding
 	duties []Duty
 	ready  atomic.Bool
-	// wake has room for one: the loop should look again.
+	// wake asks the decision loop to run again. It has a buffer of one.
 	wake chan struct{}
-	// told is given when directives may have changed.
+	// directivesChanged is signaled when the directives may have changed.
 	told *notify.Signal
 
 	mu     sync.Mutex
 	book   *lease.Book
 	pulses *pulses
 	flaps  placement.Flaps
-	// doomed incarnations are being expired: they get no acknowledgement any more.
+	// doomed marks the incarnations that are being expired. Their heartbeats are no longer
+	// acknowledged.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
-	// failedProbes says by node name whether its address was doubtful or unreachable when last probed.
+	// failedProbes records, by node name, whether the node's address was doubtful or unreachable
+	// when last probed.
 	failedProbes map[string]bool
-	// greeting are nodes whose Hello is being answered.
+	// greeting marks the nodes whose Hello is being processed.
 	greeting map[string]bool
-	// adopted is the newest incarnation of a session that may have acted.
+	// adopted holds, for each session, the newest incarnation that may have sent a heartbeat or a
+	// batch.
 	adopted map[terms.SessionID]terms.Incarnation
-	// beats has the number of the last heartbeat heard of each session.
+	// beats holds the number of the last heartbeat received from each session.
 	beats   map[terms.SessionID]uint64
 	loads   map[terms.SessionID]*load
 	moves   map[terms.Section]move
 	movedAt map[terms.Section]time.Duration
-	// movedLoad: see situation.
+	// movedLoad is described at situation.movedLoad.
 	movedLoad map[terms.Section]sectionLoad
-	// balancing and force: see placement.Input. unevenSince is 0 while the load is even.
+	// balancing and force correspond to the fields of placement.Input. unevenSince is 0 while the
+	// load is even.
 	balancing, force bool
 	unevenSince      time.Duration
-	// silentStores were noted as lost. The loop's own.
+	// silentStores marks the stores that were reported as lost. Only the decision loop uses it.
 	silentStores map[string]bool
-	// looked is when the loop last looked.
+	// lastDecided is when the decision loop last ran.
 	looked time.Duration
 	// directives is the version of the last directive.
 	directives uint64
@@ -83,7 +87,8 @@ type term struct {
 	// releaseUntil is when ReleaseAll lapses, and released whether it is done.
 	releaseUntil time.Duration
 	released     bool
-	// returnBy: see situation. It is 0 if the term began without sessions.
+	// returnBy is the deadline of situation.awaitsPreviousOwners. It is 0 if the term began without
+	// sessions.
 	returnBy time.Duration
 }
 
@@ -106,14 +111,14 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait
-	// Versions of directives grow from leader to leader.
+	// Derive directive versions from the Raft term, so that they increase across leaders.
 	t.directives = t.number << 32
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wg.Go(t.run)
 	return t
 }
 
-// end stops acting and waits.
+// end stops the term and waits for its goroutines.
 func (t *term) end() {
 	t.ready.Store(false)
 	t.cancel()
@@ -132,7 +137,8 @@ func (t *term) run() {
 		}
 	}
 	t.mu.Lock()
-	// Later than the election, so what a predecessor promised ends before our wait does.
+	// The lease timers start after the election, so every lease that a previous leader granted
+	// expires before they do.
 	_ = t.l.group.Read(func(st *state.State) {
 		t.measure(&st.Meta)
 		if len(st.Meta.Sessions) > 0 {
@@ -165,8 +171,7 @@ func (t *term) run() {
 	}
 }
 
-// prepare brings the state up to all that was ever committed, and founds the
-// Set if this is its first leader.
+// prepare applies all committed entries, and bootstraps the Set if this is its first leader.
 func (t *term) prepare() bool {
 	l := t.l
 	if err := l.group.CatchUp(t.ctx); err != nil {
@@ -199,7 +204,7 @@ func (t *term) prepare() bool {
 		}
 	}
 	if interrupted {
-		todo = todo[1:] // Only the Genesis is sure to be committed, and the users must not be left out.
+		todo = todo[1:] // Only Genesis is certain to be committed; repeat the rest, including the users.
 	}
 	if converted {
 		todo = l.completeFormat1()
@@ -222,7 +227,7 @@ func (t *term) prepare() bool {
 	return true
 }
 
-// step decides once and carries it out. It answers when to look again.
+// step makes and carries out one decision. It returns the delay until the next step.
 func (t *term) step() time.Duration {
 	t.endStreams()
 	t.watchStores()
@@ -248,8 +253,8 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	defer t.mu.Unlock()
 	now := t.l.cfg.Clock.Now()
 	if held := now - t.looked; t.looked != 0 && held > balanceEvery+t.l.cfg.LeaseTTL/2 {
-		// The process, or the machine, was suspended, or its clock jumped:
-		// heartbeats may be waiting unread. A longer wait is always safe.
+		// The process or machine was suspended, or the clock jumped, so heartbeats may be waiting
+		// unread. Extending the wait for lease expiry is always safe.
 		t.log.Warn("the leader was stalled and restarts all lease timers", zap.Duration("held_up", held))
 		t.book.Lead(now)
 		t.pulses.again(now)
@@ -259,7 +264,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	err = t.l.group.Read(func(st *state.State) {
 		t.measure(&st.Meta)
 		live := leaseSessions(&st.Meta)
-		// One whose Hello is being answered is about to be heard from.
+		// Do not expire a session whose node's Hello is being processed.
 		live = slices.DeleteFunc(live, func(s lease.Session) bool { return t.greeting[st.Meta.Sessions[s.ID].Node] })
 		s := t.situation(&st.Meta, now)
 		s.expired = t.book.Expired(now, live)
@@ -304,7 +309,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		t.moves[m.section] = m
 	}
 	for _, m := range t.moves {
-		// A move to one that falls silent gets another target then.
+		// Wake up when a handover's target would become silent, in order to choose another target.
 		if at := t.pulses.silentAt(m.to); at > now {
 			next = min(next, max(at-now, stepMin))
 		}
@@ -320,7 +325,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	return d, next, nil
 }
 
-// situation is what placement looks at, with t.mu held.
+// situation collects the input of decide. The caller must hold t.mu.
 func (t *term) situation(m *state.Meta, now time.Duration) *situation {
 	reaches := make(map[terms.SessionID]reach, len(t.streams))
 	for id, st := range t.streams {
@@ -384,7 +389,7 @@ func (t *term) carryOut(d *decision) error {
 	return nil
 }
 
-// nodeOf is the AllocSvr that has a session.
+// nodeOf returns the name of the AllocSvr that has the given session.
 func (t *term) nodeOf(id terms.SessionID) (node string) {
 	_ = t.l.group.Read(func(st *state.State) {
 		if s := st.Meta.Sessions[id]; s != nil {
@@ -394,8 +399,8 @@ func (t *term) nodeOf(id terms.SessionID) (node string) {
 	return node
 }
 
-// endStreams ends those of sessions that are over without a verdict of this leader's:
-// all are when the Set closes.
+// endStreams closes the streams of sessions that ended without a decision of this leader, as all
+// sessions do when the Set is closed.
 func (t *term) endStreams() {
 	var gone []terms.SessionID
 	t.mu.Lock()
@@ -416,7 +421,8 @@ func expired(id terms.SessionID) *seqpb.SessionDown {
 	return &seqpb.SessionDown{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended: its lease ran out, or the Set was closed", id)}
 }
 
-// over forgets a session that has ended, and tells its stream.
+// endSession drops the state of a session that has ended, and sends last as the final message on
+// its stream.
 func (t *term) over(id terms.SessionID, last *seqpb.SessionDown) {
 	t.mu.Lock()
 	st := t.streams[id]
@@ -437,8 +443,8 @@ func (t *term) over(id terms.SessionID, last *seqpb.SessionDown) {
 	}
 }
 
-// fillNext tells each release who gets the section next: whom it is being moved
-// to. One that nobody planned frees the section, and the loop assigns it.
+// fillNext sets the next owner of each section release in a batch to the target of its handover. An
+// unplanned release leaves the section unowned, and the decision loop assigns it.
 func (t *term) fillNext(b *state.Batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

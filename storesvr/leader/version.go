@@ -23,7 +23,8 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	return t.enableVersion(ctx, version, false)
 }
 
-// enableVersion takes arriving for an AllocSvr that supports the version but has no session yet.
+// enableVersion implements EnableVersion. arriving is true if an AllocSvr that supports the version
+// is connecting but has no session yet.
 func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
 	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
@@ -54,7 +55,7 @@ func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool
 	case len(t.greeting) > 0:
 		return errors.New("an AllocSvr is connecting")
 	case len(m.Sessions) == 0 && len(m.Ranges) > 0 && !arriving:
-		// All of them may be stopped and still run the previous release.
+		// The AllocSvrs may all be stopped and still have the previous release installed.
 		return errors.New("no AllocSvr is connected")
 	}
 	for _, ses := range liveSessions(m) {

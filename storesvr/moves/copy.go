@@ -16,31 +16,32 @@ import (
 )
 
 const (
-	// importsMax bounds the imports of one move in flight.
+	// importsMax limits the Import commands that one migration has in flight.
 	importsMax = 4
-	// vacateWait is how long the source is asked to wait for its sessions at once.
+	// releaseWait is how long one PartState request waits for the source's sessions to release a
+	// frozen range.
 	vacateWait = time.Second
-	// exportTimeout bounds one page.
+	// exportTimeout limits the request for one page of an export.
 	exportTimeout = 5 * time.Second
 )
 
-// slice is the range of a part with a copy of its records.
+// chunkCopy is the range of a migration chunk with a copy of its records.
 type slice struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
-	// untouched is where the source's keys without a record stand.
+	// untouched is the source's counter value for keys that have no record.
 	untouched terms.Seq
-	// there: the target has them already.
+	// imported is true once the target has received the initial copy.
 	there bool
 	// requestsFrom is the first of the source's request IDs that was not copied yet.
 	requestsFrom uint64
-	// keys and checksum are of the records as they were when the range was frozen.
+	// keys and checksum describe the records as they were while the range was frozen.
 	keys     uint64
 	checksum uint64
 }
 
-// DifferError: source and target do not have the same records of a frozen range.
+// DifferError reports that the source and the target have different records for a frozen range.
 type DifferError struct {
 	Range                  sets.Range
 	Source, Target         uint64
@@ -52,8 +53,9 @@ func (e *DifferError) Error() string {
 		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
 }
 
-// copySlice reads about so many records from where a range begins, and cuts the range
-// there. No position is split: what else the last one has comes under the freeze.
+// copySlice reads about most records from the start of the range, and ends the chunk at the last
+// position read. A position is never split: any remaining records at the last position are copied
+// during the freeze.
 func (v *mover) copySlice(left sets.Range, most int) (*slice, error) {
 	s := &slice{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
@@ -79,15 +81,15 @@ func (v *mover) copySlice(left sets.Range, most int) (*slice, error) {
 	return s, nil
 }
 
-// all is more records than a range can have.
+// noRecordLimit makes copySlice read a whole range.
 const all = math.MaxInt
 
-// copyOf is the copy of the open part.
+// copyOf returns the copy of the open chunk, and reads it from the source if necessary.
 func (v *mover) copyOf(m *sets.Move) (*slice, error) {
 	if s := v.cur; s != nil && s.r == m.PartRange && s.part == m.Part {
 		return s, nil
 	}
-	// Another leader opened it.
+	// A previous leader opened this chunk, so copy it again.
 	s, err := v.copySlice(m.PartRange, all)
 	if err != nil {
 		return nil, err
@@ -96,8 +98,8 @@ func (v *mover) copyOf(m *sets.Move) (*slice, error) {
 	return s, nil
 }
 
-// importAll brings records to the target. With open it sends at least one command,
-// which opens the part there.
+// importAll sends records to the target. If open is set, it sends at least one command, which opens
+// the chunk on the target.
 func (v *mover) importAll(s *slice, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
@@ -108,7 +110,7 @@ func (v *mover) importAll(s *slice, records []state.KeyedRecord, open bool) erro
 	return sendChunks(records, send)
 }
 
-// sendChunks sends records in commands of a size that is allowed, a few at a time.
+// sendChunks sends records in commands that fit the size limits, with at most importsMax in flight.
 func sendChunks(records []state.KeyedRecord, send func([]state.KeyedRecord) error) (failed error) {
 	errs, flying := make(chan error, importsMax), 0
 	for flying > 0 || len(records) > 0 && failed == nil {
@@ -132,7 +134,7 @@ func sendChunks(records []state.KeyedRecord, send func([]state.KeyedRecord) erro
 	return failed
 }
 
-// awaitVacated waits until no session holds anything of the frozen range.
+// awaitReleased waits until the source's sessions have released all keys of the frozen range.
 func (v *mover) awaitVacated(s *slice) error {
 	q := &seqpb.PartStateRequest{ClusterId: v.svc.clusterID(), Set: v.from, Move: uint64(v.id), WaitMs: uint32(vacateWait.Milliseconds())}
 	for {
@@ -151,8 +153,9 @@ func (v *mover) awaitVacated(s *slice) error {
 	}
 }
 
-// equal brings what has changed since the copy to the target, and makes sure that
-// both have the same. All that it goes by is read after the range has been vacated.
+// syncAndCompare sends the target the records that have changed since the initial copy, and
+// verifies that both Sets have the same records. It must run after the range's keys have been
+// released.
 func (v *mover) equal(s *slice) error {
 	now, err := v.copySlice(s.r, all)
 	if err != nil {
@@ -167,13 +170,13 @@ func (v *mover) equal(s *slice) error {
 		return err
 	}
 	var keys, checksum uint64
-	var begins terms.Seq // where the target's keys without a record stand
+	var begins terms.Seq // the target's counter value for keys without a record
 	for rep, err := range v.svc.pages(v.ctx, v.to, &seqpb.ExportRequest{Range: s.r.Message(), Limit: exportMax, Digests: true}) {
 		if err != nil {
 			return err
 		}
 		keys += uint64(rep.Count)
-		checksum += rep.Checksum // digests of pages add up to that of the whole
+		checksum += rep.Checksum // the digest of the range is the sum of its pages' digests
 		begins = terms.Seq(rep.Untouched)
 	}
 	if begins < now.untouched {
@@ -186,7 +189,8 @@ func (v *mover) equal(s *slice) error {
 	return nil
 }
 
-// changedRecords are those of now that were not there before, as they are. Both are in key order.
+// changedRecords returns the records in now that are missing from before or differ from it. Both
+// slices must be sorted by key.
 func changedRecords(before, now []state.KeyedRecord) []state.KeyedRecord {
 	var out []state.KeyedRecord
 	i := 0

@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Counts are what a Service has done since its start.
+// Counts holds a Service's counters since the process started.
 type Counts struct {
-	// Exported and Imported records, repetitions included.
+	// Exported and Imported count records, including retries.
 	Exported, Imported atomic.Uint64
-	// Parts that this node has driven to their end.
+	// Parts and PartsAborted count the chunks that this node completed and aborted as coordinator.
 	Parts, PartsAborted atomic.Uint64
-	// Frozen is how long parts were, in seconds.
+	// Frozen is a histogram of the chunks' freeze durations, in seconds.
 	Frozen prometheus.Histogram
 }
 
@@ -23,5 +23,5 @@ func newCounts() Counts {
 	})}
 }
 
-// Counts goes on counting.
+// Counts returns the live counters.
 func (svc *Service) Counts() *Counts { return &svc.counts }

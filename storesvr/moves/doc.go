@@ -1,26 +1,27 @@
-// Package moves takes a range from one Set to another, part by part: copied ahead,
-// frozen, compared, and committed in the directory. It answers what Sets ask of each
-// other, and ends parts that stand still.
+// Package moves migrates ranges between Sets, one chunk ("part" in identifiers) at a time. Each
+// chunk is copied in advance, frozen, compared, and committed in the directory. The package also
+// serves the requests that Sets make of each other, and resolves stalled chunks.
 //
 // Guarantees:
-//   - The directory's leader drives moves (driver.go). Whoever drives one knows nothing that
-//     is not in the directory or can be asked again: the next leader begins the step at hand
-//     anew, and every step may be repeated.
-//   - A part is committed only when source and target answered the same checksum of the
-//     frozen range, and the seal was applied.
-//   - A part that stands still ends by itself: before the seal its source thaws it
-//     (freeze_timeout), after it both sides ask the directory what was decided (verdict.go)
-//     and wait for that.
-//   - A move to a Set that is lost for good ends without that Set's word, if an operator says
-//     so (start.go), it does not answer, and the part at hand is not committed. Should it
-//     come back, with its disks, it does not serve any of the range: a Set serves what it has
-//     activated; it activates a part only when the newest map it knows gives it the range; no
-//     map does, since the directory has aborted that part, for ever, before the source thawed.
-//     It asks for the verdict as any target that stands still, hears "aborted" and discards.
-//     What was committed to it before is not touched: that is its own, lost with it or not.
+//   - The directory's leader coordinates migrations (driver.go). All of the coordinator's state is
+//     in the directory or can be fetched again, and every step is idempotent, so a new leader
+//     simply repeats the current step.
+//   - A chunk is committed only after the source has sealed it and both Sets have reported the same
+//     checksum for the frozen range.
+//   - A stalled chunk is resolved automatically. Before the seal, the source unfreezes it after
+//     freeze_timeout. After the seal, both Sets poll the directory for its commit or abort decision
+//     (verdict.go).
+//   - A migration to a permanently lost Set can end without that Set's acknowledgement (start.go),
+//     provided that an operator requests it, the Set does not respond, and the current chunk is not
+//     committed. If the Set returns with its disks, it does not serve the chunk. A Set serves only
+//     chunks that it has activated, and activates a chunk only if its newest Set map assigns it the
+//     range. No map does, because the directory aborted the chunk irrevocably before the source
+//     unfroze it. The returning Set polls for the decision like any stalled target, and discards
+//     the chunk. Chunks that were committed earlier remain the target's, even if they are lost with
+//     it.
 //
-// A reader starts at moves.go, then driver.go; service.go is what other Sets call.
+// Start reading at moves.go, then driver.go. Other Sets call into service.go.
 //
-// What it does not do: say what a command means (storesvr/state) or which Set owns a range
-// (package sets).
+// Package storesvr/state defines the effect of each command, and package sets records which Set
+// owns a range.
 package moves

@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// moverPause follows a step of a move that failed; it doubles up to moverPauseMax.
+	// moverPause is the delay after a failed migration step. It doubles up to moverPauseMax.
 	moverPause    = 100 * time.Millisecond
 	moverPauseMax = 3 * time.Second
-	// homeEvery is how often the directory's leader looks at what nobody waits for.
+	// homeEvery is how often the directory's leader runs its housekeeping.
 	homeEvery = 500 * time.Millisecond
 )
 
-// driveMoves runs a mover for each move under way, as the leader of the
-// directory's Set. All that a mover knows is in the directory or can be asked
-// again, so a new leader's movers go on where this one's are.
+// driveMoves runs on the directory's leader and starts a mover for each running migration. A
+// mover's state is in the directory or can be fetched again, so a new leader's movers continue
+// where these stop.
 func (d *driver) driveMoves() {
 	var movers sync.WaitGroup
 	defer movers.Wait()
@@ -35,7 +35,7 @@ func (d *driver) driveMoves() {
 		changed := d.svc.changed.Wait()
 		for _, m := range d.svc.movesUnderWay() {
 			if _, already := d.svc.driven.Load(m.ID); already {
-				continue // until the move is over, or this leadership is
+				continue // a mover runs until the migration or this leadership ends
 			}
 			v := &mover{svc: d.svc, ctx: d.ctx, id: m.ID, from: m.From, to: m.To, prog: &progress{phase: "prepare", began: time.Now()},
 				log: d.log.With(zap.Uint64("move", uint64(m.ID)), zap.String("from", m.From), zap.String("to", m.To))}
@@ -62,8 +62,8 @@ func (svc *Service) movesUnderWay() (out []sets.Move) {
 	return out
 }
 
-// homeDuties keeps the directory's own Set reachable in the map, and lets all
-// Sets forget moves that are over.
+// housekeeping keeps the directory Set's store addresses current in the map, and tells all Sets to
+// forget ended migrations.
 func (d *driver) homeDuties() {
 	ended := map[string]sets.MoveID{}
 	for notify.Pause(d.ctx, homeEvery) {
@@ -91,8 +91,8 @@ func (d *driver) endMoves(ended map[string]sets.MoveID) {
 	}
 }
 
-// mover drives one move: it opens parts and takes each through its steps. Every
-// step may be repeated, and none is begun before what it rests on is committed.
+// mover coordinates one migration: it opens each chunk and takes it through its steps. Every step
+// is idempotent, and no step starts before its prerequisites are committed.
 type mover struct {
 	svc      *Service
 	ctx      context.Context
@@ -101,15 +101,17 @@ type mover struct {
 	from, to string
 	prog     *progress
 
-	// cur is the copy of the part at hand; nil if this mover has made none.
+	// cur is the copy of the current chunk, or nil if this mover has not made one.
 	cur *slice
-	// maybeSealed: the part at hand is sealed for all that this mover knows. What is
-	// sealed cannot thaw by itself.
+	// maybeSealed is true if the current chunk may be sealed. A sealed chunk cannot unfreeze on its
+	// own.
 	maybeSealed bool
-	// frozenAt is when the part at hand was frozen; zero if it was not by this mover.
+	// frozenAt is when this mover froze the current chunk. It is zero if this mover did not freeze
+	// it.
 	frozenAt time.Time
-	// took is how long the last activation took: it is part of a freeze, and known
-	// only after the commit that notes how long the freeze was.
+	// lastActivation is how long the previous chunk's activation took. It serves as an estimate for
+	// the current chunk, because activation is part of the freeze but happens after the commit that
+	// records the freeze duration.
 	took time.Duration
 }
 
@@ -119,7 +121,7 @@ func (v *mover) run() {
 	counted := make(chan struct{})
 	go func() { defer close(counted); v.count(ctx) }()
 	defer func() { cancel(); <-counted }()
-	v.maybeSealed = true // by whoever drove it before
+	v.maybeSealed = true // a previous leader may have sealed the current chunk
 	wait := moverPause
 	var failing time.Time
 	for v.ctx.Err() == nil {
@@ -156,7 +158,7 @@ func (v *mover) run() {
 	}
 }
 
-// count finds out how many keys there are, for people to see how far the move is.
+// count determines the migration's total number of keys, for progress reports.
 func (v *mover) count(ctx context.Context) {
 	m, ok := v.move()
 	if !ok {
@@ -168,7 +170,8 @@ func (v *mover) count(ctx context.Context) {
 	}
 }
 
-// pause ends early when something happens to the move.
+// pause waits for d, or until the migration's state changes. It returns false if the mover must
+// stop.
 func (v *mover) pause(d time.Duration) bool {
 	before, _ := v.move()
 	t := time.NewTimer(d)
@@ -190,7 +193,8 @@ func (v *mover) pause(d time.Duration) bool {
 
 func (v *mover) move() (m sets.Move, ok bool) { return v.svc.moveOf(v.id) }
 
-// step does what is next; retry: nothing is wrong, but the next attempt is to wait.
+// step performs the migration's next step. retry is true if the caller should back off even though
+// there was no error.
 func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	switch m.PartState {
 	case sets.PartNone:
@@ -205,7 +209,8 @@ func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	return false, nil
 }
 
-// open begins the next part. No position is split.
+// open copies the next chunk from the source and opens it in the directory. A position is never
+// split between chunks.
 func (v *mover) open(m *sets.Move) error {
 	v.prog.state("copying")
 	s, err := v.copySlice(m.Left()[0], v.svc.cfg.PartKeys)
@@ -217,7 +222,7 @@ func (v *mover) open(m *sets.Move) error {
 	return v.direct(state.OpenPart{Move: v.id, Part: s.part, Range: s.r})
 }
 
-// carry takes an open part from wherever it stands to the commit.
+// driveToCommit takes an open chunk from its current state to the commit.
 func (v *mover) carry(m *sets.Move) error {
 	s, err := v.copyOf(m)
 	if err != nil {
@@ -245,8 +250,8 @@ func (v *mover) carry(m *sets.Move) error {
 	if err := v.awaitVacated(s); err != nil {
 		return v.orAbort(s, err)
 	}
-	// Nothing changes of a range that is vacated, so it is compared while it is sealed.
-	// The commit waits for both.
+	// A range cannot change once its keys are released, so it can be compared and sealed
+	// concurrently. The commit waits for both.
 	err = both(
 		func() error { return v.seal(s) },
 		func() error { return v.equal(s) },
@@ -272,7 +277,7 @@ func (v *mover) seal(s *slice) error {
 	return err
 }
 
-// finish tells both sides the verdict.
+// finish tells both Sets that the chunk was committed, and ends the chunk.
 func (v *mover) finish(m *sets.Move) error {
 	v.prog.state("committed")
 	began := time.Now()
@@ -299,7 +304,7 @@ func (v *mover) finish(m *sets.Move) error {
 	return v.direct(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
 }
 
-// undo tells both sides that the part was aborted.
+// undo tells both Sets that the chunk was aborted, and ends the chunk.
 func (v *mover) undo(m *sets.Move) error {
 	if m.State == sets.MoveAborting {
 		v.prog.state("aborting")
@@ -335,7 +340,7 @@ func both(a, b func() error) error {
 	return err
 }
 
-// refusedError is a command that a Set refused.
+// refusedError reports that a Set rejected a command.
 type refusedError struct {
 	set     string
 	command string
@@ -351,7 +356,7 @@ func (e *refusedError) Error() string {
 	return text
 }
 
-// at says what comes next, to tests.
+// at calls the AtStep test hook with the name of the next step.
 func (v *mover) at(step string) {
 	if f := v.svc.cfg.AtStep; f != nil {
 		f(step)
@@ -368,7 +373,7 @@ func (v *mover) command(set string, c state.Command) error {
 	return err
 }
 
-// direct commits a command of the directory.
+// commitInDirectory commits a command in the directory Set, which this node leads.
 func (v *mover) direct(c state.Command) error {
 	v.at(commandText(c))
 	rep, err := v.svc.group.Propose(v.ctx, c)
@@ -378,8 +383,8 @@ func (v *mover) direct(c state.Command) error {
 	return err
 }
 
-// orAbort aborts the part if it can never be committed any more; any other error
-// is tried again as it is.
+// orAbort aborts the chunk if err means that it can never be committed. It returns any other error
+// unchanged, so that the step is retried.
 func (v *mover) orAbort(s *slice, err error) error {
 	if !hopeless(err) {
 		return err
@@ -387,15 +392,15 @@ func (v *mover) orAbort(s *slice, err error) error {
 	return v.abort(s.part, err)
 }
 
-// abort has the directory give the open part up, so that its source may thaw even what
-// it has sealed.
+// abort aborts the open chunk in the directory, which allows the source to unfreeze it even if it
+// is sealed.
 func (v *mover) abort(p sets.Part, why error) error {
 	v.log.Warn("migration chunk aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
 	v.prog.failed(why)
 	return v.direct(state.AbortPart{Move: v.id, Part: p, Reason: why.Error()})
 }
 
-// hopeless: the part at hand can never be committed any more.
+// isPermanent reports whether err means that the current chunk can never be committed.
 func hopeless(err error) bool {
 	if refused := (*refusedError)(nil); errors.As(err, &refused) {
 		return slices.Contains([]state.Refusal{state.RefusedThawed, state.RefusedRange, state.RefusedInvalid, state.RefusedOldPart}, refused.refusal)

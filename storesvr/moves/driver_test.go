@@ -8,7 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A part that can never be committed is given up at once; all else is tried again.
+// The mover aborts a chunk immediately if it can never be committed, and retries after any other
+// error.
 func TestOnlyWhatCanNeverBeCommittedIsGivenUp(t *testing.T) {
 	refused := func(r state.Refusal) error { return &refusedError{set: "s2", command: "Import", refusal: r} }
 	for _, tt := range []struct {

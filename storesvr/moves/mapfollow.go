@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// mapWait is how long a question for a newer map waits at the directory.
+	// mapWait is the long-poll timeout of a request to the directory for a newer Set map.
 	mapWait = 10 * time.Second
-	// mapPause follows a directory that did not answer.
+	// mapPause is the delay after a failed request to the directory.
 	mapPause = 500 * time.Millisecond
 )
 
-// followMap keeps this Set's copy of the map, and of the users, as new as the directory's.
-// Without the directory the copy stays as it is, and everything else goes on.
+// followMap keeps this Set's copies of the Set map and the user list up to date. While the
+// directory is unreachable, the Set keeps working with the copies that it has.
 func (d *driver) followMap() {
 	down := false
 	for d.ctx.Err() == nil {
@@ -74,8 +74,8 @@ func (d *driver) askMap() error {
 	return err
 }
 
-// tellStores makes where this Set's stores are known to the directory, once it is
-// in the map. In a cluster of one Set nobody needs that.
+// publishStores reports this Set's store addresses to the directory if they have changed. It does
+// nothing until the Set is in the map, or in a cluster with only one Set.
 func (d *driver) tellStores() {
 	svc := d.svc
 	var home string

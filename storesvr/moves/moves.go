@@ -20,30 +20,33 @@ import (
 )
 
 const (
-	// foundPause follows a directory that did not answer; it doubles up to foundPauseMax.
+	// bootstrapPause is the delay after a failed request to the directory during bootstrap. It
+	// doubles up to bootstrapPauseMax.
 	foundPause    = 200 * time.Millisecond
 	foundPauseMax = 5 * time.Second
 )
 
-// Config of a Service.
+// Config configures a Service.
 type Config struct {
 	leader.Node
-	// ClusterID that the directory's cluster must have, if it is known.
+	// ClusterID, if not empty, is the cluster ID that the directory must have.
 	ClusterID string
-	// Directory has addresses of the Set that has the directory; empty if it is this one.
+	// Directory lists the store addresses of the directory Set. It is empty on the directory Set
+	// itself.
 	Directory []string
-	// FreezeTimeout and PartKeys: see storesvr.Config.
+	// FreezeTimeout and PartKeys are described in storesvr.Config.
 	FreezeTimeout time.Duration
 	PartKeys      int
-	// Dial connects to other stores. Nil: there are none.
+	// Dial connects to other stores. If it is nil, this node can call only itself.
 	Dial func(addr string) (Conn, error)
-	// Free bytes of this node's disk; nil: not known.
+	// Free returns the free space on this node's disk, in bytes. It is nil if that is unknown.
 	Free func() (uint64, error)
-	// AtStep, if set, is called before each step of a move that this node drives: for tests.
+	// AtStep is a test hook. If set, it is called before each step of a migration that this node
+	// coordinates.
 	AtStep func(step string)
 }
 
-// Conn is the Sets service of a store.
+// Conn is a client of another store's Sets service.
 type Conn interface {
 	Directory(context.Context, *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error)
 	Command(context.Context, *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error)
@@ -53,7 +56,8 @@ type Conn interface {
 	Close() error
 }
 
-// Service answers other Sets, and has what a leader does about them.
+// Service serves the requests of other Sets, and provides the leader's background tasks for
+// migrations.
 type Service struct {
 	*client
 	ctx     context.Context
@@ -62,9 +66,10 @@ type Service struct {
 	changed *notify.Signal
 	counts  Counts
 
-	// driven has the progress of each move that this node drives.
+	// driven holds the progress of each migration that this node coordinates.
 	driven sync.Map
-	// setWaits and setCommands bound what other Sets ask for.
+	// setWaits and setCommands are semaphores that limit the long polls and commands from other
+	// Sets.
 	setWaits, setCommands chan struct{}
 }
 
@@ -89,8 +94,9 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader) *
 // Close ends the connections to other Sets.
 func (svc *Service) Close() { svc.others.Close() }
 
-// Duties are what a leader does about other Sets: it ends parts that stand still, sweeps
-// leftovers, and drives moves, or follows the map if another Set has the directory.
+// Duties returns the leader's background tasks. They resolve stalled chunks, delete the records of
+// migrated ranges, and either coordinate migrations (on the directory Set) or follow the Set map
+// (on any other Set).
 func (svc *Service) Duties() []leader.Duty {
 	duty := func(run func(*driver)) leader.Duty {
 		return func(ctx context.Context, log *zap.Logger) { run(&driver{svc: svc, ctx: ctx, log: log}) }
@@ -108,15 +114,15 @@ func (svc *Service) Duties() []leader.Duty {
 	}
 }
 
-// driver is what one leadership does about other Sets.
+// driver runs the migration tasks of one term of leadership.
 type driver struct {
 	svc *Service
 	ctx context.Context
 	log *zap.Logger
 }
 
-// AwaitDirectory asks the directory of which cluster this Set is, until there is an
-// answer that fits.
+// AwaitDirectory requests the cluster's settings from the directory, and retries until it gets a
+// valid reply.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
 	again := foundPause
 	for {

@@ -13,19 +13,20 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// progress is what only the leader that drives a move knows of it.
+// progress is the state of a migration that only its coordinator knows.
 type progress struct {
 	mu     sync.Mutex
 	phase  string
 	reason string
 	began  time.Time
-	// first keys had moved when this leader took the move up: they are not of its rate.
+	// first is the number of keys that were already migrated when this leader took over. They are
+	// excluded from the rate.
 	first uint64
-	// total is about how many there are; 0 while that is not known.
+	// total is the estimated number of keys in the migration, or 0 while it is unknown.
 	total uint64
 }
 
-// note changes what is known.
+// note applies a change to the progress under its lock.
 func (p *progress) note(change func(*progress)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -34,13 +35,13 @@ func (p *progress) note(change func(*progress)) {
 
 func (p *progress) state(phase string) { p.note(func(p *progress) { p.phase = phase }) }
 
-// failed notes what is wrong; false if it was noted already.
+// failed records an error. It returns false if the same error was already recorded.
 func (p *progress) failed(err error) (news bool) {
 	p.note(func(p *progress) { news, p.reason = p.reason != err.Error(), err.Error() })
 	return news
 }
 
-// Statuses are one move, or all for 0.
+// Statuses returns the status of one migration, or of all migrations if id is 0.
 func (svc *Service) Statuses(id sets.MoveID) (out []*seqpb.MoveStatus, err error) {
 	var moves []sets.Move
 	var spaces []terms.Space
@@ -76,7 +77,7 @@ func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveSt
 	}
 	if m.Over() {
 		if m.State == sets.MoveDone {
-			s.KeysTotal = m.Keys // of one that was aborted nobody knows how many there would have been
+			s.KeysTotal = m.Keys // the total of an aborted migration is unknown
 		}
 		if d := m.EndedMS - m.StartedMS; d > 0 {
 			s.KeysPerSecond = float64(m.Keys) * 1000 / float64(d)
@@ -95,7 +96,7 @@ func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveSt
 	return s
 }
 
-// tell adds what only this leader knows.
+// addTo adds the coordinator's progress to a migration's status.
 func (p *progress) tell(m *sets.Move, s *seqpb.MoveStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -109,7 +110,7 @@ func (p *progress) tell(m *sets.Move, s *seqpb.MoveStatus) {
 	if secs := time.Since(p.began).Seconds(); secs > 0 && m.Keys > p.first {
 		s.KeysPerSecond = float64(m.Keys-p.first) / secs
 	}
-	// What stands still, or goes back, does not come to an end at any rate.
+	// A stalled or aborting migration has no estimated time to completion.
 	if s.KeysPerSecond > 0 && p.total > m.Keys && p.reason == "" && m.State == sets.MoveRunning {
 		s.EtaSeconds = float64(p.total-m.Keys) / s.KeysPerSecond
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// exportRequests answers a page of the request IDs of a range.
+// exportRequests returns one page of the request IDs of a range.
 func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportReply, error) {
 	rep := &seqpb.ExportReply{}
 	var log requestlog.Log
@@ -29,8 +29,9 @@ func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportRepl
 	return rep, nil
 }
 
-// copyRequests sends the target the chunk's request IDs that it does not have yet, so that a retry
-// finds its numbers there. It runs before the freeze for most of them, and again after it.
+// copyRequests sends the target the chunk's request IDs that it does not have yet, so that a
+// retried request gets the same numbers there. It runs once before the freeze, which copies most of
+// them, and again after it.
 func (v *mover) copyRequests(s *slice) error {
 	everExact := false
 	if err := v.svc.group.Read(func(st *state.State) {

@@ -20,13 +20,15 @@ import (
 )
 
 const (
-	// setWaitMax bounds how long a question of another Set waits for news.
+	// setWaitMax limits how long another Set's long poll may wait.
 	setWaitMax = 30 * time.Second
-	// setWaitsMax bounds the questions that wait; more are told Busy.
+	// setWaitsMax limits the concurrent long polls. Further ones are rejected as busy.
 	setWaitsMax = 1024
-	// setCommandsMax bounds other Sets' commands under way; more are told Busy.
+	// setCommandsMax limits the commands from other Sets that are in flight. Further ones are
+	// rejected as busy.
 	setCommandsMax = 64
-	// exportMax is the most records of one page, exportBytesMax about the most bytes.
+	// exportMax limits the records in one export page, and exportBytesMax is the approximate limit
+	// on its size.
 	exportMax      = 16 << 10
 	exportBytesMax = 2 << 20
 	// countMax is how many keys are counted at once.
@@ -35,8 +37,8 @@ const (
 
 var _ seqpb.Sets = (*Service)(nil)
 
-// Directory answers the published part of the directory and the users, when one of the
-// two is newer than what the caller has, or after a while.
+// Directory returns the published part of the directory and the user list. It waits until either is
+// newer than the caller's version, or until the requested wait has elapsed.
 func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.DirectoryReply, error) { return &seqpb.DirectoryReply{Refusal: r}, nil }
 	if q.Cluster != svc.cfg.Cluster {
@@ -97,7 +99,7 @@ func (svc *Service) checkSet(clusterID, set string) *seqpb.Refusal {
 	return nil
 }
 
-// Command commits a command of a part in this Set.
+// Command commits a migration command in this Set.
 func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.SetCommandReply, error) { return &seqpb.SetCommandReply{Refusal: r}, nil }
 	if svc.leader.Leading() == nil {
@@ -114,7 +116,8 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, which is the limit", setCommandsMax))
 	}
 	defer func() { <-svc.setCommands }()
-	// As it came: it may have thousands of records. The buffer is the caller's.
+	// Propose the encoded form, because the command may hold thousands of records. Copy it, because
+	// the caller owns the buffer.
 	rep, err := svc.group.ProposeEncoded(ctx, slices.Clone(q.Command))
 	if r := svc.leader.RefusalOf(err); r != nil {
 		return refuse(r)
@@ -128,7 +131,8 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep)}, nil
 }
 
-// readCommand takes the commands of parts, word of where a Set's stores are, and events.
+// readCommand decodes a command from another Set. It accepts only migration commands, store address
+// updates and events.
 func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	if len(b) > raftnode.EntryMax {
 		return nil, status.Invalid("a command of %d bytes, at most %d are allowed", len(b), raftnode.EntryMax)
@@ -146,9 +150,9 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	return nil, status.Invalid("a %T is not a command of a move", c)
 }
 
-// PartState answers how far this Set is with a move. With a wait it answers when
-// no session has to vacate the range any more, or after a while. Asked for itself,
-// a store answers without its leader.
+// PartState returns this Set's state of a migration. If the request sets a wait, it returns once
+// all sessions have released the frozen range or the wait has elapsed. A Local request describes
+// only this store, and followers serve it too.
 func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.PartStateReply, error) { return &seqpb.PartStateReply{Refusal: r}, nil }
 	if q.Local {
@@ -196,7 +200,7 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 	}
 }
 
-// self is what this store is, whatever its Set is at.
+// self returns this store's ID, versions and free disk space.
 func (svc *Service) self() *seqpb.PartStateReply {
 	return &seqpb.PartStateReply{
 		Version: state.MovesVersion, Store: svc.cfg.Self.ID, FreeBytes: svc.freeBytes(),
@@ -204,7 +208,7 @@ func (svc *Service) self() *seqpb.PartStateReply {
 	}
 }
 
-// freeBytes of this node's disk; 0 is not known.
+// freeBytes returns the free space on this node's disk, or 0 if it is unknown.
 func (svc *Service) freeBytes() uint64 {
 	if svc.cfg.Free == nil {
 		return 0
@@ -226,7 +230,7 @@ func partState(m *state.Meta, id sets.MoveID, rep *seqpb.PartStateReply) {
 	}
 }
 
-// Verdict answers what the directory decided of a part.
+// Verdict returns the directory's commit or abort decision for a chunk.
 func (svc *Service) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.VerdictReply, error) {
 	if r := svc.leader.Linearizable(ctx); r != nil {
 		return &seqpb.VerdictReply{Refusal: r}, nil
@@ -250,8 +254,8 @@ func (svc *Service) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqp
 	return rep, err
 }
 
-// Export reads records as they are to be imported. What it answers is not older
-// than the call; once the range is frozen and vacated it stays as it is.
+// Export returns records in the form in which the target imports them. The read is linearizable,
+// and the records no longer change once the range is frozen and released.
 func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.ExportReply, error) { return &seqpb.ExportReply{Refusal: r}, nil }
 	r, after, err := exportRange(q)
@@ -298,7 +302,7 @@ func exportRange(q *seqpb.ExportRequest) (r sets.Range, after terms.Key, err err
 	return r, after, nil
 }
 
-// export reads one page, all of it of one moment, while applying goes on.
+// export reads one page of records from a consistent view, without blocking the state machine.
 func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, limit int) (*seqpb.ExportReply, []state.KeyedRecord, error) {
 	page, err := svc.group.Scan(disk.Filter{Within: &r}, after, limit)
 	if err == nil {
@@ -337,7 +341,7 @@ func (svc *Service) countKeys(r sets.Range, after terms.Key) (*seqpb.ExportReply
 	return rep, nil
 }
 
-// exportBytes is about how long a record is in an Export or an Import.
+// exportBytes estimates the encoded size of a record in an Export reply or an Import command.
 func exportBytes(e *state.KeyedRecord) int {
 	const record, gap = 40, 24
 	return record + gap*len(e.Gaps)

@@ -17,30 +17,30 @@ import (
 )
 
 const (
-	// setCallTimeout bounds one call of another Set's store, so that one that has
-	// vanished without a word does not keep others from being asked.
+	// setCallTimeout limits one call to another Set's store, so that an unresponsive store does not
+	// prevent trying the others.
 	setCallTimeout = time.Second
-	// askTimeout bounds asking another Set how it is.
+	// askTimeout limits a health check of another Set.
 	askTimeout = time.Second
 )
 
-// client calls Sets, this one among them, and knows where they are.
+// client calls the stores of any Set, including this one, and looks up their addresses.
 type client struct {
 	cfg   Config
 	group *raftnode.Group
-	// others are connections to stores.
+	// others caches the connections to stores.
 	others *stores.Conns[Conn]
 }
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
 
-// askSet calls the leader of any Set, which may be this one, as far as its stores know of one.
-// Everything that is called so does no harm when it is repeated.
+// askSet calls the leader of a Set, which may be this Set, following redirects. The call may be
+// retried, so it must be idempotent.
 func askSet[R refusable](ctx context.Context, c *client, set string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (R, error) {
 	return askAt(ctx, c, set, c.Addresses(set), timeout, call)
 }
 
-// askAt is askSet of a Set whose stores are at addrs.
+// askAt is like askSet, but takes the Set's store addresses as an argument.
 func askAt[R refusable](ctx context.Context, c *client, set string, addrs []string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (r R, err error) {
 	refusal, err := c.others.Call(addrs, true, func(to Conn) (_ *seqpb.Refusal, err error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -65,7 +65,8 @@ func askAt[R refusable](ctx context.Context, c *client, set string, addrs []stri
 	return r, nil
 }
 
-// Addresses where a Set's stores are reached, as far as this node knows; of its own Set this one is the first.
+// Addresses returns the known store addresses of a Set. For this node's own Set, this node's
+// address comes first.
 func (c *client) Addresses(set string) (addrs []string) {
 	if set == c.cfg.Set {
 		addrs = append(addrs, c.cfg.Self.RPCAddr)
@@ -97,7 +98,7 @@ func (c *client) Home() (home string) {
 	return home
 }
 
-// HasDirectory: this Set does.
+// HasDirectory reports whether this Set is the directory Set.
 func (c *client) HasDirectory() (yes bool) {
 	_ = c.group.Read(func(st *state.State) { yes = st.Meta.Directory != nil })
 	return yes
@@ -113,7 +114,7 @@ func (c *client) commandSet(ctx context.Context, set string, cmd state.Command) 
 	return codec.DecodeReply(rep.Outcome)
 }
 
-// Note writes events into the directory's log, wherever that is.
+// Note commits events to the event log in the directory Set.
 func (c *client) Note(ctx context.Context, events state.Note) error {
 	home := c.Home()
 	if home == "" {
@@ -128,8 +129,8 @@ func (c *client) clusterID() (id string) {
 	return id
 }
 
-// CheckQuorum makes sure that a Set of this cluster has a leader with a majority
-// behind it, which speaks of moves as this node does.
+// CheckQuorum verifies that a Set of this cluster has a leader with a quorum, and that the leader
+// serves migration requests.
 func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*seqpb.PartStateReply, error) {
 	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set}
 	rep, err := askAt(ctx, c, set, addrs, askTimeout, func(ctx context.Context, to Conn) (*seqpb.PartStateReply, error) { return to.PartState(ctx, q) })
@@ -139,8 +140,8 @@ func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*
 	return rep, nil
 }
 
-// askStores asks each store of a Set, all at once, what it is itself. It answers what
-// those said that could be reached.
+// askStores concurrently requests the versions and free disk space of each store of a Set. It
+// returns the replies of the stores that respond.
 func (c *client) askStores(ctx context.Context, set string) (out []*seqpb.PartStateReply) {
 	addrs := c.Addresses(set)
 	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set, Local: true}
@@ -156,7 +157,8 @@ func (c *client) askStores(ctx context.Context, set string) (out []*seqpb.PartSt
 	return out
 }
 
-// askStore answers nil of a store that cannot be reached, or is none of the Set.
+// askStore queries one store. It returns nil if the store is unreachable or does not belong to the
+// Set.
 func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRequest) *seqpb.PartStateReply {
 	to, err := c.others.To(addr)
 	if err != nil {
@@ -169,7 +171,7 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	case err != nil:
 		return nil
 	case code == seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		// It takes the question for one that only its leader answers.
+		// An older store does not support Local requests, so report it with migration protocol 0.
 		return &seqpb.PartStateReply{Store: addr}
 	case code != seqpb.RefusalCode_REFUSAL_NONE:
 		return nil
@@ -179,8 +181,7 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	return rep
 }
 
-// countRanges counts the keys that a Set has in ranges. With an error it answers how
-// many it had counted by then.
+// countRanges counts a Set's keys in the given ranges. On an error it returns the count so far.
 func (c *client) countRanges(ctx context.Context, set string, ranges []sets.Range) (total uint64, err error) {
 	for _, r := range ranges {
 		for rep, err := range c.pages(ctx, set, &seqpb.ExportRequest{Range: r.Message(), CountOnly: true}) {
@@ -193,12 +194,13 @@ func (c *client) countRanges(ctx context.Context, set string, ranges []sets.Rang
 	return total, nil
 }
 
-// pages are those of an export, one by one, up to the last or an error. Between them q may change.
+// pages iterates over the pages of an export until the last page or an error. The caller may modify
+// q between pages.
 func (c *client) pages(ctx context.Context, set string, q *seqpb.ExportRequest) iter.Seq2[*seqpb.ExportReply, error] {
 	return func(yield func(*seqpb.ExportReply, error) bool) {
 		q.ClusterId, q.Set = c.clusterID(), set
 		for {
-			page := *q // a late copy of the last call may still have that
+			page := *q // copy q, because an abandoned earlier call may still read its request
 			rep, err := askSet(ctx, c, set, exportTimeout, func(ctx context.Context, to Conn) (*seqpb.ExportReply, error) { return to.Export(ctx, &page) })
 			if !yield(rep, err) || err != nil || rep.Done {
 				return

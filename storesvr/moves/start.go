@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Start starts a move, or says what it would do.
+// Start starts a migration, or only returns its plan in a dry run.
 func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.MoveStatus, error) {
 	var ranges []sets.Range
 	for _, r := range q.Ranges {
@@ -55,16 +55,16 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 }
 
 const (
-	// moveCountMax bounds how long keys are counted before a move starts.
+	// moveCountMax limits the time spent counting keys before a migration starts.
 	moveCountMax = time.Second
-	// moveRoomPerKey is about what a key that comes in takes on a disk: its record in the
-	// state, and its way there through log and snapshots.
+	// diskBytesPerKey estimates the disk space that an imported key needs in the state file, the
+	// Raft log and snapshots.
 	moveRoomPerKey = 256
 )
 
-// checkMove makes sure that both Sets can do their part, and that each store of the
-// target that answers knows how and has room, as far as can be counted in short time;
-// for a dry run all is counted. Whether enough of them answer is the quorum's question.
+// checkMove verifies that both Sets have a quorum, and that every responding store of the target
+// supports the migration protocol and has enough disk space. It counts keys only for moveCountMax,
+// except in a dry run, which counts them all. Stores that do not respond are ignored.
 func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range) (keys uint64, err error) {
 	from, err := svc.CheckQuorum(ctx, q.From, svc.Addresses(q.From))
 	if err != nil {
@@ -110,7 +110,8 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	return keys, nil
 }
 
-// checkLost refuses to give up a target that is there, or has what was moved.
+// checkLost rejects abandoning a target Set that still responds, or to which the current chunk is
+// already committed.
 func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	switch {
@@ -125,22 +126,22 @@ func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	return nil
 }
 
-// committed: the part at hand is its target's, whether that is lost or not.
+// committed returns the error for abandoning a target Set that already owns the current chunk.
 func committed(m *sets.Move) error {
 	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or restore it from a backup", m.ID, m.PartRange, m.To)
 }
 
-// endWithoutTarget ends a move whose part at hand was aborted, with the word of its
-// source alone. A target that comes back does not need to have been asked: the map never
-// gave it the range, so it cannot activate it, and it hears that the part was aborted, or
-// is over, when it asks for the verdict.
+// endWithoutTarget ends a migration whose current chunk was aborted, with only the source's
+// acknowledgement. Skipping the target is safe: the map never assigned it the range, so it cannot
+// activate the chunk. If it returns and polls for the decision, it learns that the chunk was
+// aborted or is over.
 func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	if !ok || m.Over() {
 		return nil
 	}
 	if m.PartState != sets.PartAborted {
-		// It was committed between the check and the abort.
+		// The chunk was committed between the check and the abort.
 		return status.Invalidf("%v", committed(&m))
 	}
 	rep, err := svc.commandSet(ctx, m.From, state.Thaw{Move: id, Part: m.Part, Forced: true})
@@ -157,7 +158,8 @@ func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error 
 	return nil
 }
 
-// Abort ends a move early: what has moved by then stays moved. If its target is lost for good, nobody waits for that.
+// Abort ends a migration early. Chunks that are already committed stay with the target Set. If
+// targetLost is set, Abort does not wait for the target's acknowledgement.
 func (svc *Service) Abort(ctx context.Context, id sets.MoveID, targetLost bool) (*seqpb.MoveStatus, error) {
 	if targetLost {
 		if err := svc.checkLost(ctx, id); err != nil {

@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// sweepAfter is how long ranges must have stayed as they are: a move goes first.
+	// sweepAfter is how long the Set's ranges must stay unchanged before a sweep, so that sweeping
+	// does not compete with a migration.
 	sweepAfter = 5 * time.Second
-	// sweepPage keys are forgotten at once, and sweepPause follows.
+	// sweepPage is how many keys one Sweep command deletes. sweepPause follows each command.
 	sweepPage  = 1024
 	sweepPause = 50 * time.Millisecond
 	sweepRetry = time.Second
 )
 
-// sweepLoop forgets, in the background, what is left of ranges that went away.
-// It does not matter when, or whether: leftovers are never served.
+// sweepLoop deletes, in the background, the records of ranges that have migrated to other Sets.
+// Correctness does not depend on it, because such records are never served.
 func (d *driver) sweepLoop() {
 	var swept []sets.Range
 	done := false
@@ -57,7 +58,7 @@ func (d *driver) sweepLoop() {
 	}
 }
 
-// sweepable: nothing is coming in.
+// sweepable returns the ranges that the Set owns, and whether no chunk is being imported.
 func (d *driver) sweepable() (own []sets.Range, idle bool) {
 	idle = true
 	_ = d.svc.group.Read(func(st *state.State) {
@@ -98,7 +99,7 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 				return swept, err
 			}
 			if rep.Refusal != state.OK {
-				return swept, nil // the ranges have changed: begin again
+				return swept, nil // the ranges have changed, so sweepLoop starts over
 			}
 			swept += len(page.Records)
 			if !notify.Pause(d.ctx, sweepPause) {

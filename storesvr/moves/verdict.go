@@ -15,34 +15,34 @@ import (
 )
 
 const (
-	// commandTimeout bounds a command that another Set is to commit.
+	// commandTimeout limits a call that commits a command in another Set.
 	commandTimeout = 3 * time.Second
-	// verdictAfter is how long a part may stand sealed, or importing, before this Set
-	// asks the directory itself: whoever drove the move may be gone.
+	// verdictAfter is how long a chunk may stay sealed or importing before this Set polls the
+	// directory for the decision, in case the coordinator has failed.
 	verdictAfter = 500 * time.Millisecond
-	// stepMin bounds how soon a deadline is looked at again.
+	// stepMin is the shortest delay before a deadline is checked again.
 	stepMin = time.Millisecond
 )
 
-// partID names a part that this Set has a hand in.
+// partID identifies a chunk of which this Set is the source or the target.
 type partID struct {
 	move sets.MoveID
 	part sets.Part
-	// phase is what is waited in.
+	// phase is the phase in which the chunk is waiting.
 	phase string
 }
 
-// standing is a part that waits for something.
+// pendingChunk is a chunk that is waiting for its next step.
 type standing struct {
 	partID
-	// frozen: it may thaw by itself. Else the verdict says how it goes on.
+	// frozen is true if the chunk may unfreeze on a timeout; otherwise it needs the directory's
+	// decision. source is true if this Set is the chunk's source.
 	frozen, source bool
 }
 
-// resolveParts sees to it that no part stands still for ever: what is frozen for
-// too long is thawed, and of what only the directory can release its verdict is
-// asked. Since when is counted by this leader alone: one that has just begun
-// waits the whole time again, which is safe.
+// resolveParts ensures that no chunk stalls forever. It unfreezes a chunk that has been frozen for
+// too long, and polls the directory for the decision on a sealed or importing chunk. The timers are
+// local to this leader, so a new leader waits the full time again, which is safe.
 func (d *driver) resolveParts() {
 	due := map[partID]time.Time{}
 	timer := time.NewTimer(time.Hour)
@@ -98,7 +98,7 @@ func (d *driver) standing() (out []standing) {
 	return out
 }
 
-// resolve carries out what can be done about a part that stands still.
+// resolve unfreezes a stalled chunk, or applies the directory's decision if there is one.
 func (d *driver) resolve(s standing) {
 	log := d.log.With(zap.Uint64("move", uint64(s.move)), zap.Uint32("part", uint32(s.part)))
 	var c state.Command
@@ -125,7 +125,8 @@ func (d *driver) resolve(s standing) {
 	}
 }
 
-// verdictCommand is what a verdict means for one side; nil while there is none.
+// verdictCommand returns the command with which this Set applies the directory's decision, or nil
+// if there is nothing to apply yet.
 func verdictCommand(s standing, v string, p sets.Published) state.Command {
 	switch v {
 	case sets.VerdictCommitted.String():
@@ -139,7 +140,8 @@ func verdictCommand(s standing, v string, p sets.Published) state.Command {
 		}
 		return state.Discard{Move: s.move, Part: s.part}
 	case sets.VerdictOver.String():
-		// No part ends without the word of its source.
+		// A chunk never ends without the source's acknowledgement, so only a target can still be
+		// waiting.
 		if !s.source {
 			return state.Discard{Move: s.move, Part: s.part}
 		}
@@ -147,7 +149,8 @@ func verdictCommand(s standing, v string, p sets.Published) state.Command {
 	return nil
 }
 
-// learn has this Set know a map that the directory has, or a newer one.
+// installMap commits a Set map from the directory, so that this Set's map is at least as new. It
+// reports whether it succeeded.
 func (d *driver) learn(p sets.Published) bool {
 	if d.svc.HasDirectory() {
 		return true
@@ -159,7 +162,7 @@ func (d *driver) learn(p sets.Published) bool {
 	return err == nil && rep.Refusal == state.OK
 }
 
-// verdict asks the directory, wherever it is.
+// verdict requests the decision for a chunk from the directory Set.
 func (d *driver) verdict(move sets.MoveID, part sets.Part) (v string, p sets.Published, err error) {
 	svc := d.svc
 	q := &seqpb.VerdictRequest{ClusterId: svc.clusterID(), Move: uint64(move), Part: uint32(part)}

@@ -6,16 +6,18 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// usefulShare: a move must not carry more than this share of the difference
-// between giver and taker, or it only swaps their roles.
+// usefulShare is the largest share of the load difference between two sessions that one move may
+// transfer. A larger move would only swap their roles.
 const usefulShare = 0.9
 
-// keysPerSecond of patience: a key that moves costs a raise, and may cost its callers a wait.
+// keysPerSecond scales the delay before balancing: each keysPerSecond keys on the most loaded
+// session add one second. Every moved key costs a range reservation and may delay its callers.
 const keysPerSecond = 2000
 
-// balance moves sections from the most to the least loaded, with few moves. One session
-// gives keys at a time: each keeps a rest between its sections, in which the next owner
-// raises what came, and those of several together would leave it none.
+// balance moves sections from the most loaded to the least loaded session, with few moves. Only one
+// session at a time hands over sections with keys. It pauses between sections so that the next
+// owner can reserve ranges for the new keys, and several concurrent sources would fill those
+// pauses.
 func (p *plan) balance() {
 	if !p.heard || !p.uneven() || !p.worth() {
 		return
@@ -25,7 +27,7 @@ func (p *plan) balance() {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
 		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
-			return // what it has beyond its share is for the others to give, when it is their turn
+			return // the remaining excess is on sessions that must wait their turn
 		}
 		sec := p.closest(from, to, gap)
 		if sec < 0 {
@@ -44,7 +46,8 @@ func (p *plan) balance() {
 	}
 }
 
-// giver is a session that gives keys away now; 0 if none does.
+// giver returns the session that is currently handing over a section with keys, or 0 if there is
+// none.
 func (p *plan) giver() terms.SessionID {
 	for i := range p.in.Sections {
 		if s := &p.in.Sections[i]; s.Moving && !s.idle() {
@@ -54,16 +57,16 @@ func (p *plan) giver() terms.SessionID {
 	return 0
 }
 
-// Uneven tells whether the load differs so much that balancing would begin once that
-// has lasted. The caller measures for how long; see Input.UnevenFor.
+// Uneven reports whether the load differs enough to start balancing if the difference persists. The
+// caller measures how long it has persisted; see Input.UnevenFor.
 func Uneven(in Input) bool {
 	p := newPlan(&in)
 	return p.heard && p.uneven()
 }
 
-// worth: moving keys costs something, and more the more there are, so a difference of
-// load must have lasted in proportion: it may be a burst, or heard of from one node
-// before the other. That one has far fewer sections is no such matter: it has just come.
+// worthBalancing reports whether an imbalance has lasted long enough to justify moving keys. The
+// required time grows with the number of keys, because the imbalance may be a burst or an effect of
+// heartbeat timing. A session with far fewer sections has just joined, so it does not wait.
 func (p *plan) worth() bool {
 	from, to := p.most(nil), p.least()
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
@@ -73,7 +76,7 @@ func (p *plan) worth() bool {
 	return p.in.UnevenFor >= min(patience, p.limits.PatienceMax)
 }
 
-// uneven: there is something to balance.
+// uneven reports whether the load difference exceeds the applicable threshold.
 func (p *plan) uneven() bool {
 	from, to := p.most(nil), p.least()
 	if from == 0 {
@@ -86,7 +89,7 @@ func (p *plan) uneven() bool {
 	return gap > p.limits.Threshold*p.mean() && gap > p.limits.MinWeight
 }
 
-// mean is the load of each if all who may have sections had the same.
+// mean returns the average load of the sessions that may own sections.
 func (p *plan) mean() float64 {
 	var sum float64
 	n := 0
@@ -99,8 +102,8 @@ func (p *plan) mean() float64 {
 	return sum / float64(max(n, 1))
 }
 
-// most is the most loaded session that has something to give, the first of
-// equals; 0 if there is none. Those to be emptied are not balanced.
+// most returns the most loaded session that is not in except, or 0 if there is none. Ties go to the
+// lowest ID. Draining and leaving sessions are excluded.
 func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	var most terms.SessionID
 	for _, id := range p.eligible() {
@@ -111,10 +114,11 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// closest is the section of from whose move brings the two closest: the heaviest
-// up to half the gap, else the lightest that still helps. -1 if none does. One that has
-// fewer sections gets the next one of any weight, and so its share of busy, idle and
-// future keys alike; else an idle section is not moved, since that relieves nobody.
+// closest returns the section of from whose move best evens out the two loads: the heaviest that
+// weighs at most half the difference, or else the lightest that still helps. It returns -1 if no
+// move helps. If the target has fewer sections, it gets the next section that fits, regardless of
+// weight, so that it receives its share of busy, idle and future keys. Otherwise idle sections are
+// not moved, because that would not reduce any load.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1
@@ -142,15 +146,16 @@ func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	return over
 }
 
-// cooling is for the sake of warm keys. Idle sections may go on at once, as when the
-// nodes of a new cluster come one after the other.
+// cooling reports whether a section moved too recently to move again. The cool-down protects warm
+// keys, so idle sections are exempt, which helps when the nodes of a new cluster join one after
+// another.
 func (p *plan) cooling(s *Section) bool {
 	return !p.in.Force && !s.idle() && s.MovedAt != 0 && p.in.Now < s.MovedAt+p.limits.CoolDown
 }
 
-// strideOf is the step in which n sections are gone through, each once, so that those
-// passed lie evenly among the others at any time: the golden section of them. Neighbouring
-// uids are in neighbouring sections, and a young cluster has keys only in the first ones.
+// strideOf returns a step that visits each of n sections once and keeps the visited sections evenly
+// spread at all times. It is derived from the golden ratio. The spread matters because adjacent
+// uids are in adjacent sections, and a new cluster has keys only in the first ones.
 func strideOf(n int) int {
 	stride := max(1, int(float64(n)*0.618034))
 	for gcd(stride, n) > 1 {

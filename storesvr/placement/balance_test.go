@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Each session that gives keys rests between its sections, so that the next owner can raise
-// what came; several at once would leave it no time.
+// A session that hands over keys pauses between sections, so that the next owner can reserve ranges
+// for them. Several concurrent sources would leave the next owner no time.
 func TestOneSessionGivesKeysAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
@@ -40,7 +40,7 @@ func TestOneSessionGivesKeysAtATime(t *testing.T) {
 		}
 		total += len(moves)
 		c.in.Balancing = true
-		// Some are there, the others still on their way.
+		// Complete about half of the handovers, and leave the rest in progress.
 		for i, left := 0, 1+under/2; i < sections && left > 0; i++ {
 			if s := &c.in.Sections[i]; s.Moving {
 				s.Owner, s.Moving, s.To, s.MovedAt = s.To, false, 0, c.in.Now
@@ -61,7 +61,7 @@ func TestOneSessionGivesKeysAtATime(t *testing.T) {
 func TestSmallDifferencesAreLeftAlone(t *testing.T) {
 	c := newCluster(1000, 1, 2)
 	c.settle(t)
-	for i := range 90 { // 590 to 410 would be 36 %, 545 to 455 is 18 %
+	for i := range 90 { // 545 to 455 sections is a difference of 18%, below the threshold
 		if i < 45 && c.in.Sections[2*i].Owner == 1 {
 			c.in.Sections[2*i].Owner = 2
 		}
@@ -124,14 +124,15 @@ func TestCooledDownSectionsOnly(t *testing.T) {
 	}
 }
 
-// young has only the first sections in use, all alike.
+// loadFirstSections puts the same load on each of the given number of leading sections.
 func (c *cluster) young(sections int) {
 	for i := range c.in.Sections[:sections] {
 		c.in.Sections[i].Keys, c.in.Sections[i].Rate = 256, 300
 	}
 }
 
-// A young cluster has keys in the first sections only, whichever of its nodes came first.
+// A new cluster has keys only in its first sections, so those must be spread evenly however the
+// nodes join.
 func TestNeighboursGoToDifferentNodes(t *testing.T) {
 	for nodes := 2; nodes <= 5; nodes++ {
 		for _, together := range []bool{true, false} {
@@ -180,7 +181,7 @@ func TestAWarmSectionMovesOnlyForADifferenceThatLasts(t *testing.T) {
 	c.settle(t)
 	for i := range c.in.Sections {
 		if s := &c.in.Sections[i]; s.Owner == 1 {
-			s.Rate, s.Keys = 10_000, 1000 // 50 000 in all
+			s.Rate, s.Keys = 10_000, 1000 // 50,000 keys in total
 		}
 	}
 	if !Uneven(c.in) {

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// cluster carries plans out, as the leader would.
+// cluster simulates a leader that carries out plans.
 type cluster struct {
 	in    Input
 	moved []int // per section, how often its owner changed
@@ -33,7 +33,7 @@ func (c *cluster) session(id terms.SessionID) *Session {
 	return &c.in.Sessions[i]
 }
 
-// lose is a session that expires.
+// lose expires a session and frees its sections.
 func (c *cluster) lose(id terms.SessionID) {
 	c.in.Sessions = slices.DeleteFunc(c.in.Sessions, func(s Session) bool { return s.ID == id })
 	for i := range c.in.Sections {
@@ -43,7 +43,8 @@ func (c *cluster) lose(id terms.SessionID) {
 	}
 }
 
-// begin notes the moves of one plan as under way; assignments are done at once.
+// begin marks a plan's handovers as in progress. Assignments of unowned sections take effect
+// immediately.
 func (c *cluster) begin(moves []Move) {
 	for _, m := range moves {
 		s := &c.in.Sections[m.Section]
@@ -65,8 +66,8 @@ func (c *cluster) finish() {
 	}
 }
 
-// settle plans and carries out until nothing is left to do; it answers the
-// number of moves of owned sections.
+// settle repeatedly plans and carries out moves until none remain. It returns the number of
+// handovers of owned sections.
 func (c *cluster) settle(t interface{ Fatalf(string, ...any) }) int {
 	total := 0
 	for range 1000 {

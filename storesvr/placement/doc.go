@@ -1,22 +1,23 @@
-// Package placement decides who gets which section: Plan is a pure function of
-// who is there, who owns what, and how much work each section is.
+// Package placement decides which AllocSvr should own each section. Plan is a pure function of the
+// live sessions, the current owners, and each section's load.
 //
-// It assigns unowned sections at once, moves those of nodes that are to be
-// emptied, and otherwise balances with the fewest moves: only past a threshold
-// (and then down to a finer one, so that it does not stop at the edge), a
-// bounded number at a time, no section twice within its cool-down, and none to
-// a node that was lost repeatedly of late (Flaps). A section that is served moves
-// only to a node that was heard from lately, unless its owner is leaving. One that
-// nobody serves goes to such a node too if there is one, else to a silent one.
+// Plan assigns unowned sections immediately, moves sections off draining and leaving nodes, and
+// otherwise balances the load with as few moves as possible. Balancing starts only above a
+// threshold and then continues down to a finer one. It moves a limited number of sections at a
+// time, moves no section twice within its cool-down, and avoids nodes that were recently lost more
+// than once (see Flaps). An owned section moves only to a node with recent heartbeats, unless its
+// owner is leaving. An unowned section goes to such a node if there is one, and otherwise to a
+// silent node.
 //
-// A section's weight is what it costs to serve: one for being there, plus its keys and
-// its rate in the units below, so a cold cluster is balanced by counting sections and
-// a single busy key does not send everything else around.
+// A section's weight estimates the cost of serving it: one, plus its keys and its rate in units of
+// KeysPerUnit and RatePerUnit. An idle cluster is therefore balanced by section count, and a single
+// busy key does not displace all other sections.
 //
-// What moves is cold for a while, so a difference of load must last in proportion to
-// the keys of who has more (worth). A node that has just come need not wait. Neighbouring
-// sections go to different nodes (strideOf): a young cluster has keys in the first ones only.
+// A moved section is cold for a while, so an imbalance must persist for a time proportional to the
+// most loaded node's keys (see worthBalancing). A node that has just joined does not wait. Adjacent
+// sections go to different nodes (see strideOf), because a new cluster has keys only in the first
+// sections.
 //
-// What it does not do: carry moves out, or remember them. The caller tells it
-// of the moves that are still under way.
+// The package neither carries out moves nor remembers them. The caller passes in the moves that are
+// still in progress.
 package placement

@@ -3,19 +3,19 @@ package placement
 import "time"
 
 const (
-	// holdOffFirst is how long a node is held off after its second loss within
-	// flapWindow; it doubles with each further one, up to holdOffMax.
+	// holdOffFirst is how long a node is avoided after its second loss within flapWindow. The time
+	// doubles with each further loss, up to holdOffMax.
 	holdOffFirst = 10 * time.Second
 	holdOffMax   = 5 * time.Minute
 	flapWindow   = 10 * time.Minute
-	// flapNodesMax bounds the list; past it the node lost longest ago is forgotten.
+	// flapNodesMax limits the number of tracked nodes. Beyond it, the node with the oldest loss is
+	// dropped.
 	flapNodesMax = 1024
 )
 
-// Flaps remembers which nodes were lost of late, so that one that comes and
-// goes does not make sections come and go with it. A loss is an expired lease;
-// a planned stop is none. The first loss is forgiven: a node that crashed once
-// is welcome at once.
+// Flaps tracks recently lost nodes, so that a flapping node does not make sections move back and
+// forth. A loss is an expired lease; a planned stop does not count. The first loss has no penalty,
+// so a node that crashed once can receive sections immediately.
 type Flaps struct{ nodes map[string]flap }
 
 type flap struct {
@@ -23,7 +23,7 @@ type flap struct {
 	last   time.Duration
 }
 
-// Lost notes that the lease of a node ran out at now.
+// Lost records that a node's lease expired at the given time.
 func (f *Flaps) Lost(node string, now time.Duration) {
 	if f.nodes == nil {
 		f.nodes = map[string]flap{}
@@ -38,7 +38,8 @@ func (f *Flaps) Lost(node string, now time.Duration) {
 	f.nodes[node] = flap{losses: n.losses + 1, last: now}
 }
 
-// HoldOff: the node should not get sections at now if others can take them.
+// HoldOff reports whether the node should currently receive no sections, provided that other nodes
+// can take them.
 func (f *Flaps) HoldOff(node string, now time.Duration) bool {
 	n := f.nodes[node]
 	if n.losses < 2 {

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A node that is lost and comes back every 3 seconds for 5 minutes: its own
-// sections must go each time it has any, but it must soon get none.
+// A node is repeatedly lost and rejoins for 5 minutes. Its sections must be reassigned after each
+// loss, but it must soon stop receiving any.
 func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
@@ -38,14 +38,14 @@ func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
 			c.in.Now += 1500 * time.Millisecond
 		}
 	}
-	// 50 losses; without hold-off each would move up to 256 sections twice.
+	// Without the hold-off, each of the 50 losses would move up to 256 sections twice.
 	if most := 1024; moves > most {
 		t.Errorf("%d owner changes in 5 minutes of flapping, want at most %d", moves, most)
 	}
 	if worst := slices.Max(c.moved); worst > 6 {
 		t.Errorf("a section moved %d times", worst)
 	}
-	// Once it stays, it gets its share.
+	// Once the node stops flapping, it gets its share of sections.
 	c.in.Now += holdOffMax
 	c.session(flapping).HoldOff = flaps.HoldOff("d", c.in.Now)
 	c.settle(t)

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A section that has this many keys, or this many allocations a second, weighs
-// one more than an idle one.
+// Each KeysPerUnit keys, and each RatePerUnit allocations per second, add one to a section's
+// weight.
 const (
 	KeysPerUnit = 1000
 	RatePerUnit = 100
@@ -19,30 +19,34 @@ const (
 // Session is one AllocSvr that is alive.
 type Session struct {
 	ID terms.SessionID
-	// Draining: the node is to be emptied, but serves on if nobody can take over.
+	// Draining means that the node should give up all sections, but keeps serving them if no other
+	// node can take over.
 	Draining bool
-	// Leaving: the process wants to stop; its sections go to nobody if they must.
+	// Leaving means that the process is stopping. Its sections become unowned if no other node can
+	// take them.
 	Leaving bool
-	// HoldOff: the node was lost repeatedly of late (see Flaps). It gets sections only if nobody else can.
+	// HoldOff means that the node was recently lost more than once (see Flaps). It receives
+	// sections only if no other node can.
 	HoldOff bool
 	Contact Contact
 }
 
-// Contact is what is known of whether a session can take sections now. What is
-// given to one that is dead is served by nobody until its lease ends.
+// Contact describes how responsive a session is. A section assigned to a dead session is
+// unavailable until that session's lease expires.
 type Contact uint8
 
 const (
 	Heard Contact = iota
-	// Silent: it may be dead. It gets only what nobody else can have and nobody serves anyway.
+	// Silent means that the session's heartbeats are overdue, so it may be dead. It receives only
+	// sections that would otherwise be unserved.
 	Silent
-	// Absent: it cannot even be told what it gets.
+	// Absent means that the session has no open stream, so it cannot be notified of assignments.
 	Absent
 )
 
 func (s *Session) eligible() bool { return !s.Draining && !s.Leaving }
 
-// rank: those of the lowest that there is may get sections.
+// rank orders sessions by suitability. Only the sessions with the lowest rank receive sections.
 func (s *Session) rank() int {
 	if s.Contact != Heard {
 		return heldOff + int(s.Contact)
@@ -53,28 +57,29 @@ func (s *Session) rank() int {
 	return 0
 }
 
-// heldOff is the highest rank of those that are heard of.
+// heldOff is the highest rank that a responsive session can have.
 const heldOff = 1
 
 // Section is one section; its index in Input.Sections is its number.
 type Section struct {
-	// Owner is 0 for none. Then Last is who handed it back a moment ago, if that is known.
+	// Owner is 0 if the section is unowned. In that case Last is the session that just released it,
+	// if known.
 	Owner, Last terms.SessionID
-	// Moving: a move is under way, To whom (0: nobody).
+	// Moving is true while a handover is in progress. To is its target, or 0 if it has none.
 	Moving bool
 	To     terms.SessionID
-	// Keys held and allocations a second, as last measured.
+	// Keys and Rate are the last measured number of held keys and allocations per second.
 	Keys uint64
 	Rate float64
-	// MovedAt is when it last changed owner by a Move that was not an
-	// assignment of an unowned section; 0 for never.
+	// MovedAt is when the section was last handed over between owners, or 0 if it never was.
+	// Assigning an unowned section does not count.
 	MovedAt time.Duration
 }
 
-// idle: nobody has used it.
+// idle reports whether the section has no keys and no allocations.
 func (s *Section) idle() bool { return s.Keys == 0 && !(s.Rate > 0) }
 
-// weight is what the section costs to serve, in idle sections.
+// weight returns the cost of serving the section. An idle section weighs 1.
 func (s *Section) weight() float64 {
 	rate := s.Rate
 	if !(rate > 0) || math.IsInf(rate, 0) {
@@ -83,23 +88,24 @@ func (s *Section) weight() float64 {
 	return 1 + float64(s.Keys)/KeysPerUnit + rate/RatePerUnit
 }
 
-// Limits are the knobs; a zero field has its default.
+// Limits tunes the placement. Zero fields take their defaults.
 type Limits struct {
-	// MovingMax is how many sections may be on the move at once.
+	// MovingMax is the maximum number of concurrent handovers.
 	MovingMax int
-	// Threshold: balancing starts when the most and the least loaded differ by
-	// more than this share of the mean, and by more than MinWeight.
+	// Balancing starts when the most and the least loaded session differ by more than Threshold
+	// times the mean load, and by more than MinWeight.
 	Threshold float64
 	MinWeight float64
-	// Fine: once started, balancing goes on down to this share of the mean.
+	// Fine is the fraction of the mean load at which balancing stops once it has started.
 	Fine float64
-	// CoolDown: how long a moved section that has keys is not moved again for balance.
+	// CoolDown is how long a section with keys is exempt from balancing after it has moved.
 	CoolDown time.Duration
-	// PatienceMin and PatienceMax are how long a difference of load has to last; see worth.
+	// PatienceMin and PatienceMax bound how long an imbalance must last before balancing starts;
+	// see worthBalancing.
 	PatienceMin, PatienceMax time.Duration
 }
 
-// DefaultLimits are what zero fields of Limits stand for.
+// DefaultLimits returns the defaults for the zero fields of Limits.
 func DefaultLimits() Limits {
 	return Limits{MovingMax: 64, Threshold: 0.20, MinWeight: 2, Fine: 0.05, CoolDown: 30 * time.Second, PatienceMin: 5 * time.Second, PatienceMax: time.Minute}
 }
@@ -118,47 +124,47 @@ func (l Limits) withDefaults() Limits {
 	}
 }
 
-// Input is everything that Plan looks at.
+// Input is the complete input of Plan.
 type Input struct {
 	Now      time.Duration
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing: an earlier plan began to balance and its moves are not all
-	// done, so the finer threshold counts. Set it while the last plan had
-	// Balance moves, or had none but moves were still under way.
+	// Balancing means that an earlier plan started balancing and has not finished, so the finer
+	// threshold applies. Set it if the last plan had Balance moves, or had none while moves were
+	// still in progress.
 	Balancing bool
-	// UnevenFor is for how long Uneven has said so without a break.
+	// UnevenFor is how long Uneven has continuously returned true.
 	UnevenFor time.Duration
-	// Force ignores threshold and cool-down: an operator asked. The number of
-	// moves at once stays limited.
+	// Force requests an operator's rebalance, which ignores the threshold and the cool-down. The
+	// limit on concurrent moves still applies.
 	Force bool
 }
 
-// Reason says what a move is for.
+// Reason is the purpose of a Move.
 type Reason uint8
 
 const (
-	// Unowned: nobody owns the section; From is 0, To is never 0.
+	// Unowned assigns a section that has no owner. From is 0, and To is never 0.
 	Unowned Reason = iota + 1
-	// Empty: the owner is draining or leaving.
+	// Empty moves a section off an owner that is draining or leaving.
 	Empty
-	// Retarget: the move is under way, but to somebody who may not have it (any more).
+	// Retarget redirects a handover in progress whose target can no longer take the section.
 	Retarget
-	// Balance: the owner has more than others.
+	// Balance moves a section off an owner that has more load than others.
 	Balance
 )
 
-// Move gives a section to a session. With From 0 it is to be assigned; else its
-// owner is to hand it back, and To gets it (0: nobody).
+// Move gives a section to a session. If From is 0, the section is simply assigned. Otherwise the
+// owner must release it, and it goes to To, or becomes unowned if To is 0.
 type Move struct {
 	Section  terms.Section
 	From, To terms.SessionID
 	Reason   Reason
 }
 
-// Plan answers what to do now. It is deterministic, and stable: when its moves
-// have been carried out it soon answers none.
+// Plan returns the moves to make now. It is deterministic and converges: when its moves are carried
+// out, later calls soon return none.
 func Plan(in Input) []Move {
 	p := newPlan(&in)
 	p.assignUnowned()
@@ -175,16 +181,18 @@ type plan struct {
 	byID   map[terms.SessionID]*Session
 	// load is the weight that each session has or is about to get.
 	load map[terms.SessionID]float64
-	// count is how many sections those are, and keys how many keys they have.
+	// count and keys are the numbers of sections and keys that each session has or is about to get.
 	count map[terms.SessionID]int
 	keys  map[terms.SessionID]uint64
-	// candidates may get sections, in order of their ids: all are of one rank.
+	// candidates lists, by ascending ID, the sessions that may receive sections. They all have the
+	// same rank.
 	candidates []terms.SessionID
-	// heard: the candidates are. Else sections that are served stay where they are.
+	// heard is true if the candidates are responsive. If they are not, sections that are being
+	// served stay with their owners.
 	heard bool
-	// stride is strideOf the sections.
+	// stride is the result of strideOf for the number of sections.
 	stride int
-	// planned sections are in moves already.
+	// planned marks the sections that already appear in moves.
 	planned []bool
 	// budget is how many more sections may start to move.
 	budget int
@@ -222,7 +230,7 @@ func newPlan(in *Input) *plan {
 	return p
 }
 
-// best are the eligible of the lowest rank.
+// best returns the eligible sessions that have the lowest rank, and whether they are responsive.
 func (p *plan) best() (out []terms.SessionID, heard bool) {
 	lowest := math.MaxInt
 	for _, id := range p.eligible() {
@@ -247,8 +255,8 @@ func (p *plan) eligible() []terms.SessionID {
 	return out
 }
 
-// lastOrLeast is the last owner of a section if that may have sections, since it still
-// knows what this one held; else the least loaded candidate.
+// lastOrLeast returns a section's last owner if it is a candidate, because it still has the
+// section's state. Otherwise it returns the least loaded candidate.
 func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	if slices.Contains(p.candidates, last) {
 		return last
@@ -256,7 +264,7 @@ func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	return p.least()
 }
 
-// least is the least loaded candidate, the first of equals; 0 if there is none.
+// least returns the least loaded candidate, or 0 if there is none. Ties go to the lowest ID.
 func (p *plan) least() terms.SessionID {
 	var least terms.SessionID
 	for _, id := range p.candidates {
@@ -279,14 +287,15 @@ func (p *plan) move(sec int, to terms.SessionID, why Reason) {
 	p.moves = append(p.moves, Move{Section: terms.Section(sec), From: s.Owner, To: to, Reason: why})
 }
 
-// give adds a section to what a session has, or with sign -1 takes it away.
+// give adds a section to a session's totals, or subtracts it if sign is -1.
 func (p *plan) give(to terms.SessionID, s *Section, sign int) {
 	p.load[to] += float64(sign) * s.weight()
 	p.count[to] += sign
 	p.keys[to] += uint64(sign) * s.Keys
 }
 
-// heaviestFirst sorts sections so that placing each on the least loaded evens out.
+// heaviestFirst sorts sections by descending weight, so that assigning each to the least loaded
+// session evens out the load.
 func (p *plan) heaviestFirst(secs []int) []int {
 	slices.SortStableFunc(secs, func(a, b int) int {
 		return cmp.Compare(p.in.Sections[b].weight(), p.in.Sections[a].weight())
@@ -312,11 +321,11 @@ func (p *plan) assignUnowned() {
 	}
 }
 
-// retarget finds another heir for sections on their way to somebody who has
-// gone, is silent or is to be emptied. They move already, so it is not
-// throttled. That may be the owner itself: a section being handed back comes
-// back only under a new epoch. One that is absent is often back at once, as
-// after a restart; the section is freed if it is not by the end of the move.
+// retarget chooses a new target for each handover whose target has ended, is silent, or is draining
+// or leaving. These sections are already moving, so MovingMax does not apply. The new target may be
+// the current owner, which then gets the section back under a new epoch. An absent target is kept,
+// because it often reconnects quickly, as after a restart; if it is still absent when the owner
+// releases the section, the section becomes unowned.
 func (p *plan) retarget() {
 	for _, sec := range p.selectSections(func(s *Section) bool { return s.Owner != 0 && s.Moving }) {
 		s := &p.in.Sections[sec]
@@ -330,8 +339,8 @@ func (p *plan) retarget() {
 	}
 }
 
-// empty moves sections off nodes that are to have none; of those that want to
-// stop first. The others serve on until there is somebody who is heard of.
+// empty moves sections off leaving nodes first, and then off draining nodes. A draining node keeps
+// serving until a responsive node can take over.
 func (p *plan) empty() {
 	for _, leaving := range []bool{true, false} {
 		for _, sec := range p.selectSections(func(s *Section) bool {

@@ -166,8 +166,8 @@ func TestUnownedSectionsPreferWhoIsHeardOf(t *testing.T) {
 		to   terms.SessionID
 		then func(*Session)
 	}{
-		{4, func(s *Session) { s.Contact = Silent }}, // 3 is heard of, though it came and went
-		{3, func(s *Session) { s.Contact = Absent }}, // 2 and 4 are silent, but can be told
+		{4, func(s *Session) { s.Contact = Silent }}, // session 3 is next: it is held off but responsive
+		{3, func(s *Session) { s.Contact = Absent }}, // sessions 2 and 4 are next: they are silent but attached
 	} {
 		for _, m := range Plan(c.in) {
 			if m.To != step.to {
@@ -214,8 +214,8 @@ func TestMovesUnderWayGetAnotherTargetWhenTheirsIsSilent(t *testing.T) {
 	}
 }
 
-// Any cluster: the moves are valid, and carrying them out comes to an end at a
-// state in which nothing unowned or to be emptied is left and the load is even.
+// For any cluster, the planned moves must be valid. Carrying them out must converge to a state with
+// an even load and with no section that is unowned or on a draining or leaving node.
 func TestPlanSettlesAnyCluster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(rapid.IntRange(1, 120).Draw(t, "sections"))
@@ -277,12 +277,12 @@ func TestPlanSettlesAnyCluster(t *testing.T) {
 
 		c.finish()
 		c.in.Now += c.in.Limits.CoolDown
-		for i := range c.in.Sections { // owners that do not exist cannot stay
+		for i := range c.in.Sections { // free the sections whose owner does not exist
 			if s := &c.in.Sections[i]; s.Owner > terms.SessionID(n) {
 				s.Owner = 0
 			}
 		}
-		for i := range c.in.Sessions { // silence ends, one way or the other
+		for i := range c.in.Sessions { // assume that every session becomes responsive again
 			c.in.Sessions[i].Contact = Heard
 		}
 		c.settle(t)
