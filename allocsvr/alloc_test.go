@@ -77,7 +77,7 @@ func TestAnExpiredLeaseServesNothing(t *testing.T) {
 	})
 }
 
-// The holder must be silent before the leader may give its sections away.
+// The owner must stop serving before the leader may reassign its sections.
 func TestTheLeaseEndsBeforeTheLeaderGivesUp(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Fixed(100_000) })
@@ -106,7 +106,7 @@ func TestTheLeaseEndsBeforeTheLeaderGivesUp(t *testing.T) {
 	})
 }
 
-// The lease is looked at again after a wait (trap 8).
+// The owner must check its lease again after waiting for a reservation.
 func TestALeaseThatEndsDuringAWaitServesNothing(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
@@ -117,7 +117,7 @@ func TestALeaseThatEndsDuringAWaitServesNothing(t *testing.T) {
 			done <- err
 		}()
 		time.Sleep(10 * time.Millisecond)
-		// The heartbeats stop getting through, but the raise of before arrives at last.
+		// Block the heartbeats until the lease expires, then complete the pending reservation.
 		raising := a.serving.Load().Of(uid(1)).UnderWay(uid(1))
 		a.net.Cut(true)
 		time.Sleep(2 * time.Second)
@@ -233,12 +233,12 @@ func TestAHoleIsDeclaredOnceWithTheFirstNumber(t *testing.T) {
 		r.store.Assign("a1")
 		settle()
 		a.take(t, uid(1), 57)
-		a.Kill() // and its machine with it
+		a.Kill() // simulates a machine loss
 		r.store.Expire("a1")
 		b := r.boot("b1")
 		r.store.Assign("b1")
 		settle()
-		// The first caller gives up before the raise is through.
+		// The first caller times out before the reservation completes.
 		ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 		defer cancel()
 		if _, err := b.AllocOne(ctx, uid(1), 1, nil); err == nil {
@@ -254,7 +254,6 @@ func TestAHoleIsDeclaredOnceWithTheFirstNumber(t *testing.T) {
 	})
 }
 
-// Current acquires nothing, however often it is asked (trap 9).
 func TestCurrentOfAColdKeyAcquiresNothing(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

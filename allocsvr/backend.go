@@ -41,7 +41,7 @@ func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 	return sv.Spaces().All(), nil
 }
 
-// errNewSpace is for a key whose space is in the routing table but has not reached the session yet.
+// errNewSpace rejects a key whose space is in the route table but not yet known to the session.
 var errNewSpace = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node does not serve the key's space yet")
 
 // runnable reports whether an item is pending, after failing it if its space is unknown.
@@ -52,7 +52,8 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	return it.Pending()
 }
 
-// errSkipped marks an ask or read whose item is to stay as it is. The issuer ignores an ask that has an error.
+// errSkipped marks an Ask or Read whose item must be left unchanged. The issuer ignores an Ask that
+// already has an error.
 var errSkipped = errors.New("skipped")
 
 // toAwait returns the cold keys that this node should wait for, and skips the others. A key that
@@ -61,7 +62,7 @@ func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
 	}
-	table := b.s.hub.Load() // one snapshot, so that repeats of a key stay together and in order
+	table := b.s.hub.Load() // Use one snapshot, so that all items for a key go to the same node in order.
 	return slices.DeleteFunc(cold, func(i int) bool {
 		if r.CanWait() && sv.ServesExact(key(i)) {
 			return false
@@ -113,7 +114,8 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	return nil
 }
 
-// besideLeader returns the address of the AllocSvr that shares the leader's process, if that is another node.
+// leaderAllocAddr returns the address of the AllocSvr that runs in the store leader's process, or
+// "" if there is none or it is this node.
 func (b backend) besideLeader(sv *serving) string {
 	leader := b.s.session.LeaderNode()
 	if set := sv.hub.Load().Set(sv.Set()); set != nil && leader != b.s.cfg.Node {
@@ -162,7 +164,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	if err != nil {
 		return err
 	}
-	if len(r.Items) == 1 && !r.CanWait() { // fast path for a Redis GET
+	if len(r.Items) == 1 && !r.CanWait() { // Fast path for a single-key Redis GET.
 		if it := &r.Items[0]; it.Pending() && sv.Serves(it.Key) {
 			read := [1]Read{{Key: it.Key}}
 			if sv.issuer.ReadReady(read[:]) == nil {
@@ -226,7 +228,8 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	if err != nil || !r.CanWait() {
 		return err
 	}
-	// Decided without the stores, so that other Sets stay reachable while this one is down.
+	// Check the route table before contacting the stores, so that keys of other Sets can be
+	// forwarded while this Set is down.
 	for i := range r.Items {
 		if route, err := sv.hub.Load().Lookup(r.Items[i].Key); err == nil && route.Set != sv.Set() {
 			return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", storelink.ErrElsewhere)

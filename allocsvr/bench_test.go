@@ -17,8 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// warmServer is a real server, with production's clock and an arena in shared
-// memory, that has the first uids.
+// warmServer starts a server with the production clock and a shared-memory arena, and warms the
+// keys 0 to uids-1.
 func warmServer(b testing.TB, uids int, change ...func(*Config)) *Server {
 	b.Helper()
 	store := storetest.New(storetest.Config{Sections: 1024, Auto: true})
@@ -67,8 +67,8 @@ func BenchmarkAllocEach(b *testing.B) {
 	})
 }
 
-// benchUniform has calls for so many keys at a time, at random, by one and two
-// goroutines. An iteration is one key.
+// benchUniform benchmarks calls of batch random keys each, from one and from two goroutines. One
+// iteration is one key.
 func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) error) {
 	const keysMax = 1 << 20
 	s := warmServer(b, keysMax)
@@ -97,7 +97,8 @@ func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) erro
 	}
 }
 
-// Once the steps have grown, an adaptive policy costs a warm call what a fixed one does.
+// Once the steps have grown, a warm call should cost the same under the adaptive and the fixed
+// policy.
 func BenchmarkAllocOneByPolicy(b *testing.B) {
 	for _, c := range []struct {
 		name  string

@@ -11,14 +11,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// issued counts what was issued more than once.
+// duplicateCounter counts numbers that were issued more than once.
 type issued struct {
 	mu   sync.Mutex
 	seen map[terms.Key]map[terms.Seq]bool
 	dups int
 }
 
-// one takes a number from whichever of the nodes gives one.
+// allocFromAny allocates one number from the first node that serves the key, and records it.
 func (l *issued) one(k terms.Key, nodes ...*node) bool {
 	for _, n := range nodes {
 		res, err := n.AllocOne(context.Background(), k, 1, nil)
@@ -42,8 +42,8 @@ func (l *issued) one(k terms.Key, nodes ...*node) bool {
 	return false
 }
 
-// Each rule that can be switched off is needed: without it, its scenario issues
-// a number twice; with it, none.
+// Each scenario must issue a duplicate when its safety rule is disabled, and none when the rule is
+// enabled.
 func TestEachRuleIsNeeded(t *testing.T) {
 	testenv.Slow(t)
 	scenarios := []struct {
@@ -83,7 +83,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			settle()
 			a.net.SetDelay(5 * time.Millisecond)
 			r.store.Move("b1", 0)
-			time.Sleep(8 * time.Millisecond) // the return gets there at 10 ms, its answer at 15
+			time.Sleep(8 * time.Millisecond) // The release reaches the store at 10 ms, and the reply arrives at 15 ms.
 			r.store.Keep(0)
 			time.Sleep(6 * time.Millisecond)
 			for range 20 {
@@ -140,8 +140,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Serving past the lease is not a duplicate but a number out of order: the new
-// owner's numbers are larger, and were issued before.
+// Serving after the lease has expired breaks ordering, not uniqueness: the old owner issues smaller
+// numbers after the new owner has issued larger ones.
 func TestTheLeaseIsNeededForOrder(t *testing.T) {
 	for _, broken := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {

@@ -15,12 +15,13 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// What a node keeps in Config.DataDir, to begin with while no store answers.
+// Config.DataDir caches the routes and the user list, so that a node can start while no store is
+// reachable.
 
 // routesFile is the route cache in Config.DataDir.
 const routesFile = "routes"
 
-// cachedRoutes is what the cache file has; nil if it has nothing of use.
+// cachedRoutes loads the cached route table. It returns nil if the file is missing or unreadable.
 func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	if cfg.DataDir == "" {
 		return nil, nil
@@ -42,13 +43,13 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	return t, nil
 }
 
-// saveRoutesEvery is how often the routes are saved at most. In a planned move they
-// change a hundred times a second, and each saving is an fsync on what may be the
-// disk of a StoreSvr's log; a table that is a little older is only slower to start with.
+// saveRoutesEvery is the minimum interval between writes of the route cache. During a planned
+// handover the routes change a hundred times a second, and each write is an fsync on a disk that
+// may also hold a StoreSvr's log. A slightly stale cache only slows down the next start.
 const saveRoutesEvery = 500 * time.Millisecond
 
-// saveRoutes keeps the newest table in the cache file. It is never older than
-// what was saved before, since the hub never goes back.
+// saveRoutes writes the latest route table to the cache file whenever it changes. The saved version
+// never decreases, because the hub's version never does.
 func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router.Table, log *zap.Logger) {
 	if saved == nil {
 		saved = hub.Load()
@@ -60,7 +61,7 @@ func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router
 		case <-pause.C:
 		case <-ctx.Done():
 		}
-		// When the process ends, the last one is saved too.
+		// On shutdown, Wait fails and the latest table is saved one last time.
 		t, err := hub.Wait(ctx, saved)
 		if err != nil {
 			if t = hub.Load(); t == saved {
@@ -75,12 +76,12 @@ func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router
 	}
 }
 
-// usersFile is the list of users in Config.DataDir. It has the key by which nodes know each
-// other, so nobody else may read it.
+// usersFile is the cached user list in Config.DataDir. It contains the key that nodes use to
+// authenticate each other, so only the file's owner may read it.
 const usersFile = "users"
 
-// cachedUsers is a guard with the users of the last time: a node that starts while no store
-// answers still shows them its status, routes and metrics.
+// cachedUsers returns a guard loaded with the cached user list, so that a node that starts while no
+// store is reachable can still serve its status, routes and metrics to those users.
 func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	g := access.NewGuard()
 	if cfg.DataDir == "" {
@@ -99,7 +100,8 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	return g
 }
 
-// takeUsers takes a list of users. A Welcome has the present one, whatever was known before.
+// updateUsers applies an encoded user list and caches it on disk. A list from a Welcome is
+// authoritative and replaces the known one regardless of version.
 func (l *leader) takeUsers(encoded []byte, welcome bool) error {
 	u, err := access.DecodeUsers(encoded)
 	if err != nil {

@@ -50,8 +50,8 @@ func (s *Server) knownRoutes(req *seqpb.RoutesRequest) (*router.Table, error) {
 	return t, nil
 }
 
-// WatchRoutes implements seqpb.Seq: the whole table, then what changes. A slow
-// consumer is not queued for; it gets the newest when it takes again.
+// WatchRoutes implements seqpb.Seq. It sends the full route table and then deltas. Updates are not
+// queued for a slow consumer, which receives one delta to the latest version when it reads again.
 func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesServer) error {
 	t, err := s.knownRoutes(req)
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 	}
 }
 
-// GoOnAnew implements seqpb.Peer.
+// GoOnAnew implements seqpb.Peer. It restarts this node in place.
 func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqpb.SuccessorReply, error) {
 	if req.Node != s.cfg.Node {
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("this is node %q, not %q", s.cfg.Node, req.Node)}, nil
@@ -99,7 +99,8 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 	return &seqpb.SuccessorReply{HandsBack: handsBack}, nil
 }
 
-// TakeWindow implements seqpb.Peer: it keeps request ids of sections that are about to come.
+// TakeWindow implements seqpb.Peer. It stages the deduplication caches of sections that are about
+// to be handed over to this node.
 func (s *Server) TakeWindow(_ context.Context, req *seqpb.TakeWindowRequest) (*seqpb.TakeWindowReply, error) {
 	sv := s.serving.Load()
 	if sv == nil || sv.Lost() || isClosed(s.dying) {

@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// In a full arena most keys of a request wait for what the one before them waits for. If
-// there are no numbers for that one, it alone has failed.
+// When the arena is full, most keys of a request wait on an earlier key's reservation. If that key
+// is exhausted, the others must still succeed.
 func TestAKeyThatWaitsBehindAnotherDoesNotShareItsFailure(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
@@ -55,7 +55,7 @@ func TestAKeyThatWaitsBehindAnotherDoesNotShareItsFailure(t *testing.T) {
 }
 
 func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
-	const delay = 10 * time.Millisecond // each way
+	const delay = 10 * time.Millisecond // one-way latency
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -81,7 +81,7 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 			return rest(note)
 		}
 		ask(2)
-		ask(3, 1, 2, 3) // this store takes one batch at a time, so key 3 needs a second commit
+		ask(3, 1, 2, 3) // The test store commits one batch at a time, so key 3 needs a second commit.
 		ask(4)()
 		time.Sleep(time.Second)
 		mu.Lock()
@@ -95,7 +95,8 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 	})
 }
 
-// Released SDKs first ask with a very short timeout, and then again for the keys that were busy.
+// Released SDK versions first send a request with a very short timeout, then retry the keys that
+// returned BUSY.
 func TestReservationOutlivesAShortTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
@@ -117,7 +118,7 @@ func TestReservationOutlivesAShortTimeout(t *testing.T) {
 }
 
 func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
-	const delay = 10 * time.Millisecond // each way
+	const delay = 10 * time.Millisecond // one-way latency
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -139,7 +140,7 @@ func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
 		}
 		gone, cancel := context.WithCancel(context.Background())
 		cancel()
-		_, _ = a.Alloc(gone, &seqpb.AllocRequest{Uids: []uint64{1}}) // starts the reservation, and takes no number
+		_, _ = a.Alloc(gone, &seqpb.AllocRequest{Uids: []uint64{1}}) // A canceled call starts the reservation but takes no number.
 		synctest.Wait()
 		ask(&seqpb.AllocRequest{Uids: []uint64{2, 1, 2}, Partial: true}, 1, 0, 1, 0)
 		ask(&seqpb.AllocRequest{Uids: []uint64{2, 2}, Partial: true}, 1, 1, 2)

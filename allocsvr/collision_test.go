@@ -10,14 +10,14 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// twins are keys of names that were forced to one position, as their hashes would
-// be once in 2^64 pairs. The last one is at the edge: it differs by being 0.
+// collidingKeys returns three name keys with the same position, which real hashes produce once in
+// 2^64 pairs. The last key covers the edge case Lo == 0.
 func twins() [3]terms.Key {
 	const position = 0x5eed_5eed_5eed_5e00
 	return [3]terms.Key{{Space: 2, Hi: position, Lo: 1}, {Space: 2, Hi: position, Lo: 1 << 63}, {Space: 2, Hi: position}}
 }
 
-// tally counts what each twin was given, by the twin's own reckoning.
+// tally holds the expected last number of each colliding key.
 type tally [3]terms.Seq
 
 func (y *tally) take(t *testing.T, n *node) {
@@ -41,7 +41,8 @@ func (y *tally) read(t *testing.T, n *node) {
 	}
 }
 
-// Through the arena, raises, a process that dies, hand-backs of idle keys, and a planned move.
+// The counters must stay separate across reservations, a process crash, idle eviction and a planned
+// handover.
 func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		var y tally
@@ -50,7 +51,7 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 		settle()
 		y.take(t, a)
 		for i, k := range twins() {
-			res, err := a.AllocOne(context.Background(), k, 2, rid(1)) // one id for all three
+			res, err := a.AllocOne(context.Background(), k, 2, rid(1)) // All three keys use the same request ID.
 			if err != nil || res.Replayed || res.First != y[i]+1 {
 				t.Fatalf("twin %d: %+v, %v", i, res, err)
 			}
@@ -68,7 +69,7 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 			wantHandedBack(t, r, k, y[i])
 		}
 		y.read(t, a)
-		// One of them comes back, and then the others.
+		// Warm one of the evicted keys first, then the others.
 		if res := a.take(t, twins()[1], 1); res.First != y[1]+1 {
 			t.Errorf("%+v follows %d", res, y[1])
 		}
@@ -88,7 +89,6 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 	})
 }
 
-// The loss of their machine declares each its own hole.
 func TestNamesOfOnePositionLoseNumbersByThemselves(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		var y tally
@@ -109,7 +109,6 @@ func TestNamesOfOnePositionLoseNumbersByThemselves(t *testing.T) {
 	})
 }
 
-// A range of one position, leaving for another Set, has all of them handed back.
 func TestNamesOfOnePositionLeaveTogether(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		var y tally

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// real starts servers in real time, in real memory.
+// startRealTime starts a store and the named servers on the real clock, outside a synctest bubble.
 func real(t testing.TB, cfg storetest.Config, names ...string) (*storetest.Store, []*node) {
 	t.Helper()
 	store := storetest.New(cfg)
@@ -135,7 +135,7 @@ func TestEachKeyIsContiguousUnderConcurrentCallersAndMoves(t *testing.T) {
 	}
 }
 
-// fill touches keys keys of each of the sections.
+// fill allocates one number for the given number of keys in each section.
 func fill(t testing.TB, n *node, sections, keys int) {
 	t.Helper()
 	var uids []uint64
@@ -148,7 +148,7 @@ func fill(t testing.TB, n *node, sections, keys int) {
 	}
 	for s := range uint64(sections) {
 		for k := range uint64(keys) {
-			// A section has every sections-th block of 256.
+			// Blocks of 256 uids are assigned to the sections round-robin.
 			uids = append(uids, (k/256*uint64(sections)+s)<<8+k%256)
 			if len(uids) == DefaultMaxBatchKeys {
 				flush()
@@ -160,7 +160,7 @@ func fill(t testing.TB, n *node, sections, keys int) {
 	}
 }
 
-// SEQSVR_MOVE_SECTIONS and SEQSVR_MOVE_KEYS (per section) make it larger.
+// Set SEQSVR_MOVE_SECTIONS and SEQSVR_MOVE_KEYS (per section) to scale this test up.
 func TestMovingManySectionsIsBulkWorkAndEachIsFrozenShortly(t *testing.T) {
 	size := func(name string, d int) int {
 		if n, err := strconv.Atoi(os.Getenv(name)); err == nil {
@@ -182,7 +182,7 @@ func TestMovingManySectionsIsBulkWorkAndEachIsFrozenShortly(t *testing.T) {
 		all = append(all, terms.Section(i))
 	}
 	start := time.Now()
-	// One caller goes round and sees how long each section has no owner who serves.
+	// One caller cycles through the sections and measures the longest time that any is unavailable.
 	frozen := make(chan time.Duration, 1)
 	stop := make(chan struct{})
 	go func() {

@@ -20,83 +20,88 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Bugs switches single rules off. Never set outside tests.
+// Bugs disables individual safety rules. It must be set only in tests.
 type Bugs = sections.Bugs
 
-// How the StoreSvr group is reached; see package session.
+// These types connect an AllocSvr to the stores; see package storelink.
 type (
 	StoreConn     = storelink.StoreConn
 	SessionStream = storelink.SessionStream
 	DialStore     = storelink.DialStore
 )
 
-// How other AllocSvrs are reached; see package requestid.
+// These types connect an AllocSvr to other AllocSvrs; see package requestid.
 type (
 	PeerConn = requestid.PeerConn
 	DialPeer = requestid.DialPeer
 )
 
-// Config of a Server. The zero value of a limit means its default.
+// Config configures a Server. A limit left at zero takes its default.
 type Config struct {
-	// Node is this AllocSvr's name, unique in the cluster; Cluster is the cluster's.
+	// Node is this AllocSvr's name, which must be unique in the cluster. Cluster is the cluster's
+	// name.
 	Node, Cluster string
-	// Addr, RedisAddr and HTTPAddr are how others reach it. Addr is required.
+	// Addr, RedisAddr and HTTPAddr are the addresses that this node advertises. Addr is required.
 	Addr, RedisAddr, HTTPAddr string
 	// Stores are RPC addresses of the Set's StoreSvrs, at least one.
 	Stores []string
 	Dial   DialStore
-	// DialPeer reaches the next owners of sections that are moved away; nil: they
-	// get no request ids.
+	// DialPeer connects to the next owner of a section during a handover. If it is nil, request IDs
+	// are not transferred.
 	DialPeer DialPeer
 
 	// Certificate is monitored for expiry; nil without TLS.
 	Certificate *certs.Own
-	// ArenaPath, ArenaMaxBytes, Region and BootID: see arena.Options.
+	// ArenaPath, ArenaMaxBytes, Region and BootID are passed to arena.Options.
 	ArenaPath     string
 	ArenaMaxBytes int64
-	// ArenaHugePages: see arena.Options.
+	// ArenaHugePages is passed to arena.Options.
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
-	// Restart has this process followed by a new one of its program, soon after it returns. An error:
-	// that is not fit. handsBack: it cannot go on from the arena. nil: this process is not a node's own.
+	// Restart schedules an in-place restart, which replaces this process soon after the call
+	// returns. It returns an error if the new binary fails its check. handsBack reports that the
+	// new binary cannot resume from the arena, so the keys must be released first. Restart is nil
+	// if the node does not have the process to itself.
 	Restart func(context.Context) (handsBack bool, err error)
-	// DataDir keeps the route cache; "" keeps none.
+	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 
-	// Steps is how many numbers raises ask for, NameSteps that of names. Default: DefaultStep
-	// for uids, adaptive for names; if only Steps is set it holds for both.
+	// Steps sets the size of range reservations for uids, and NameSteps for names. The defaults are
+	// DefaultStep for uids and adaptive steps for names. If only Steps is set, it applies to both.
 	Steps, NameSteps sections.Steps
-	// Spaces has what differs for single spaces, by their names.
+	// Spaces holds per-space overrides, keyed by space name.
 	Spaces map[string]SpaceConfig
-	// IdleAfter: a key that was not used for that long is handed back, some time
-	// before half of it more has passed; negative: never.
+	// IdleAfter is how long a key must be unused before it is evicted. Eviction happens within 1.5
+	// times this duration. A negative value disables idle eviction.
 	IdleAfter time.Duration
-	// ArenaHighWater, in percent of the arena: from there on the keys that were used
-	// the longest ago are handed back, until a tenth of the arena is free below it.
-	// Negative: never; then a full arena refuses new keys.
+	// ArenaHighWater is the arena usage, in percent, at which the least recently used keys are
+	// evicted. Eviction stops 10 percentage points below it. A negative value disables this
+	// eviction, and a full arena then rejects new keys.
 	ArenaHighWater int
-	// Window is how long request ids are remembered; WindowEntriesMax bounds how many
-	// are, of all spaces. See requestid.Options for the defaults.
+	// Window is how long request IDs stay in the deduplication cache. WindowEntriesMax limits the
+	// cache's entries across all spaces. See requestid.Options for the defaults.
 	Window           time.Duration
 	WindowEntriesMax int
-	// MaxN is the most numbers of one key in one request; at most 2^31 − 1.
+	// MaxN is the maximum count that one request may allocate for one key. It cannot exceed 2^31
+	// − 1.
 	MaxN uint32
-	// MaxBatchKeys is the most keys in one request.
+	// MaxBatchKeys is the maximum number of keys in one request.
 	MaxBatchKeys int
-	// MaxInFlight is the most requests that wait at once. One for many keys counts for several.
+	// MaxInFlight limits the number of waiting requests. A request with many keys counts as
+	// several.
 	MaxInFlight int
-	// MaxWatchedKeys is the most keys of all subscriptions together.
+	// MaxWatchedKeys limits the total number of keys across all subscriptions.
 	MaxWatchedKeys int
-	// MaxWait bounds a request that brings no deadline of its own.
+	// MaxWait is the timeout of a request that has no deadline of its own.
 	MaxWait time.Duration
-	// StopLinger is how long Stop goes on telling callers where to go after
-	// everything was handed back. StopTimeout bounds the handing back.
+	// StopLinger is how long Stop keeps redirecting callers after all sections have been released.
+	// StopTimeout limits how long the release may take.
 	StopLinger, StopTimeout time.Duration
 
 	Clock  clock.Clock
 	Logger *zap.Logger
-	// Jitter spreads back-offs; nil is ±25 %.
+	// Jitter randomizes backoff delays. If it is nil, they vary by ±25%.
 	Jitter  func(time.Duration) time.Duration
 	Version string
 
@@ -104,16 +109,16 @@ type Config struct {
 	Bugs Bugs
 }
 
-// SpaceConfig is what differs for one space. The zero value of a field: nothing.
+// SpaceConfig overrides settings for one space. A zero field keeps the node-wide setting.
 type SpaceConfig struct {
 	Steps sections.Steps
-	// Window is how long request ids of its keys are remembered; WindowEntriesMax
-	// bounds how many of them are, within Config.WindowEntriesMax.
+	// Window is how long this space's request IDs stay in the deduplication cache. WindowEntriesMax
+	// limits their number, within Config.WindowEntriesMax.
 	Window           time.Duration
 	WindowEntriesMax int
 }
 
-// The defaults of Config.
+// Default values for Config.
 const (
 	DefaultStep           terms.Seq = 10_000
 	DefaultIdleAfter                = time.Hour
@@ -127,7 +132,7 @@ const (
 	DefaultStopTimeout              = 25 * time.Second
 )
 
-// maxNMax is what a record of a request id can tell.
+// maxNMax is the largest count that a deduplication cache record can store.
 const maxNMax = 1<<31 - 1
 
 // CheckMaxN returns an error unless n is a valid Config.MaxN once the default is applied.
@@ -209,7 +214,7 @@ func (c *Config) stepsOf(space terms.Space) sections.Steps {
 	return c.Steps
 }
 
-// windowsOf is what differs for the windows of single spaces.
+// windowsOf returns the per-space overrides for the deduplication cache.
 func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.SpaceOptions {
 	windows := map[terms.SpaceID]requestid.SpaceOptions{}
 	for _, sp := range spaces {
@@ -220,7 +225,7 @@ func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.Spa
 	return windows
 }
 
-// knowsSpaces refuses what is configured of spaces that the cluster does not have.
+// checkSpaces returns an error if the configuration names a space that the cluster does not have.
 func (c *Config) knowsSpaces(spaces []terms.Space) error {
 	var known []string
 	for _, sp := range spaces {

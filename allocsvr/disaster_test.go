@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// putBack kills the node's process and starts the next one with an old copy of its arena.
+// restartWithArena kills the node's process and restarts it with the given stale copy of its arena.
 func (r *rig) putBack(n *node, old *region.Heap) *node {
 	n.Kill()
 	n.memory = old
@@ -26,7 +26,7 @@ func (r *rig) putBack(n *node, old *region.Heap) *node {
 func TestAnOldCopyOfAnArenaIsNotResumed(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
-		// No batch leaves for these numbers: only the heartbeats tell.
+		// These numbers need no reservation, so only heartbeats reveal that the copy is stale.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },
 	} {
 		for _, bug := range []bool{false, true} {
@@ -37,7 +37,7 @@ func TestAnOldCopyOfAnArenaIsNotResumed(t *testing.T) {
 				old := n.memory.Clone()
 				later(n)
 				n = r.putBack(n, old)
-				time.Sleep(3 * time.Second) // the lease of the session before runs out
+				time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
 				got := n.take(t, uid(1), 1)
 				if fine := got.First == 101 && got.HoleFrom == 1 && got.HoleTo == 100; fine == bug {
 					t.Errorf("%s, bug %v: got %+v, want 101 after a declared hole up to 100", what, bug, got)
@@ -47,7 +47,7 @@ func TestAnOldCopyOfAnArenaIsNotResumed(t *testing.T) {
 	}
 }
 
-// oneStream lets a process open one stream, and no other.
+// oneStream is a StoreConn that allows only one session stream to be opened.
 type oneStream struct {
 	StoreConn
 	opened *atomic.Bool
@@ -60,8 +60,8 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 	return c.StoreConn.Session(ctx)
 }
 
-// The process that was told so dies before it has another session, and so does the leader
-// that knew.
+// The process that learns that its arena is stale dies before it gets a new session, and the leader
+// that detected this is replaced.
 func TestAnOldArenaIsNotResumedByALaterProcess(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
@@ -83,7 +83,7 @@ func TestAnOldArenaIsNotResumedByALaterProcess(t *testing.T) {
 		n.Kill()
 		r.store.PutBack(r.store.Data())
 		n = r.boot("a")
-		time.Sleep(3 * time.Second) // the lease of the session before runs out
+		time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
 		if got := n.take(t, uid(1), 1); got.First != 101 || got.HoleFrom != 1 || got.HoleTo != 100 {
 			t.Errorf("got %+v, want 101 after a declared hole up to 100", got)
 		}
@@ -106,7 +106,8 @@ func TestTheLastArenaIsResumedHoweverOftenItsProcessDies(t *testing.T) {
 	})
 }
 
-// everybodyStops expects that the Set is closed and that nobody gets a number.
+// wantSetClosed checks that the Set is closed because of a stale replica, and that the nodes reject
+// calls with that reason.
 func (r *rig) everybodyStops(nodes ...*node) {
 	r.t.Helper()
 	if !strings.Contains(r.store.Closed(), "old copy") {
@@ -150,14 +151,14 @@ func TestStoresThatForgotWhatARunningNodeWasAnsweredCloseTheSet(t *testing.T) {
 func TestStoresThatForgotWhatADeadProcessWasAnsweredCloseTheSet(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true, Bugs: state.Bugs{TrustOldStore: bug}}, func(r *rig) {
-			old := r.store.Data() // of before the session
+			old := r.store.Data() // a snapshot from before the session existed
 			n := r.boot("a")
 			n.take(t, uid(1), 1)
 			n.Kill()
 			r.store.PutBack(old)
 			n = r.boot("a")
 			if bug {
-				n.wantNext(t, uid(1), 1) // once more
+				n.wantNext(t, uid(1), 1) // With the check disabled, 1 is issued twice.
 				return
 			}
 			r.everybodyStops(n)
@@ -181,7 +182,7 @@ func TestANodeWithoutKeysGoesOnInASetThatWasFoundedAnew(t *testing.T) {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			n := r.boot("a", func(c *Config) { c.IdleAfter = time.Second })
 			n.take(t, uid(1), 1)
-			time.Sleep(5 * time.Second) // the key is idle, and handed back
+			time.Sleep(5 * time.Second) // Wait until the idle key is evicted.
 			if !runs {
 				n.Kill()
 			}
@@ -205,7 +206,7 @@ func TestAnArenaWithKeysOfAFoundingThatIsGoneStopsItsNode(t *testing.T) {
 			}
 			old := r.store.Data()
 			r.store.Refound("second")
-			for range 3 { // as a supervisor does
+			for range 3 { // Restart repeatedly, as a supervisor would.
 				if !runs {
 					n = r.boot("a")
 				}
@@ -224,7 +225,7 @@ func TestAnArenaWithKeysOfAFoundingThatIsGoneStopsItsNode(t *testing.T) {
 				n.Kill()
 				runs = false
 			}
-			// The arena is as it was: when the old stores are back it goes on.
+			// The arena is unchanged, so the node resumes once the original stores are back.
 			r.store.PutBack(old)
 			n = r.boot("a")
 			n.wantNext(t, uid(1), 8)
@@ -245,7 +246,7 @@ func TestNobodyServesWhereEachStoreWasFoundedOnItsOwn(t *testing.T) {
 		r.store.Found("store-2", "")
 		time.Sleep(6 * time.Second)
 		n.wantNext(t, uid(1), 1)
-		// It is noticed later, too.
+		// A running node also detects the mismatch.
 		r.store.Found("store-2", "another")
 		time.Sleep(6 * time.Second)
 		if _, err := n.AllocOne(context.Background(), uid(1), 1, nil); err == nil {

@@ -1,16 +1,15 @@
-// Package allocsvr is the serving tier: it issues the numbers. DESIGN.md tells how, from
-// request to reply; this package only starts the parts, and translates between them and
-// the leader (leader.go), RPC (service.go) and callers in the same process (local.go).
+// Package allocsvr is the serving tier, which issues sequence numbers. It starts the components of
+// an AllocSvr and connects them to the store leader (leader.go), to RPC (service.go) and to
+// in-process callers (local.go). DESIGN.md follows a request through the components.
 //
-// What callers can rely on is said by the packages that see to it: issue (calls for
-// numbers), sections (what this node owns), evict (idle keys), requestid (repeated requests),
-// storelink (session, lease, raises) and arena (the counters). Beside that:
-//   - When every call on a key has its answer, at most one step, the largest that its
-//     policy allows, lies between its last number and its bound: what the loss of
-//     this machine costs it. A call that waits may have as many as it asked for
-//     granted beside that.
-//   - Callers who come while a process starts wait for it (Server.arrived), for a second
-//     after its start at most.
+// The subpackages document their own guarantees: issue (allocation), sections (ownership), evict
+// (eviction), requestid (deduplication), storelink (session, lease and batching) and arena
+// (counters). In addition:
+//   - Once every call on a key has been answered, its bound is at most one maximum step above its
+//     last number. This limits the gap that a machine loss can cause. While a call waits, the
+//     numbers that it requested may be reserved as well.
+//   - Requests that arrive during startup wait until the node serves (Server.awaitServing), but no
+//     later than one second after the process started.
 //
-// It does not place sections, decide about leases, or keep anything durable.
+// The package does not place sections, grant leases or store anything durably.
 package allocsvr

@@ -15,9 +15,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// What evictions meet: freezes, watchers, and requests of several keys.
+// These tests combine eviction with freezes, watchers and multi-key requests.
 
-// returnsOf lists the numbers at which a key was handed back, repetitions included.
+// releasedValues returns the counter value of every release sent for a key, including retries.
 func returnsOf(r *rig, k terms.Key) (curs []terms.Seq) {
 	for _, b := range r.store.Executed() {
 		for _, op := range b.Ops {
@@ -29,8 +29,8 @@ func returnsOf(r *rig, k terms.Key) (curs []terms.Seq) {
 	return curs
 }
 
-// A key that is on its way out when its range freezes is not handed back twice, and
-// the range is vacated only after its hand-back.
+// A key that is being evicted when its range freezes is not released twice, and the range release
+// waits for the key's release.
 func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -74,7 +74,6 @@ func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
 	}
 }
 
-// A key under a raise stays open, however long that takes.
 func TestAKeyUnderARaiseIsNotHandedBack(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(time.Second))
@@ -82,7 +81,7 @@ func TestAKeyUnderARaiseIsNotHandedBack(t *testing.T) {
 		for range 30 {
 			a.net.Fates(storetest.LoseRequest)
 		}
-		a.take(t, uid(1), 60) // raises ahead
+		a.take(t, uid(1), 60) // triggers a prefetch
 		for range 40 {
 			time.Sleep(100 * time.Millisecond)
 			tok := a.arena.Guard().Enter()
@@ -96,7 +95,6 @@ func TestAKeyUnderARaiseIsNotHandedBack(t *testing.T) {
 	})
 }
 
-// Ranges freeze and thaw, keys go idle, callers call: every number once and in order.
 func TestFreezesAndEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", idleAfter(20*time.Millisecond), func(c *Config) { c.Steps = sections.Fixed(10) })
@@ -134,7 +132,7 @@ func TestFreezesAndEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 	})
 }
 
-// A watcher reads a key that was handed back again, also one that it never saw held.
+// A watcher must read an evicted key from the stores, even if it never saw the key in the arena.
 func TestAWatcherLearnsWhatWasIssuedBeforeAnEviction(t *testing.T) {
 	for _, seen := range []bool{true, false} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -146,12 +144,12 @@ func TestAWatcherLearnsWhatWasIssuedBeforeAnEviction(t *testing.T) {
 			}
 			w := a.watch(t, uid(1))
 			w.until("first value", func() bool { return len(w.values) == 1 })
-			w.take() // a sign of life: nothing is on its way
+			w.take() // Receive a keepalive, so that no update is pending.
 			for a.holds(uid(1)) {
 				w.take()
 			}
 			want := w.values[0]
-			// It does not take: it looks when all is over.
+			// Stop receiving, so that the watcher blocks and polls only after the evictions.
 			time.Sleep(watchAlive + watchInterval)
 			for range 3 {
 				a.take(t, uid(1), 5)
@@ -168,8 +166,8 @@ func TestAWatcherLearnsWhatWasIssuedBeforeAnEviction(t *testing.T) {
 	}
 }
 
-// A crowded arena, a frozen range, and keys that can be had, in one request: each
-// is answered in its own time.
+// One request contains a frozen key and more new keys than fit in the arena. Only the frozen key
+// may fail.
 func TestKeysBesideCrowdedAndFrozenOnesAreServed(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
@@ -178,7 +176,7 @@ func TestKeysBesideCrowdedAndFrozenOnesAreServed(t *testing.T) {
 		r.store.Freeze(leaving)
 		settle()
 		req := &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1}, TimeoutMs: 2000}
-		for i := uint64(10); i < 1200; i++ { // a page each, more than there are
+		for i := uint64(10); i < 1200; i++ { // Each key needs its own page, which overfills the arena.
 			req.Uids = append(req.Uids, i<<terms.BlockShift)
 		}
 		start := time.Now()
@@ -197,8 +195,8 @@ func TestKeysBesideCrowdedAndFrozenOnesAreServed(t *testing.T) {
 	})
 }
 
-// Between the sweep's look at a key and its closing, the key may have been forgotten
-// and acquired anew, in another cell: the one that was seen says nothing of it.
+// Between the sweep's scan and its close of a key, the key may be freed and reserved again in
+// another cell. The sweep must ignore the stale cell.
 func TestASweepDoesNotForgetAKeyThatWasAcquiredAnew(t *testing.T) {
 	conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 	for _, k := range []terms.Key{uid(1), conv} {
@@ -209,7 +207,7 @@ func TestASweepDoesNotForgetAKeyThatWasAcquiredAnew(t *testing.T) {
 			for a.Stats().Returning == 0 {
 				time.Sleep(time.Millisecond)
 			}
-			time.Sleep(time.Millisecond) // it is sent
+			time.Sleep(time.Millisecond) // Wait until the release has been sent.
 			tok := a.arena.Guard().Enter()
 			cell, ok := a.arena.Find(k)
 			if !ok {

@@ -30,7 +30,7 @@ func TestIdleKeysAreHandedBackExactlyAndGoOnWhereTheyWere(t *testing.T) {
 		conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 		a.take(t, uid(1), 57)
 		a.take(t, conv, 3)
-		busy := uid(2) // of the same page
+		busy := uid(2) // shares a page with uid 1
 		for range 20 {
 			a.take(t, busy, 1)
 			time.Sleep(time.Second)
@@ -55,7 +55,7 @@ func TestIdleKeysAreHandedBackExactlyAndGoOnWhereTheyWere(t *testing.T) {
 	})
 }
 
-// Nobody comes to the sections of the names again.
+// The pages must be freed even though no later call touches those sections.
 func TestPagesThatNamesHaveLeftServeOtherKeys(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
@@ -85,7 +85,7 @@ func TestAKeyIsNotIdleBeforeItsTime(t *testing.T) {
 	})
 }
 
-// touchAll takes one number of each key, and later reads and takes again: none was lost.
+// touchAll allocates one number for each key and checks that it equals want, with no gap.
 func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, want terms.Seq) {
 	t.Helper()
 	const batch = 5000
@@ -106,12 +106,12 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 	}
 }
 
-// More keys than the arena holds, by far: 20 000 at most here.
+// The 2 MiB arena holds at most 20,000 of the 100,000 keys.
 func TestManyMoreKeysThanTheArenaHolds(t *testing.T) {
 	testenv.Slow(t)
 	keys, arenaBytes, perPage := uint64(100_000), int64(2<<20), uint64(80)
 	if os.Getenv("SEQ_LONG") != "" {
-		keys, arenaBytes, perPage = 10_000_000, 34<<20, 256 // 2.1 million keys
+		keys, arenaBytes, perPage = 10_000_000, 34<<20, 256 // This arena holds 2.1 million keys.
 	}
 	cfg := storetest.Config{Auto: true, Sections: 64}
 	inRig(t, cfg, func(r *rig) {
@@ -132,7 +132,6 @@ func TestManyMoreKeysThanTheArenaHolds(t *testing.T) {
 	})
 }
 
-// What was used the longest ago goes first.
 func TestTheOldestPagesGoFirst(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true, Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
@@ -145,7 +144,7 @@ func TestTheOldestPagesGoFirst(t *testing.T) {
 		for i := uint64(1000); i < 1200; i++ {
 			a.take(t, uid(i<<8), 1)
 		}
-		for i := uint64(2000); i < 2300; i++ { // room for these must be made
+		for i := uint64(2000); i < 2300; i++ { // These keys force evictions.
 			a.take(t, uid(i<<8), 1)
 			time.Sleep(20 * time.Millisecond)
 			if i%10 == 0 {
@@ -170,7 +169,8 @@ func TestTheOldestPagesGoFirst(t *testing.T) {
 	})
 }
 
-// A call for a key on its way out waits for the acknowledgement, and gets the next number.
+// A call for a key that is being evicted waits for the release to be acknowledged, then gets the
+// next number.
 func TestACallForAKeyOnItsWayOutWaits(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
@@ -187,7 +187,8 @@ func TestACallForAKeyOnItsWayOutWaits(t *testing.T) {
 	})
 }
 
-// A process is killed with keys closed, some of them handed back: the next one continues all.
+// The process is killed with closed keys, only some of which were released. The next process
+// continues every key without a gap.
 func TestAKillAmidEvictionsLosesNoNumber(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.LoseRequest, storetest.LoseReply} {
 		inRig(t, auto, func(r *rig) {
@@ -204,7 +205,7 @@ func TestAKillAmidEvictionsLosesNoNumber(t *testing.T) {
 			a = r.boot("a1", idleAfter(2*time.Second))
 			time.Sleep(100 * time.Millisecond)
 			closed := 0
-			for i := range uint64(500) { // called for before the first lap
+			for i := range uint64(500) { // Call these keys before the first eviction pass.
 				a.wantNext(t, uid(i*97), terms.Seq(2+i%7))
 			}
 			time.Sleep(5 * time.Second)
@@ -223,7 +224,6 @@ func TestAKillAmidEvictionsLosesNoNumber(t *testing.T) {
 	}
 }
 
-// A lost machine costs the keys that it held, not those that it had handed back.
 func TestALostMachineCostsOnlyKeysThatWereHeld(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", idleAfter(4*time.Second))
@@ -246,7 +246,6 @@ func TestALostMachineCostsOnlyKeysThatWereHeld(t *testing.T) {
 	})
 }
 
-// A section may be drained while keys of it are on their way out.
 func TestADrainAmidEvictionsLosesNoNumber(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Millisecond, 3 * time.Millisecond} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -273,7 +272,6 @@ func TestADrainAmidEvictionsLosesNoNumber(t *testing.T) {
 	}
 }
 
-// Callers, evictions and time-outs together: every number once and in order.
 func TestEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(20*time.Millisecond), func(c *Config) { c.Steps = sections.Fixed(10) })
@@ -300,7 +298,6 @@ func TestEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 	})
 }
 
-// Request ids outlive the counters of their keys.
 func TestEvictionKeepsRequestIDs(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
@@ -321,7 +318,8 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 	})
 }
 
-// A return that contradicts the record keeps the key closed, and others served.
+// If the store's record contradicts a release, that key stays closed and other keys are still
+// served.
 func TestAKeyThatTheStoreContradictsStaysClosed(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))

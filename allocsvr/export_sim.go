@@ -2,9 +2,9 @@ package allocsvr
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// MayIssue tells whether a number of the key could leave this node now, without a
-// word from the store group: what no two nodes may answer yes to at one time. It
-// is for simulations to hold against each other; serving looks for itself.
+// MayIssue reports whether this node could issue a number for the key right now without contacting
+// the stores. The simulator uses it to check that this is never true on two nodes at once. The
+// serving path does its own checks.
 func (s *Server) MayIssue(k terms.Key) bool {
 	sv := s.serving.Load()
 	return sv != nil && s.session.Alive() && sv.MayIssue(k)

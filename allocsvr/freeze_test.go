@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// leaving has the first four of spread's keys, and their neighbours.
+// migratingRange covers the first four blocks of uids, and so the first four keys of keyPerSection.
 var leaving = sets.Range{Space: 1, Lo: 0, Last: 4<<terms.BlockShift - 1}
 
 func wantHandedBack(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
@@ -122,7 +122,6 @@ func TestCallersWaitForAFreezeToEnd(t *testing.T) {
 	}
 }
 
-// A batch's other keys are answered in their own time, though one has to wait.
 func TestKeysBesideAFrozenOneAreServed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -135,7 +134,8 @@ func TestKeysBesideAFrozenOneAreServed(t *testing.T) {
 	})
 }
 
-// What this node believes of the map may be wrong in both directions; the store's ranges decide.
+// The node's copy of the directory can be stale in either direction. The store's ranges are
+// authoritative.
 func TestTheStoreKnowsTheRangesBetter(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -146,7 +146,7 @@ func TestTheStoreKnowsTheRangesBetter(t *testing.T) {
 		p.Commit(false)
 		settle()
 		rec := r.store.Export(uid(1))
-		rec.Floor, rec.Bound = 67, 67 // the other Set issued ten
+		rec.Floor, rec.Bound = 67, 67 // The other Set issued ten numbers.
 		activate := r.store.Back(leaving, true, rec)
 		settle()
 		short, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
@@ -198,8 +198,8 @@ func TestAKeyWithAnUndeclaredHoleLeavesWithIt(t *testing.T) {
 	})
 }
 
-// A raise that is applied before the freeze, and answered after the shut, is not
-// issued from, and costs nothing.
+// A reservation is applied before the freeze, but its reply arrives after the range was blocked.
+// The node must not issue from it, and no gap may result.
 func TestARaiseUnderWayWhenTheRangeFreezes(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -208,10 +208,10 @@ func TestARaiseUnderWayWhenTheRangeFreezes(t *testing.T) {
 			settle()
 			a.net.SetDelay(20 * time.Millisecond)
 			a.net.Fates(fate)
-			a.take(t, uid(1), 20) // raises ahead
+			a.take(t, uid(1), 20) // triggers a prefetch
 			var waiting sync.WaitGroup
 			waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(2), 1, nil) })
-			time.Sleep(22 * time.Millisecond) // applied by now, if it arrives at all
+			time.Sleep(22 * time.Millisecond) // The reservation has been applied by now, unless it was lost.
 			a.net.SetDelay(time.Millisecond)
 			p := r.store.Freeze(leaving)
 			time.Sleep(300 * time.Millisecond)
@@ -254,15 +254,15 @@ func TestAProcessThatDiesInAFreezeVacatesWhenItIsBack(t *testing.T) {
 	}
 }
 
-// It dies with keys closed, and the range has thawed when it is back: nobody tells
-// it of the freeze any more.
+// The process dies with closed keys, and the range is unfrozen before the restart, so the new
+// process never learns of the freeze.
 func TestClosedKeysOfAFreezeThatIsOverAreHandedBackAtTheNextCall(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
 		a.take(t, uid(1), 57)
 		a.net.Fates(storetest.Hold, storetest.Hold, storetest.Hold)
 		p := r.store.Freeze(leaving)
-		time.Sleep(3 * time.Millisecond) // closed by now
+		time.Sleep(3 * time.Millisecond) // Wait until the key is closed.
 		a.Kill()
 		p.Thaw()
 		a = r.boot("a1")
@@ -278,9 +278,9 @@ func TestClosedKeysOfAFreezeThatIsOverAreHandedBackAtTheNextCall(t *testing.T) {
 	})
 }
 
-// It dies when its keys were handed back and the range vacated, of which it has not
-// heard. The closed keys that its successor finds are another Set's, which is no
-// contradiction; and when they are back, what was issued there counts.
+// The process dies after the store applied its key releases and range release, but before the
+// reply. The next process finds closed keys that belong to another Set and must not treat them as a
+// conflict. When the range returns, the other Set's counters apply.
 func TestClosedKeysOfARangeThatIsGoneAreForgotten(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -309,13 +309,13 @@ func TestClosedKeysOfARangeThatIsGoneAreForgotten(t *testing.T) {
 			if called {
 				a.wantFailure(t, uid(1), seqpb.Code_CODE_NOT_OWNER)
 			} else {
-				time.Sleep(time.Minute) // a lap
+				time.Sleep(time.Minute) // Wait for an eviction pass.
 				if _, held := a.arena.Find(uid(1)); held {
 					t.Error("the key of another Set is still held")
 				}
 			}
 			rec := r.store.Export(uid(1))
-			rec.Floor, rec.Bound = 67, 67 // the other Set issued ten
+			rec.Floor, rec.Bound = 67, 67 // The other Set issued ten numbers.
 			r.store.Back(leaving, false, rec)
 			settle()
 			a.wantNext(t, uid(1), 68)
@@ -355,18 +355,18 @@ func TestADrainAndAFreezeAtOnce(t *testing.T) {
 	}
 }
 
-// The returns that a vacation rests on wait for their batch, and the section is
-// released meanwhile, which takes its keys along: the vacation does not go ahead of them.
+// A section is released while the key releases of a freeze are still queued, and takes those keys
+// over. The range release must not be sent before the keys are released.
 func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := two(r)
 		a.take(t, uid(1), 57)
 		settle()
-		a.take(t, uid(1), 3) // of which the store's record says nothing
+		a.take(t, uid(1), 3) // The store's record does not include these numbers.
 		a.net.SetDelay(20 * time.Millisecond)
 		var waiting sync.WaitGroup
 		waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
-		time.Sleep(time.Millisecond) // its batch is under way
+		time.Sleep(time.Millisecond) // Wait until that call's batch is in flight.
 		a.net.SetDelay(time.Millisecond)
 		p := r.store.Freeze(leaving)
 		time.Sleep(3 * time.Millisecond)
@@ -382,8 +382,8 @@ func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
 	})
 }
 
-// Loss of the machine in a freeze: it is not waited for any more, and what it may
-// have issued is declared.
+// After the owner's machine is lost, the freeze stops waiting for it, and the numbers that it may
+// have issued become a gap.
 func TestAMachineLostInAFreeze(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
@@ -404,7 +404,7 @@ func TestAMachineLostInAFreeze(t *testing.T) {
 	})
 }
 
-// A hand-back that cannot be right keeps the range here, loudly.
+// If the store rejects a key's release as inconsistent, the node does not release the range.
 func TestARangeWithAContradictedKeyIsNotVacated(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -464,14 +464,15 @@ func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
 	})
 }
 
-// Where keys come into a Set, it does not claim to know all request ids of the past.
+// After keys migrate into a Set, it must not claim to know request IDs from before the migration.
 func TestTheWindowBeginsAnewWhenKeysComeIn(t *testing.T) {
 	for name, missed := range map[string]bool{"heard of": false, "not heard of while they were away": true} {
 		t.Run(name, func(t *testing.T) { comeBack(t, missed) })
 	}
 }
 
-// comeBack has keys go to another Set and come back; missed: their owner hears of both at once.
+// migrateOutAndBack migrates keys to another Set and back. If missed is true, their owner learns of
+// both migrations at once.
 func comeBack(t *testing.T, missed bool) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// two boots a1, which owns everything, and b1, which owns nothing.
+// bootPair starts a1, which owns all sections, and b1, which owns none.
 func two(r *rig, change ...func(*Config)) (a, b *node) {
 	a = r.boot("a1", change...)
 	r.store.Assign("a1")
@@ -22,13 +22,13 @@ func two(r *rig, change ...func(*Config)) (a, b *node) {
 	return a, b
 }
 
-// unannounced: the next owner of a section is not told which keys it has, so what was
-// handed back stays as it is until somebody asks for numbers.
+// noPeerTransfer stops a node from sending its key list to the next owner. The next owner then
+// prefetches nothing, so the released records stay unchanged until a caller allocates.
 func unannounced(c *Config) { c.DialPeer = nil }
 
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
 
-// uidsPerSection has one key of each section of the rig's store.
+// keyPerSection returns one key from each section of the test store.
 func spread() []terms.Key {
 	var ks []terms.Key
 	for i := range uint64(8) {
@@ -62,14 +62,14 @@ func TestDrainHandsBackTheExactLastNumbers(t *testing.T) {
 	})
 }
 
-// A caller that comes while the section moves is told the new owner, not sent to search.
+// A call during a handover waits briefly, so that its error can name the new owner.
 func TestACallerDuringAMoveIsToldTheNewOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
 		a.wantNext(t, uid(1), 1)
 		a.net.SetDelay(20 * time.Millisecond)
 		r.store.Move("b1", allSections...)
-		time.Sleep(25 * time.Millisecond) // closing by now, the returns are on their way
+		time.Sleep(25 * time.Millisecond) // The sections are now closing, and their key releases are in flight.
 		start := time.Now()
 		if f := a.wantFailure(t, uid(1), seqpb.Code_CODE_NOT_OWNER); f.Owner != "b1:1" {
 			t.Errorf("hint %+v", f)
@@ -124,7 +124,6 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 	})
 }
 
-// Closing is one-way.
 func TestASectionThatIsNoLongerRevokedStaysClosed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -144,7 +143,7 @@ func TestASectionThatIsNoLongerRevokedStaysClosed(t *testing.T) {
 	})
 }
 
-// A delayed copy of a return must not lower a bound.
+// A delayed duplicate of a key release must not lower the key's bound.
 func TestADelayedCopyOfAReturnIsFenced(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -211,8 +210,8 @@ func TestAProcessWithoutItsMemoryWaitsForItsOldLeaseAndStartsEmpty(t *testing.T)
 	})
 }
 
-// The returns of a dead process's release may be on their way, or applied; its
-// successor must not serve what they hand back.
+// A dead process's key releases may be in flight or already applied, so the next process must not
+// serve those keys.
 func TestAResumedProcessFinishesAHalfDoneRelease(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys  int
@@ -228,7 +227,7 @@ func TestAResumedProcessFinishesAHalfDoneRelease(t *testing.T) {
 				var ks []terms.Key
 				req := &seqpb.AllocRequest{Space: "uid"}
 				for i := range uint64(c.keys) {
-					u := i/256*8*256 + i%256 // all of section 0
+					u := i/256*8*256 + i%256 // All these uids are in section 0.
 					req.Uids, ks = append(req.Uids, u), append(ks, uid(u))
 				}
 				if rep, err := a.Alloc(context.Background(), req); err != nil || len(rep.Failures) > 0 {
@@ -305,7 +304,7 @@ func TestAReconnectLosesNothing(t *testing.T) {
 	})
 }
 
-// A raise whose answer was lost leaves a key that its owner never knew.
+// If the reply to a reservation is lost, the store has a record that the owner does not know about.
 func TestADrainAfterALostAnswerCostsNoStep(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := two(r)
@@ -415,8 +414,8 @@ func TestANodeThatIsRefusedSaysWhy(t *testing.T) {
 	})
 }
 
-// A record that contradicts the arena must not end an epoch cleanly. The release is
-// tried again; when that does not help, the session is given up: nothing stays closed.
+// An epoch must not end cleanly if a store record contradicts the arena. The node retries the
+// release and then abandons the session, so that the section does not stay closed.
 func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, _ := two(r)
@@ -428,7 +427,7 @@ func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
 		if node != "a1" {
 			t.Fatalf("section %d is %s's", sec, node)
 		}
-		// Nobody does this: a hand-back in the owner's name that it never sent.
+		// Corrupt the record by forging a key release from the owner's session.
 		seq := terms.BatchSeq(0)
 		for _, b := range r.store.Executed() {
 			if b.Session == r.store.SessionOf("a1") {
@@ -444,7 +443,7 @@ func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
 		}
 		before := r.store.SessionOf("a1")
 		r.store.Move("b1", sec)
-		time.Sleep(13 * time.Second) // its release is tried three times, a second apart
+		time.Sleep(13 * time.Second) // The release is attempted three times, one second apart.
 		if after := r.store.SessionOf("a1"); after == before || after == 0 {
 			t.Errorf("session %d, then %d: not given up", before, after)
 		}
@@ -457,8 +456,7 @@ func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
 	})
 }
 
-// A store that refuses a node which serves, since another has its lease renewed, is
-// no reason to end it; it is one when the lease has run out.
+// A rejection from one store is fatal only after the node's lease has expired.
 func TestARefusalEndsOnlyANodeThatDoesNotServe(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")

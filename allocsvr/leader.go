@@ -19,12 +19,14 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// leader is the Server as the leader of its Set sees it, through the session, whose goroutine has it.
+// leader handles the messages that the Set's leader sends to the Server. Only the session goroutine
+// uses it.
 type leader struct {
 	*Server
-	// previous is what a dead process left in the arena, until it is resumed or dropped.
+	// previous identifies the session that the previous process left in the arena. It is cleared
+	// once that session is resumed or discarded.
 	previous arena.Identity
-	// outdated: the arena is an old copy, to be set aside.
+	// outdated is true if the arena is a stale copy that has not been set aside yet.
 	outdated bool
 }
 
@@ -44,7 +46,8 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		l.fail(err)
 		return err
 	}
-	// Before anything is served. The ports check the ID after the guard has admitted a call.
+	// Store the cluster ID before serving starts, because the listeners check it after the guard
+	// has admitted a call.
 	l.clusterID.Store(&w.ClusterId)
 	if err := l.takeUsers(w.Users, true); err != nil {
 		return err
@@ -132,8 +135,8 @@ func (l *leader) Routed(pb *seqpb.RouteTable) error {
 	}
 	var foreign *router.ForeignError
 	if errors.As(err, &foreign) && d.Cluster == l.cfg.Cluster {
-		// The leader is of the cluster that we were told to join, so the table
-		// in hand is that of a cluster before it.
+		// The leader belongs to the configured cluster, so the local table must come from an
+		// earlier cluster with the same name.
 		var t *router.Table
 		if t, err = router.FromDelta(d); err == nil {
 			l.log.Warn("route table of another cluster replaced", zap.Error(foreign))
@@ -158,8 +161,9 @@ func (l *leader) Lost(reason string) {
 	l.changed()
 }
 
-// Outdated implements storelink.Handler. The arena goes at once: should this process die
-// before it has another session, and another store lead, nobody would remember any more.
+// Outdated implements storelink.Handler. It sets the stale arena aside immediately. Otherwise, if
+// this process died before its next session and the leader changed, no node would know that the
+// arena is stale.
 func (l *leader) Outdated(reason string) {
 	l.log.Error("the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps",
 		zap.String("reason", reason))
@@ -170,11 +174,12 @@ func (l *leader) Outdated(reason string) {
 	}
 }
 
-// Outlived implements storelink.Handler. An arena that has keys may be all that is left
-// of numbers that were issued: only an operator can know that they are of no use any more.
+// Outlived implements storelink.Handler. It returns an error if the arena holds keys from an
+// earlier bootstrap. Such an arena may be the only record of the issued numbers, so only an
+// operator may discard it.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// A recovery's margin covers what this arena has issued.
+	// After a recovery, the restore margin covers the numbers issued from this arena.
 	successor, _, _ := strings.Cut(foundings, " ")
 	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil
@@ -186,7 +191,7 @@ func (l *leader) Outlived(foundings string) error {
 		l.arena.Name(), keys, foundings)
 }
 
-// setAside keeps an arena that is an old copy, before its place is taken by an empty one.
+// setAside preserves a stale arena for diagnosis before an empty arena replaces it.
 func (l *leader) setAside() error {
 	if !l.outdated {
 		return nil
@@ -235,7 +240,8 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 	hb.Section, hb.SectionKeys, hb.SectionRate = load.section, load.sectionKeys, load.sectionRate
 }
 
-// fail reports what an operator must see to. The first one counts.
+// fail records an error that needs an operator's attention. Unless the node is still serving, the
+// first such error is also sent to Server.Failed.
 func (l *leader) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -244,7 +250,7 @@ func (l *leader) fail(err error) {
 	}
 	l.failure = err
 	if sv := l.serving.Load(); sv != nil && !sv.Lost() && l.session.Alive() {
-		return // it serves, thanks to other stores
+		return // The node is still serving under a lease from another store.
 	}
 	select {
 	case l.failed <- err:

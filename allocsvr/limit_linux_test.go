@@ -43,8 +43,8 @@ func TestASmallFileSystemCausesEviction(t *testing.T) {
 		}
 		wantLimit(8 << 20)
 
-		// Request IDs must leave room for keys.
-		time.Sleep(5 * time.Minute) // until all keys are idle
+		// Request IDs must leave arena space for keys.
+		time.Sleep(5 * time.Minute) // Wait until all keys are idle.
 		for err := error(nil); err == nil; {
 			_, err = a.arena.Records.Take(0)
 		}

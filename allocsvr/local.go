@@ -9,30 +9,29 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A call for keys in this process: each Ask and Read holds its answer.
+// These types describe in-process calls. Each Ask and Read also receives its result.
 type (
 	Ask    = issue.Ask
 	Result = issue.Result
 	Read   = issue.Read
 )
 
-// Failure is why one key of a well-formed request got nothing. Nothing was issued for it.
+// Failure is the error for one key of a well-formed request. No number was issued for that key.
 type Failure = status.Failure
 
-// ErrWouldWait is what AllocReady and CurrentReady say of a key that only a call
-// which may wait can answer. Nothing was issued for it.
+// ErrWouldWait is the error that AllocReady and CurrentReady set for a key that cannot be answered
+// without blocking. No number was issued for that key.
 var ErrWouldWait = issue.ErrWouldWait
 
-// Local is a Server as callers in its process see it: they make their keys themselves,
-// with terms.Space.
+// Local is the in-process API of a Server. Callers build their keys with terms.Space.
 type Local struct{ s *Server }
 
-// Local is for callers in this process.
+// Local returns the API for in-process callers.
 func (s *Server) Local() Local { return Local{s} }
 
-// AllocOne issues n consecutive numbers of one key. The error is a *status.Failure, also when
-// the call was wrong or the node does not serve at all. It waits at most until ctx's
-// deadline, or Config.MaxWait.
+// AllocOne issues n consecutive numbers for one key. The error is always a *status.Failure, even if
+// the arguments are invalid or the node is not serving. The call waits until ctx's deadline, and no
+// longer than Config.MaxWait.
 func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID *[issue.IDBytes]byte) (Result, error) {
 	sv, err := l.s.arrived(func() context.Context { return ctx }, l.s.cfg.MaxWait)
 	if err != nil {
@@ -46,18 +45,18 @@ func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID 
 	return asks[0].Result, asks[0].Err
 }
 
-// AllocEach answers every ask. A key that is asked for twice gets its numbers in the
-// order of the asks. Those that have to wait do so together, at most for wait. Warm
-// keys cost no allocation.
+// AllocEach sets the result or error of every Ask. A key that appears twice gets its numbers in
+// slice order. Cold keys wait concurrently, for no longer than wait. Warm keys cause no heap
+// allocation.
 func (l Local) AllocEach(ctx context.Context, asks []Ask, wait time.Duration) {
 	if sv := l.admit(asks); sv != nil {
 		sv.issuer.Alloc(ctx, asks, min(wait, l.s.cfg.MaxWait))
 	}
 }
 
-// AllocReady is AllocEach for callers that must not wait: it answers the asks that
-// can be answered now, and gives the others ErrWouldWait. It reports how many those
-// are. Nothing was allocated for them; AllocEach goes on with them, in their order.
+// AllocReady is the non-blocking form of AllocEach. It answers the asks that it can, sets
+// ErrWouldWait on the others and returns their count. No number was issued for those; the caller
+// can pass them to AllocEach in their original order.
 func (l Local) AllocReady(asks []Ask) (waiting int) {
 	sv := l.admit(asks)
 	if sv == nil {
@@ -70,7 +69,8 @@ func (l Local) AllocReady(asks []Ask) (waiting int) {
 	return len(cold)
 }
 
-// admit gives the asks that are wrong in themselves their errors. nil: all have one.
+// admit validates the asks and sets the error of each invalid one. It returns nil if the whole
+// request was rejected.
 func (l Local) admit(asks []Ask) *serving {
 	sv, err := l.presentFor(len(asks))
 	for i := range asks {
@@ -82,7 +82,7 @@ func (l Local) admit(asks []Ask) *serving {
 	return sv
 }
 
-// check says what is wrong with an ask in itself.
+// check validates the count and the space of an Ask.
 func (v *serving) check(a *Ask) error {
 	switch {
 	case a.N == 0 || a.N > v.cfg.MaxN:
@@ -93,7 +93,7 @@ func (v *serving) check(a *Ask) error {
 	return nil
 }
 
-// presentFor is present, for that many keys at once.
+// servingFor is Server.currentServing with a check of the request's key count against MaxBatchKeys.
 func (l Local) presentFor(keys int) (*serving, error) {
 	sv, err := l.s.present()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {
@@ -102,15 +102,16 @@ func (l Local) presentFor(keys int) (*serving, error) {
 	return sv, err
 }
 
-// CurrentEach reads the last number issued of each key; see AllocEach. Its error
-// for a key that is wrong is that of all.
+// CurrentEach reads the last issued number of each key, and waits as AllocEach does. One invalid
+// key fails all the reads.
 func (l Local) CurrentEach(ctx context.Context, reads []Read, wait time.Duration) {
 	if sv := l.admitReads(reads); sv != nil {
 		sv.issuer.Current(ctx, reads, min(wait, l.s.cfg.MaxWait))
 	}
 }
 
-// CurrentReady is to CurrentEach what AllocReady is to AllocEach.
+// CurrentReady is the non-blocking form of CurrentEach. It sets ErrWouldWait on the reads that
+// would block and returns their count.
 func (l Local) CurrentReady(reads []Read) (waiting int) {
 	sv := l.admitReads(reads)
 	if sv == nil {

@@ -36,8 +36,8 @@ func TestWhatIsReadyIsAnsweredAndWhatWouldWaitIsLeft(t *testing.T) {
 	}
 }
 
-// A key that is asked for twice gets its numbers in the order of the asks, however
-// many keys have to wait.
+// A key that appears several times in a request gets its numbers in request order, however many
+// keys have to wait.
 func TestManyColdKeysOfOneRequestKeepTheirOrder(t *testing.T) {
 	s := warmServer(t, 1)
 	const keys = 200

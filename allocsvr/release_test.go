@@ -10,17 +10,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A node vacates a range and does not hear that it was taken. The range goes to another
-// Set, and then its section to another node: the keys that left are not held against it.
+// A node releases a range but misses the reply. The range migrates to another Set, and then its
+// section moves to another node. The migrated keys must not make the section's release fail.
 func TestASectionIsReleasedWithKeysWhoseRangeHasLeft(t *testing.T) {
-	for _, others := range []int{10, 5000} { // in one batch with the release, and in several
+	for _, others := range []int{10, 5000} { // The release takes one batch or several.
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {
 					a, b := two(r)
-					a.take(t, uid(1), 57) // of the range
+					a.take(t, uid(1), 57) // a key in the migrating range
 					asks := make([]Ask, others)
-					for i := range asks { // of the same section, and not of the range
+					for i := range asks { // keys in the same section but outside the range
 						asks[i] = Ask{Key: uid(uint64(8+8*(i/256))<<8 | uint64(i%256)), N: 7}
 					}
 					a.AllocEach(context.Background(), asks, 5*time.Second)

@@ -10,8 +10,8 @@ import (
 
 const releasedPoll = 50 * time.Millisecond
 
-// lastEpochs returns the epoch in which this session last had each section, 0 for never.
-// It returns nil while the session still has a section.
+// lastEpochs returns the epoch in which this session last owned each section, or 0 for a section
+// that it never owned. It returns nil while the session still owns a section.
 func (v *serving) lastEpochs() (epochs []uint64) {
 	all := v.All()
 	for i := range all {
@@ -24,8 +24,9 @@ func (v *serving) lastEpochs() (epochs []uint64) {
 	return epochs
 }
 
-// releasedWithoutLeader is closed once the node has released everything and its lease has
-// run out, as when the stores stopped first. Waiting for a leader would gain nothing.
+// releasedWithoutLeader returns a channel that is closed once the node has released all sections
+// and its lease has expired, as happens when the stores stop first. Stop then has no reason to wait
+// for a leader.
 func (s *Server) releasedWithoutLeader(ctx context.Context) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {

@@ -44,7 +44,7 @@ func TestARepeatedRequestGetsTheSameNumbers(t *testing.T) {
 func TestARetryThatRacesItsOriginalGetsTheSameNumber(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
-		a.net.SetDelay(20 * time.Millisecond) // cold, so the original takes a while
+		a.net.SetDelay(20 * time.Millisecond) // The key is cold, so the original request is slow.
 		var wg sync.WaitGroup
 		replayed := make([]bool, 8)
 		for i := range replayed {
@@ -107,7 +107,7 @@ func TestABatchMixesNewRepeatedAndUnidentifiedKeys(t *testing.T) {
 		a.take(t, uid(2), 4)
 		rep, err := a.Alloc(context.Background(), &seqpb.AllocRequest{
 			Space: "uid", Uids: []uint64{1, 2, 3, 1},
-			RequestIds: [][]byte{rid(1)[:], rid(2)[:], nil, rid(1)[:]}, // the last is the first again
+			RequestIds: [][]byte{rid(1)[:], rid(2)[:], nil, rid(1)[:]}, // The last item repeats the first.
 		})
 		if err != nil || len(rep.Failures) > 0 {
 			t.Fatalf("%+v, %v", rep, err)
@@ -141,15 +141,15 @@ func TestAnIdentifiedRequestDuringAMoveIsToldTheNewOwner(t *testing.T) {
 	})
 }
 
-// The first answer after a loss may itself be lost: its repetition must declare
-// the hole as well, also by the next process on the machine.
+// The first reply after a machine loss may itself be lost, so a replay must report the gap too,
+// even after a process restart.
 func TestARepeatedAnswerDeclaresTheHoleAgain(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
 		settle()
 		a.take(t, uid(1), 57)
-		a.Kill() // and its machine with it
+		a.Kill() // simulates a machine loss
 		r.store.Expire("a1")
 		b := r.boot("b1")
 		r.store.Assign("b1")

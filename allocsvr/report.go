@@ -15,11 +15,12 @@ const reportEvery = time.Second
 // ArenaDeleted reports whether the arena's file was deleted or replaced.
 func (s *Server) ArenaDeleted() bool { return s.arena.Deleted() }
 
-// ReportCutoverFailure tells the health checks why the keys of a cutover are refused; "" clears it.
+// ReportCutoverFailure records, for the health checks, why the keys of a cutover are being
+// rejected. An empty reason clears it.
 func (s *Server) ReportCutoverFailure(reason string) { s.cutoverFailure.Store(reason) }
 
-// updateReports keeps the health report current for the heartbeats, which must not
-// wait for a file system themselves.
+// updateReports periodically refreshes the health report, so that heartbeats never block on the
+// file system.
 func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	var wasStuck bool
 	var evictedBefore uint64
@@ -31,8 +32,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
-		// Touching the limit is normal as long as eviction makes progress. Recently used
-		// keys are evicted only when a request waits for room.
+		// Reaching the limit is normal as long as eviction makes progress. Recently used keys are
+		// evicted only while a request waits for arena space.
 		_, used, limit := s.arena.Usage()
 		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.held.Evicted.Load()
 		r.ArenaFull = atLimit && wasStuck && evicted == evictedBefore
@@ -49,7 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport adds the growth to the periodic report, because a reopen needs its latest value.
+// currentReport returns the periodic report with an up-to-date Growth field, which the leader needs
+// in order to reopen a closed Set.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

@@ -17,13 +17,14 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// What package issue does by itself.
+// These constants mirror those of package issue.
 const (
 	requestIDBytes = issue.IDBytes
 	handOverWait   = 250 * time.Millisecond
 )
 
-// rig is a store and its AllocSvrs in a bubble. Nodes that a test does not stop are killed at its end.
+// rig is a test store and its AllocSvrs, running in a synctest bubble. Nodes still running at the
+// end of a test are killed.
 type rig struct {
 	t     *testing.T
 	store *storetest.Store
@@ -38,7 +39,7 @@ type node struct {
 	net    *storetest.Net
 	memory *region.Heap
 	cfg    Config
-	// closing ends its subscriptions.
+	// closing holds the cancel functions of the node's subscriptions.
 	closing []context.CancelFunc
 }
 
@@ -62,7 +63,7 @@ func inRig(t *testing.T, cfg storetest.Config, f func(r *rig)) {
 	})
 }
 
-// boot starts a node's process. A node that ran before keeps its memory.
+// boot starts a node's process. A node that ran before keeps its arena.
 func (r *rig) boot(name string, change ...func(*Config)) *node {
 	r.t.Helper()
 	n := r.nodes[name]
@@ -89,7 +90,7 @@ func (r *rig) boot(name string, change ...func(*Config)) *node {
 	return n
 }
 
-// settle lets what is under way finish.
+// settle sleeps long enough for in-flight operations and prefetches to finish.
 func settle() { time.Sleep(2 * storelink.DefaultPrefetchDelay) }
 
 func uid(u uint64) terms.Key { return terms.Key{Space: 1, Hi: u} }
@@ -120,7 +121,7 @@ func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *Failure 
 	return f
 }
 
-// failureOf is the Failure in err; without one, an empty one.
+// failureOf returns the Failure in err, or an empty Failure if there is none.
 func failureOf(err error) *Failure {
 	var f *Failure
 	if errors.As(err, &f) {
@@ -136,7 +137,7 @@ func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 	}
 }
 
-// AdvanceEach raises every key, and waits at most for wait.
+// AdvanceEach advances every key, waiting no longer than wait.
 func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Duration) {
 	sv, err := s.Local().presentFor(len(asks))
 	for i := range asks {

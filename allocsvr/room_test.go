@@ -15,12 +15,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// crowd is callers who touch many more keys, half of them uids and half names, than an
-// arena has room for.
+// overflowLoad is a workload that uses many more keys than fit in the arena, half uids and half
+// names.
 type crowd struct {
 	sections      uint32
 	arenaMB       int64
-	each, perPage uint64 // uids, and as many names; uids of one page
+	each, perPage uint64 // keys of each kind, and uids per page
 	callers       int
 	batch         uint64
 }
@@ -40,7 +40,7 @@ func (c crowd) request(n uint64) *seqpb.AllocRequest {
 	return req
 }
 
-// touch has each key called once, and says how long the longest call took.
+// touch allocates once for each key and returns the duration of the slowest call.
 func (c crowd) touch(t *testing.T, a *node, want uint64) time.Duration {
 	var next, longest atomic.Int64
 	var wg sync.WaitGroup
@@ -70,8 +70,8 @@ func (c crowd) touch(t *testing.T, a *node, want uint64) time.Duration {
 	return time.Duration(longest.Load())
 }
 
-// count panics when the node has looked at keys more often than that: where requests
-// chase one another in a circle no simulated time passes, and no call returns.
+// livelockWatchdog panics when the node has made more per-key checks than most. In a livelock no
+// simulated time passes, so no timeout would end the test.
 func count(most uint64) (watch func(a *node), stop func()) {
 	var looks atomic.Pointer[atomic.Uint64]
 	done, gone := make(chan struct{}), make(chan struct{})
@@ -91,7 +91,7 @@ func count(most uint64) (watch func(a *node), stop func()) {
 	return func(a *node) { looks.Store(&a.issued.ColdLooks) }, func() { close(done); <-gone }
 }
 
-// What a full arena costs is counted by the keys that are served, not by those that wait.
+// With a full arena, the work must be proportional to the keys served, not to the keys waiting.
 func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 	testenv.Long(t)
 	if raceEnabled {
@@ -104,7 +104,7 @@ func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 		"fewer pages than callers": {sections: 64, arenaMB: 2, each: 10_000, perPage: 3, callers: 400, batch: 50},
 	} {
 		t.Run(name, func(t *testing.T) {
-			keys := 4 * c.each // calls for single keys
+			keys := 4 * c.each // total single-key allocations
 			watch, stop := count(8 * keys)
 			defer stop()
 			inRig(t, storetest.Config{Auto: true, Sections: c.sections}, func(r *rig) {
@@ -127,7 +127,8 @@ func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 	}
 }
 
-// Keys in use are served while others wait for room, and so are small requests for new ones.
+// Warm keys and small requests for new keys are served promptly while large requests wait for arena
+// space.
 func TestAFullArenaServesWarmAndSingleKeys(t *testing.T) {
 	testenv.Slow(t)
 	c := crowd{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}

@@ -36,31 +36,32 @@ type Server struct {
 	window  *requestid.Window
 	hub     *router.Hub
 	guard   *access.Guard
-	// clusterID is that of the last Welcome; nil before the first.
+	// clusterID is the cluster ID from the latest Welcome, or nil before the first one.
 	clusterID atomic.Pointer[string]
-	// serving is nil until the first Welcome, and in the end. Else it is replaced by the session's goroutine only.
+	// serving is nil before the first Welcome and after shutdown. In between, only the session
+	// goroutine replaces it.
 	serving atomic.Pointer[serving]
 
-	// starting ends when the node serves for the first time, or has had its time to begin.
+	// starting is closed when the node first becomes ready, or when startupWait has elapsed.
 	starting <-chan struct{}
 	started  context.CancelFunc
-	news     *notify.Signal    // something about sections, routes or the lease changed
-	settled  *notify.Signal    // the queue has settled items
+	news     *notify.Signal    // signals a change of sections, routes or the lease
+	settled  *notify.Signal    // signals that queued operations have completed
 	seq      *dispatch.Seq     // serves the methods of seqpb.Seq
-	issued   issue.Counters    // of all sessions
-	held     sections.Counters // of all sessions
+	issued   issue.Counters    // cumulative across sessions
+	held     sections.Counters // cumulative across sessions
 	load     loadBook
 	report   atomic.Pointer[seqpb.NodeReport]
 
-	cutoverFailure atomic.Value // string
+	cutoverFailure atomic.Value // holds a string
 
 	leaving atomic.Bool
-	ended   chan struct{} // the leader said goodbye
+	ended   chan struct{} // closed when the leader has ended the session
 	endOnce sync.Once
 	die     context.CancelFunc
-	dying   <-chan struct{} // callers that wait are let go, and goroutines end
+	dying   <-chan struct{} // closed at shutdown to unblock waiting callers and stop goroutines
 	dieOnce sync.Once
-	down    chan struct{} // everything is stopped
+	down    chan struct{} // closed when shutdown is complete
 	failed  chan error
 	wg      sync.WaitGroup
 
@@ -68,7 +69,7 @@ type Server struct {
 	failure error
 }
 
-// serving is what serves in one session.
+// serving holds the components that serve requests during one session.
 type serving struct {
 	*sections.Table
 	cfg     *Config
@@ -77,7 +78,8 @@ type serving struct {
 	issuer  *issue.Issuer
 }
 
-// close ends what serves: its callers have left, and nothing touches the arena for it any more.
+// close stops the session's components. When it returns, no caller or goroutine of that session
+// accesses the arena.
 func (v *serving) close() {
 	if v != nil {
 		v.Close()
@@ -90,8 +92,8 @@ var (
 	_ seqpb.Peer = (*Server)(nil)
 )
 
-// Start makes an AllocSvr and returns at once; it serves as soon as the leader
-// of its Set gave it sections. An error means that it cannot run as configured.
+// Start creates an AllocSvr and returns immediately. The node serves once its Set's leader has
+// assigned sections to it. An error means that it cannot run with this configuration.
 func Start(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
@@ -147,10 +149,10 @@ func Start(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Guard says what callers of this node's ports may do.
+// Guard returns the guard that authorizes calls to this node.
 func (s *Server) Guard() *access.Guard { return s.guard }
 
-// ClusterID is empty until a leader has accepted this process.
+// ClusterID returns the cluster's ID, or "" until a leader has accepted this process.
 func (s *Server) ClusterID() string {
 	if id := s.clusterID.Load(); id != nil {
 		return *id
@@ -158,16 +160,16 @@ func (s *Server) ClusterID() string {
 	return ""
 }
 
-// NodeName is Config.Node.
+// NodeName returns Config.Node.
 func (s *Server) NodeName() string { return s.cfg.Node }
 
-// SetVersion is the version of the routes of this node's Set; 0 while it has none.
+// SetVersion returns the route version of this node's Set, or 0 if it is not known yet.
 func (s *Server) SetVersion() uint64 {
 	_, version, _ := routeSource{s}.Versions(0, 0)
 	return version
 }
 
-// Routes is the hub of the newest routes that this node knows.
+// Routes returns the hub that holds this node's latest route table.
 func (s *Server) Routes() *router.Hub { return s.hub }
 
 // Leader is the RPC address of the Set's leader; "" while none is known.
@@ -176,21 +178,21 @@ func (s *Server) Leader() string { return s.session.Leader() }
 // ClusterVersion is the Set's cluster version, as the leader last reported it.
 func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 
-// Stop hands everything back and ends. While it does, and for StopLinger
-// after, callers are told who serves instead. If no leader takes the sections
-// within StopTimeout (or ctx), it ends all the same and keeps the arena, from
-// which the next process resumes; that is the error it returns then.
+// Stop releases all sections and shuts down. During the release, and for StopLinger afterwards,
+// callers are redirected to the new owners. If the release does not complete within StopTimeout or
+// before ctx ends, Stop shuts down anyway and returns an error. It then keeps the arena so that the
+// next process can resume from it.
 func (s *Server) Stop(ctx context.Context) error {
 	s.leaving.Store(true)
 	sv := s.serving.Load()
 	if sv == nil {
-		// Nothing was served. What a process before this one left stays in the arena.
+		// This process never served, so keep whatever the previous process left in the arena.
 		return s.shutdown(false)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.StopTimeout)
 	defer cancel()
 	by, _ := ctx.Deadline()
-	sv.Hurry(by.Add(-time.Until(by) / 4)) // The rest is for what does not go at the first try.
+	sv.Hurry(by.Add(-time.Until(by) / 4)) // Keep the last quarter of the timeout for retries.
 	s.session.Leave("stop")
 	select {
 	case <-s.ended:
@@ -204,7 +206,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	return s.shutdown(true)
 }
 
-// Kill ends at once and says nothing to anybody, as a crash would. The arena stays.
+// Kill shuts down immediately without notifying any other node, like a crash. It keeps the arena.
 func (s *Server) Kill() { _ = s.shutdown(false) }
 
 func (s *Server) shutdown(removeArena bool) (err error) {
@@ -222,15 +224,15 @@ func (s *Server) shutdown(removeArena bool) (err error) {
 	return err
 }
 
-// Failed delivers what makes this node useless until an operator acts: it joined
-// the wrong cluster, or its arena does not fit. A refusal that comes while the node
-// serves is only logged. Whoever runs the node should end it; it goes on trying meanwhile.
+// Failed returns a channel that delivers errors which need an operator, such as joining the wrong
+// cluster or an incompatible arena. A rejection that arrives while the node is serving is only
+// logged. The receiver should stop the node, which keeps retrying until then.
 func (s *Server) Failed() <-chan error { return s.failed }
 
-// ErrNotReady is wrapped by what Ready answers before the node serves.
+// ErrNotReady is wrapped by the errors that Ready returns.
 var ErrNotReady = errors.New("not ready")
 
-// Ready is nil once the node has a session, a lease, and knows its sections.
+// Ready returns nil once the node has a session, a valid lease and its section assignment.
 func (s *Server) Ready() error {
 	sv := s.serving.Load()
 	switch {
@@ -257,8 +259,7 @@ func (s *Server) Ready() error {
 	return nil
 }
 
-// changed tells everybody who waits that something about sections, routes or
-// the lease is different.
+// changed wakes all waiters after a change of sections, routes or the lease.
 func (s *Server) changed() {
 	s.news.Give()
 	if !isClosed(s.starting) && s.Ready() == nil {

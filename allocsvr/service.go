@@ -10,20 +10,22 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// invalid refuses a whole request; nothing of it was done.
+// invalid returns an INVALID_ARGUMENT error that rejects a whole request before any of it is
+// executed.
 func invalid(format string, args ...any) error {
 	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, format, args...)
 }
 
-// startupWait is for how long after its start a process keeps callers who come
-// before it serves. One that resumes its session serves after a fraction of it.
+// startupWait is how long after startup a process holds early requests until it can serve them.
+// Resuming a session takes only a fraction of this time.
 const startupWait = time.Second
 
-// arrived is present for a request that says before it waits. A process that has just started
-// keeps it until it serves for the first time, but not longer than startupWait, nor if as many
-// wait already as may: the process before it may have been killed a moment ago. Its callers
-// are at the port already, and would else be told to come again, and most of what they are
-// kept from their numbers would be their own back-off.
+// awaitServing is like currentServing, but during startup it blocks until the node is ready. It
+// calls waits for a context before blocking. It does not block past startupWait, or if MaxInFlight
+// requests are already waiting.
+//
+// After a crash, clients reconnect before the new process has resumed the session. If they were
+// rejected, their own backoff would make up most of the outage.
 func (s *Server) arrived(waits func() context.Context, wait time.Duration) (*serving, error) {
 	if !isClosed(s.starting) {
 		ctx, cancel := context.WithTimeout(waits(), wait)
@@ -48,7 +50,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// present is what serves a request, or why nothing does.
+// currentServing returns the current session's components, or an error if there is no session.
 func (s *Server) present() (*serving, error) {
 	sv := s.serving.Load()
 	if sv == nil && isClosed(s.dying) {
@@ -60,8 +62,8 @@ func (s *Server) present() (*serving, error) {
 	return sv, nil
 }
 
-// Patience is how long a request may wait: a little less than its caller will,
-// so that the caller still hears why.
+// Patience returns how long a request may wait. This is slightly less than the caller's timeout, so
+// that the caller still receives the error.
 func (s *Server) Patience(timeoutMs uint32) time.Duration {
 	return dispatch.Timeout(timeoutMs, s.cfg.MaxWait)
 }
@@ -80,9 +82,8 @@ func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.All
 	return s.seq.Alloc(ctx, req)
 }
 
-// AllocInline is Alloc into an empty reply, whose memory is used. It calls waits
-// for a context before it does anything that may take long, and so never for
-// a few warm keys.
+// AllocInline is like Alloc, but fills an empty reply and reuses its memory. It calls waits to get
+// a context before any slow operation, so a request for a few warm keys never calls it.
 func (s *Server) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, waits func() context.Context) error {
 	return s.seq.AllocInline(nil, req, rep, waits)
 }
@@ -92,12 +93,12 @@ func (s *Server) Current(ctx context.Context, req *seqpb.CurrentRequest) (*seqpb
 	return s.seq.Current(ctx, req)
 }
 
-// CurrentInline is to Current what AllocInline is to Alloc.
+// CurrentInline is like Current, but fills an empty reply as AllocInline does.
 func (s *Server) CurrentInline(req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, waits func() context.Context) error {
 	return s.seq.CurrentInline(nil, req, rep, waits)
 }
 
-// Advance asks for a key of this process to be raised, and holds the answer.
+// Advance is an in-process request to advance one key, together with its result.
 type Advance = issue.Advance
 
 // Advance implements seqpb.Seq.
@@ -105,17 +106,17 @@ func (s *Server) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seqpb
 	return s.seq.Advance(ctx, req)
 }
 
-// Gaps implements seqpb.Seq. Any node of the keys' Set answers it, whoever owns them.
+// Gaps implements seqpb.Seq. Any node in the keys' Set can answer, whether or not it owns them.
 func (s *Server) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	return s.seq.Gaps(ctx, req)
 }
 
-// WatchKeys implements seqpb.Seq. It ends by itself when every key has left.
+// WatchKeys implements seqpb.Seq. The stream ends once this node serves none of the keys.
 func (s *Server) WatchKeys(req *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
 	return s.seq.WatchKeys(req, stream)
 }
 
-// CheckKeys says what is wrong with the keys of a request; nil if nothing is.
+// CheckKeys validates the keys of a request.
 func (s *Server) CheckKeys(space string, uids []uint64, names []string) error {
 	if _, err := s.present(); err != nil {
 		return err

@@ -115,7 +115,7 @@ func TestACallerThatIsBehindGetsTheRoutesItLacks(t *testing.T) {
 	})
 }
 
-// Two Sets must never serve one key, whatever sections they own.
+// Two Sets must never serve the same key, whichever sections their nodes own.
 func TestAKeyOfAnotherSetIsNotServedThoughItsSectionIsOurs(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
@@ -143,7 +143,7 @@ func TestAKeyOfAnotherSetIsNotServedThoughItsSectionIsOurs(t *testing.T) {
 	})
 }
 
-// watcher is a WatchRoutes stream whose consumer takes when it is told to.
+// watcher is a WatchRoutes stream whose Send blocks until the test receives the message.
 type watcher struct {
 	streaming.Stream
 	ctx  context.Context
@@ -216,7 +216,7 @@ func TestRoutesAreKnownBeforeAnyStoreAnswers(t *testing.T) {
 			t.Errorf("%+v, %v; want version %d", pb, err, version)
 		}
 		a.Kill()
-		// A broken file costs a fetch, not the start.
+		// A corrupt cache file must not prevent startup; the routes are fetched instead.
 		if err := os.WriteFile(filepath.Join(dir, routesFile), []byte("garbage"), 0o644); err != nil {
 			t.Fatal(err)
 		}

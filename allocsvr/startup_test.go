@@ -9,14 +9,14 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A killed process is started again with callers at its port: each gets its
-// number as soon as the session is resumed, none is told to come again.
+// Calls that reach a restarting process are answered as soon as it has resumed its session, without
+// a retry.
 func TestCallersOfAStartingProcessAreServedWhenItIsReady(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a")
 		a.wantNext(t, uid(7), 1)
 		a.Kill()
-		a.net.SetDelay(20 * time.Millisecond) // so that resuming takes a while
+		a.net.SetDelay(20 * time.Millisecond) // Slow down the session resumption.
 
 		s, err := Start(a.cfg)
 		if err != nil {
@@ -38,8 +38,8 @@ func TestCallersOfAStartingProcessAreServedWhenItIsReady(t *testing.T) {
 	})
 }
 
-// A node that finds no leader keeps its callers no longer than they
-// have time, and after startupWait not at all.
+// A starting node that finds no leader holds a call until the call's timeout or the end of
+// startupWait. After that it fails calls immediately.
 func TestTheDoorDoesNotHoldCallersForLong(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a")
@@ -70,7 +70,6 @@ func TestTheDoorDoesNotHoldCallersForLong(t *testing.T) {
 	})
 }
 
-// Who waits for the start is let go when the process ends.
 func TestKillLetsCallersAtTheDoorGo(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a")

@@ -14,58 +14,63 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Stats is what there is to know of a Server at a moment.
+// Stats is a snapshot of a Server's counters and gauges.
 type Stats struct {
 	Node    string
 	Set     string
 	Session terms.SessionID
-	// Serving sections; Closing ones are being handed back.
+	// Serving is the number of sections being served, and Closing the number being released.
 	Serving, Closing int
-	// Keys held, and the arena's bytes of its limit.
+	// Keys is the number of keys in the arena.
 	Keys                   int64
 	ArenaBytes, ArenaLimit int64
-	// Allocated numbers since the session began; Rate a second, smoothed.
+	// Allocated counts the numbers issued since the session began. Rate is the smoothed number
+	// issued per second.
 	Allocated uint64
 	Rate      float64
-	// Raises that a caller waited for, Prefetches that nobody did.
+	// Raises counts the range reservations that a caller waited for, and Prefetches those made in
+	// advance.
 	Raises, Prefetches uint64
-	// Steps of the raises that came about, by space.
+	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
-	// ColdWaits are requests that had to wait, Waiting those that do now.
-	// ColdLooks at single keys they took, and Crowded are those that wait for room in the arena.
+	// ColdWaits counts the requests that had to wait, and ColdLooks the per-key checks made for
+	// them. Waiting is the number of requests waiting now, and Crowded how many of those wait for
+	// arena space.
 	ColdWaits, ColdLooks uint64
 	Waiting, Crowded     int64
-	// Watched keys, of all subscriptions.
+	// Watched is the total number of keys across all subscriptions.
 	Watched int64
-	// Busy are refusals for want of room in a queue.
+	// Busy counts rejections caused by a full queue.
 	Busy uint64
-	// Discontinuities declared to callers.
+	// Discontinuities counts the gaps reported to callers.
 	Discontinuities uint64
-	// Released sections.
+	// Released counts released sections.
 	Released uint64
-	// Evicted keys were handed back for being idle, or for want of room; those
-	// Returning are on their way.
+	// Evicted counts the keys released because they were idle or the arena was full. Returning is
+	// the number of key releases not yet acknowledged.
 	Evicted   uint64
 	Returning int64
-	// Windows of request ids: WindowsSent along with released sections, WindowsUnsent
-	// that could not be, WindowsTaken over with sections that came.
+	// These fields count deduplication caches: sent to a section's next owner, not delivered, and
+	// received from a previous owner.
 	WindowsSent, WindowsUnsent, WindowsTaken uint64
-	// RequestIDs are remembered, of RequestIDsMax at most, in RequestIDBytes;
-	// RequestIDsForgotten made room for others.
+	// RequestIDs is the number of entries in the deduplication cache, RequestIDsMax its capacity
+	// and RequestIDBytes its memory use. RequestIDsForgotten counts the entries evicted because the
+	// cache was full.
 	RequestIDs, RequestIDsMax int
 	RequestIDBytes            int64
 	RequestIDsForgotten       uint64
 	// RequestWindowEffective is below RequestWindow while request IDs are evicted early.
 	RequestWindowEffective, RequestWindow time.Duration
-	// Batches of operations sent and repeated, and operations queued now.
+	// Batches and BatchRetries count the batches sent and retried. Queued is the number of
+	// operations in the queue.
 	Batches, BatchRetries uint64
 	Queued                int
 	LeaseRemaining        time.Duration
-	// Heartbeat is how long the last one took until the store group's leader had answered it.
+	// Heartbeat is the round-trip time of the last heartbeat to the store leader.
 	Heartbeat time.Duration
 }
 
-// Stats looks at everything once.
+// Stats returns a snapshot of the server's statistics.
 func (s *Server) Stats() Stats {
 	q, a, win := s.queue.Stats(), s.arena.Stats(), s.window.Stats()
 	st := Stats{
@@ -97,11 +102,11 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// rateMemory is the time constant of the smoothed rates: long enough not to
-// make sections move for a burst, short enough to follow a shift of the load.
+// rateMemory is the time constant of the smoothed rates. It is long enough that a burst does not
+// trigger rebalancing, and short enough to follow a lasting change in load.
 const rateMemory = 10 * time.Second
 
-// load is what a heartbeat reports.
+// load holds the load figures that a heartbeat reports.
 type load struct {
 	keys        int64
 	rate        float64
@@ -110,15 +115,16 @@ type load struct {
 	sectionRate []float32
 }
 
-// loadBook computes rates between looks. One look at a time.
+// loadTracker computes smoothed allocation rates from successive samples.
 type loadBook struct {
 	mu   sync.Mutex
 	sv   *serving
 	last time.Time
-	rate float64 // of all sections, at the last look
-	// sections by their numbers: smoothed rates, and what was taken at the last look.
+	rate float64 // total rate at the last sample
+	// sections holds each section's smoothed rate and issued count at the last sample, indexed by
+	// section number.
 	sections []sectionRate
-	// exact is of exact spaces, whose numbers belong to no section.
+	// exact tracks allocations in exact spaces, which belong to no section.
 	exact sectionRate
 }
 
@@ -127,7 +133,7 @@ type sectionRate struct {
 	taken uint64
 }
 
-// look reports the sections that serve, and moves their rates on.
+// sample updates the smoothed rates and returns the load of the serving sections.
 func (b *loadBook) look(a *arena.Arena, sv *serving) load {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -165,14 +171,14 @@ func (b *loadBook) look(a *arena.Arena, sv *serving) load {
 	return l
 }
 
-// lastRate is the rate at the last look, which the heartbeats take.
+// lastRate returns the total rate as of the last heartbeat.
 func (b *loadBook) lastRate() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.rate
 }
 
-// stepsPB is what a heartbeat says of them.
+// stepsPB converts step statistics to their heartbeat representation.
 func stepsPB(all []sections.SpaceSteps) []*seqpb.SpaceSteps {
 	var pbs []*seqpb.SpaceSteps
 	for _, l := range all {
@@ -184,7 +190,7 @@ func stepsPB(all []sections.SpaceSteps) []*seqpb.SpaceSteps {
 	return pbs
 }
 
-// metric is one number of Stats as Prometheus sees it.
+// metric exposes one field of Stats to Prometheus.
 type metric struct {
 	desc  *prometheus.Desc
 	kind  prometheus.ValueType
@@ -241,7 +247,7 @@ var stepDesc = prometheus.NewDesc("seqsvr_alloc_step",
 
 type collector struct{ s *Server }
 
-// Collector presents Stats to a Prometheus registry of the caller's.
+// Collector returns a Prometheus collector for Stats, which the caller registers.
 func (s *Server) Collector() prometheus.Collector { return collector{s} }
 
 // Describe implements prometheus.Collector.

@@ -17,11 +17,11 @@ func adaptiveSteps(c *Config) {
 	c.Steps = sections.Steps{Adaptive: true, Min: 10, Max: 100, Target: time.Second, Keys: 64}
 }
 
-// Calls of one number and of many more than a step, at once. What is at risk is
-// what the store has granted and nobody was given.
+// Small calls run concurrently with calls for much more than a step. The numbers at risk are those
+// reserved but not yet issued.
 func TestAMachineLossCostsAtMostOneStepBeyondWhatCallsAskedFor(t *testing.T) {
 	for name, change := range map[string]func(*Config){
-		"fixed":    func(*Config) {}, // 100
+		"fixed":    func(*Config) {}, // The rig's default step is 100.
 		"adaptive": adaptiveSteps,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -61,7 +61,7 @@ func TestAMachineLossCostsAtMostOneStepBeyondWhatCallsAskedFor(t *testing.T) {
 						t.Fatalf("round %d: everybody has an answer, and %d numbers are at risk: %+v, last %d", round, got.Bound-last, got, last)
 					}
 				}
-				// The machine goes, with its memory, and the hole is declared.
+				// Lose the machine and its arena, and check the reported gap.
 				lastOf := map[terms.Key]terms.Seq{}
 				for i := range uint64(3) {
 					res := a.take(t, uid(i), 1)
@@ -88,7 +88,7 @@ func TestAdaptiveStepsFollowTheRateAndKeepCallersFromWaiting(t *testing.T) {
 		})
 		hot, cold := uid(1), uid(1<<20)
 		var waits uint64
-		for i := range 40_000 { // 1000 a second
+		for i := range 40_000 { // 1,000 calls per second
 			if i == 20_000 {
 				waits = a.Stats().ColdWaits
 			}
@@ -98,7 +98,8 @@ func TestAdaptiveStepsFollowTheRateAndKeepCallersFromWaiting(t *testing.T) {
 				a.take(t, cold, 1)
 			}
 		}
-		// 1000 a second for 10 s; of the cold key, ten numbers in all.
+		// The hot key's step should cover about 10 s at 1,000 numbers per second. The cold key used
+		// only ten numbers.
 		atRisk := func(k terms.Key) terms.Seq {
 			rec := r.store.Record(k)
 			cur, err := a.CurrentOne(context.Background(), k)

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// many keys, in all sections.
+// many is enough keys to cover all sections.
 const many = 2500
 
 func largeSteps(c *Config) { c.Steps = sections.Fixed(10_000) }
@@ -40,7 +40,8 @@ func TestASectionArrivesWarm(t *testing.T) {
 	})
 }
 
-// A key may have been left by its users, so little is put at risk for it.
+// A key that was handed over may no longer be in use, so the new owner prefetches only a small
+// range for it.
 func TestAKeyThatNobodyAskedForPutsFewNumbersAtRisk(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := two(r, largeSteps)
@@ -84,7 +85,7 @@ func TestWhatALostOwnerHeldIsRaisedAhead(t *testing.T) {
 	})
 }
 
-// The list of keys is a hint: without it they are as cold as ever, and no less right.
+// The key list is only a hint. Without it, keys start cold but their numbers are still correct.
 func TestWithoutTheListKeysAreCold(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := two(r)
@@ -109,7 +110,7 @@ func TestACallerGoesBeforeTheKeysOfTheList(t *testing.T) {
 		for u := range uint64(many) {
 			a.take(t, uid(u), 1)
 		}
-		b.net.SetDelay(100 * time.Millisecond) // a batch takes 200
+		b.net.SetDelay(100 * time.Millisecond) // A batch's round trip takes 200 ms.
 		r.store.Move("b1", allSections...)
 		time.Sleep(300 * time.Millisecond)
 		begun := time.Now()
@@ -120,7 +121,7 @@ func TestACallerGoesBeforeTheKeysOfTheList(t *testing.T) {
 	})
 }
 
-// A next owner that is left behind has ever more cold keys, until nearly every caller waits.
+// Without pacing, cold keys would pile up at the next owner until nearly every caller had to wait.
 func TestAMoveWaitsForTheNextOwner(t *testing.T) {
 	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
@@ -155,7 +156,8 @@ func TestAMoveWaitsForTheNextOwner(t *testing.T) {
 	})
 }
 
-// Moves go slowly for the callers' sake. A stop has no time for that.
+// Handovers are paced to protect callers, but Stop must shorten the pauses to finish within its
+// timeout.
 func TestAStopHandsEverythingBackInTime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const limit = time.Second

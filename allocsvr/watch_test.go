@@ -14,21 +14,21 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// What package issue does by itself.
+// These constants mirror those of package issue.
 const (
 	watchInterval = 10 * time.Millisecond
 	watchAlive    = time.Second
 	watchReadKeys = 1000
 )
 
-// keyWatcher is a WatchKeys stream whose consumer takes when it is told to.
+// keyWatcher is a WatchKeys stream whose Send blocks until the test receives the message.
 type keyWatcher struct {
 	streaming.Stream
 	t    *testing.T
 	ctx  context.Context
 	sent chan *seqpb.KeyValues
 	done chan error
-	// What was taken so far.
+	// These fields accumulate the messages received so far.
 	values map[uint32]uint64
 	failed map[uint32]*seqpb.Failure
 	missed uint32
@@ -60,7 +60,7 @@ func (n *node) watch(t *testing.T, keys ...terms.Key) *keyWatcher {
 	return w
 }
 
-// take takes one message.
+// take receives one message and checks that no value decreased.
 func (w *keyWatcher) take() *seqpb.KeyValues {
 	w.t.Helper()
 	select {
@@ -83,7 +83,7 @@ func (w *keyWatcher) take() *seqpb.KeyValues {
 	}
 }
 
-// until takes messages until the condition holds.
+// until receives messages until ok returns true.
 func (w *keyWatcher) until(what string, ok func() bool) {
 	w.t.Helper()
 	for n := 0; !ok(); n++ {
@@ -111,7 +111,7 @@ func TestAWatchedKeyComesOnceAndThenWhenItHasMoved(t *testing.T) {
 		if m := w.take(); len(m.Index) != 1 || w.values[0] != 12 {
 			t.Errorf("news %+v", m)
 		}
-		a.take(t, uid(300), 2) // cold until now
+		a.take(t, uid(300), 2) // This key was cold until now.
 		if m := w.take(); len(m.Index) != 1 || w.values[1] != 2 {
 			t.Errorf("news %+v", m)
 		}
@@ -127,7 +127,7 @@ func TestASlowConsumerIsToldAndGetsTheNewest(t *testing.T) {
 		a, _ := two(r)
 		w := a.watch(t, uid(1))
 		w.until("first value", func() bool { return len(w.values) == 1 })
-		for range 100 { // nobody takes
+		for range 100 { // The consumer receives nothing during this loop.
 			start := time.Now()
 			a.take(t, uid(1), 1)
 			if time.Since(start) > 20*time.Millisecond {
@@ -166,7 +166,7 @@ func TestAMovedKeyLeavesWithAHintAndItsLastValueIsAtTheNewOwner(t *testing.T) {
 		if at.values[0] != 7 {
 			t.Errorf("the new owner says %d, want 7", at.values[0])
 		}
-		a.take(t, keys[4], 1) // the others are watched on
+		a.take(t, keys[4], 1) // The other keys are still watched.
 		w.until("another key", func() bool { return w.values[4] == 4 })
 		r.store.Move("b1", allSections...)
 		w.until("all", func() bool { return len(w.failed) == len(keys) })
@@ -222,9 +222,9 @@ func TestWatchRefusesWrongKeys(t *testing.T) {
 	})
 }
 
-// A range may leave for another Set, get numbers there, and be back before a
-// subscription looks again: its consumer may be slow. The number that a key got
-// there is told, though nothing of the key was ever held here.
+// Between two polls for a slow consumer, a range may migrate to another Set, be used there and come
+// back. The subscription must report the new values, even for a key that was never in this node's
+// arena.
 func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -233,7 +233,7 @@ func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
 		w := a.watch(t, held, cold, other)
 		w.until("first values", func() bool { return len(w.values) == 3 })
 		a.take(t, other, 1)
-		settle() // that is on its way to a consumer who does not take
+		settle() // The subscription is now blocked sending that update.
 		p := r.store.Freeze(leaving)
 		settle()
 		p.Seal()
@@ -259,8 +259,8 @@ func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
 	})
 }
 
-// Watched keys that cannot be read at once neither leave nor hold up anybody, and
-// reading many takes from the node and its store no more than reading few does.
+// Subscriptions read cold keys from the stores one subscription at a time. Keys that wait to be
+// read stay subscribed and delay no other caller.
 func TestWatchedKeysAreReadInTurn(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := two(r)
@@ -269,7 +269,7 @@ func TestWatchedKeysAreReadInTurn(t *testing.T) {
 			cold[i] = uid(uint64(i))
 		}
 		a.take(t, uid(7), 3)
-		a.serving.Load().issuer.WatchReads <- struct{}{} // another subscription has the turn
+		a.serving.Load().issuer.WatchReads <- struct{}{} // Occupy the read slot, as another subscription would.
 		ws := make([]*keyWatcher, 3)
 		for i := range ws {
 			ws[i] = a.watch(t, cold...)
@@ -277,7 +277,7 @@ func TestWatchedKeysAreReadInTurn(t *testing.T) {
 		}
 		for range 5 {
 			a.take(t, uid(7), 1)
-			a.wantCurrent(t, uid(9), 0) // who asks by himself needs no turn
+			a.wantCurrent(t, uid(9), 0) // A direct read does not need the read slot.
 			for _, w := range ws {
 				w.take()
 			}
@@ -288,7 +288,7 @@ func TestWatchedKeysAreReadInTurn(t *testing.T) {
 				t.Errorf("%d keys were read out of turn, %d left: %v", len(w.values)-1, len(w.failed), w.failed)
 			}
 		}
-		// Of those that are unread the newest number comes all the same, and some move meanwhile.
+		// While keys are still unread, one gets new numbers and others move to another node.
 		a.take(t, uid(8), 2)
 		r.store.Move("b1", uid(256).Section(8))
 		settle()
@@ -319,7 +319,7 @@ func TestUnreadWatchedKeysLeaveWithTheLease(t *testing.T) {
 		a.serving.Load().issuer.WatchReads <- struct{}{}
 		w := a.watch(t, uid(1), uid(2), uid(300))
 		w.until("what is held", func() bool { return len(w.values) == 1 })
-		time.Sleep(2 * watchAlive) // two are unread
+		time.Sleep(2 * watchAlive) // Two of the keys are still unread.
 		a.net.Cut(true)
 		w.until("the end of the lease", func() bool { return len(w.failed) == 3 })
 		select {

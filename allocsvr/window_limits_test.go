@@ -46,7 +46,8 @@ func TestAnIDIsRememberedForTheWindowOfItsSpace(t *testing.T) {
 	})
 }
 
-// A full window forgets the oldest, and every reply says since when nothing is forgotten.
+// A full deduplication cache evicts its oldest entries, and every reply states the time since which
+// the cache is complete.
 func TestAFullWindowSaysSinceWhenItIsComplete(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the node":  func(c *Config) { c.WindowEntriesMax = 1000 },
@@ -79,7 +80,7 @@ func TestAFullWindowSaysSinceWhenItIsComplete(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 				kept := 0
-				for i := uint64(n); i > 0; i-- { // the newest first: what is forgotten is allocated anew, and takes place
+				for i := uint64(n); i > 0; i-- { // Retry newest first, because retrying an evicted ID adds a new entry.
 					first, replayed, since := call(i - 1)
 					switch {
 					case replayed && first == i:

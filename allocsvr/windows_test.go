@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// identified asks for one number, and tells since when the answerer remembers.
+// allocWithID allocates one number with a request ID. since is the time from which the node's
+// deduplication cache is complete.
 func (n *node) identified(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
 	t.Helper()
 	rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{k.Hi}, RequestIds: [][]byte{rid(id)[:]}})
@@ -21,7 +22,7 @@ func (n *node) identified(t *testing.T, k terms.Key, id byte) (first uint64, rep
 	return rep.First[0], len(rep.Replayed) > 0, rep.WindowSinceMs
 }
 
-// begun has a1 answer request 1 of every section's key, some time ago.
+// bootWithRequestIDs starts two nodes and has a1 answer request ID 1 for one key in each section.
 func begun(t *testing.T, r *rig) (a, b *node, since []uint64) {
 	t.Helper()
 	a, b = two(r)
@@ -91,7 +92,8 @@ func TestStopLeavesRequestIDsBehindRatherThanTimeOut(t *testing.T) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
-		// Enough keys and request IDs for each of the 8 sections to move alone, in 2 s.
+		// Create enough keys and request IDs that each of the 8 sections is handed over separately,
+		// taking 2 s.
 		for block := range uint64(64) {
 			q := &seqpb.AllocRequest{Space: "uid"}
 			for i := range uint64(terms.BlockSize) {
@@ -175,8 +177,8 @@ func TestAWindowThatDoesNotArriveWholeIsNotUsed(t *testing.T) {
 	}
 }
 
-// A next owner that does not answer holds a section up for as long as the loss of
-// its machine would, and others after it not at all.
+// An unresponsive next owner delays the first section about as long as a machine loss would, and
+// barely delays later sections.
 func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, _ := begun(t, r)
@@ -184,10 +186,10 @@ func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
 		moved := uint64(time.Now().UnixMilli())
 		r.store.Move("b1", 0)
 		time.Sleep(2520 * time.Millisecond)
-		// It is left alone for a while: this one does not wait again.
+		// The unresponsive node is skipped for a while, so this handover does not wait.
 		r.store.Move("b1", 1)
 		time.Sleep(20 * time.Millisecond)
-		// Then it is tried for a shorter time.
+		// After that pause, the node is tried again with a shorter timeout.
 		time.Sleep(time.Second)
 		r.store.Move("b1", 2)
 		time.Sleep(220 * time.Millisecond)
@@ -197,7 +199,7 @@ func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
 			}
 			wantForgotten(t, b, spread()[no], moved)
 		}
-		// It answers again, and what comes after its rest is not lost.
+		// Once the node responds again, later caches reach it.
 		r.peers.SetDelay(time.Millisecond)
 		time.Sleep(2 * time.Second)
 		r.store.Move("b1", 3)
@@ -208,7 +210,6 @@ func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
 	})
 }
 
-// A next owner may be slow, or stand still for a moment: the windows survive.
 func TestRequestIDsWaitForASlowNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, since := begun(t, r)
@@ -219,8 +220,8 @@ func TestRequestIDsWaitForASlowNextOwner(t *testing.T) {
 	})
 }
 
-// The plan changes while windows are on their way to a node that does not answer:
-// they go with their sections all the same.
+// The leader picks a different next owner while the caches are being sent to an unresponsive node.
+// The caches must follow their sections.
 func TestRequestIDsGoWhereTheirSectionsGoInTheEnd(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := begun(t, r)
@@ -240,8 +241,8 @@ func TestRequestIDsGoWhereTheirSectionsGoInTheEnd(t *testing.T) {
 	})
 }
 
-// The next owner is drained when the windows are there and the sections are not: they
-// are given back to their last owner, which goes on where it left off.
+// The next owner is drained after it received the caches but before it got the sections. The
+// sections return to the previous owner, which must still know the request IDs.
 func TestRequestIDsAreStillKnownWhenSectionsComeStraightBack(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := begun(t, r)
@@ -260,7 +261,7 @@ func TestRequestIDsAreStillKnownWhenSectionsComeStraightBack(t *testing.T) {
 	})
 }
 
-// The next owner does not answer, and the sections are to stay after all.
+// The next owner is unresponsive, and the leader reassigns the sections to their current owner.
 func TestSectionsThatTurnHomeWaitForNobody(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _, since := begun(t, r)
@@ -276,7 +277,8 @@ func TestSectionsThatTurnHomeWaitForNobody(t *testing.T) {
 	})
 }
 
-// What is kept for a section that comes straight back is of no use when it was elsewhere.
+// The cache that an owner keeps in case a section returns immediately is stale once another node
+// has owned the section.
 func TestRequestIDsOfSectionsThatWereElsewhereAreNotTakenForTheNewest(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := begun(t, r)
@@ -294,7 +296,7 @@ func TestRequestIDsOfSectionsThatWereElsewhereAreNotTakenForTheNewest(t *testing
 	})
 }
 
-// If none of those that are planned one after the other answers, the section goes on without.
+// If none of the successive next owners responds, the section is handed over without its cache.
 func TestNextOwnersThatDoNotAnswerHoldNothingUpForLong(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, _ := begun(t, r)
@@ -305,7 +307,7 @@ func TestNextOwnersThatDoNotAnswerHoldNothingUpForLong(t *testing.T) {
 		time.Sleep(2400 * time.Millisecond)
 		r.store.Move("c1", 0)
 		time.Sleep(500 * time.Millisecond)
-		r.store.Move("b1", 0) // once too often to turn
+		r.store.Move("b1", 0) // This exceeds the limit on target changes.
 		time.Sleep(520 * time.Millisecond)
 		if node, _ := r.store.Owner(0); node != "b1" {
 			t.Fatalf("the section is %q's", node)
@@ -318,7 +320,7 @@ func TestAWindowIsForItsEpochAtItsTargetOnly(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := begun(t, r)
 		c := r.boot("c1")
-		// The release is held back, and the plan changes under it.
+		// Delay the release, so that the next owner changes while it is in flight.
 		a.net.SetDelay(30 * time.Millisecond)
 		r.store.Move("b1", 0)
 		time.Sleep(45 * time.Millisecond)
@@ -355,7 +357,6 @@ func TestASourceThatDiesInBetweenSendsItAllAgain(t *testing.T) {
 	})
 }
 
-// Whoever sends it, a window comes only from a session to this one.
 func TestTakeWindowRefusesWhatIsNotForIt(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, _ := begun(t, r)
@@ -375,14 +376,14 @@ func TestTakeWindowRefusesWhatIsNotForIt(t *testing.T) {
 				t.Errorf("got %+v, %v; want %v", rep, err, want)
 			}
 		}
-		// A late copy of what was used is harmless, and is not kept.
+		// A late duplicate of an imported cache is accepted and discarded.
 		if rep, err := b.TakeWindow(context.Background(), sent); err != nil || rep.Refusal != nil || b.serving.Load().Stage().Bytes() != 0 {
 			t.Errorf("%+v, %v", rep, err)
 		}
 	})
 }
 
-// halve leaves the first half of what was sent.
+// halve drops the second half of the request's parts.
 func halve(q *seqpb.TakeWindowRequest) bool {
 	q.Parts = slices.Clone(q.Parts[:len(q.Parts)/2])
 	return true

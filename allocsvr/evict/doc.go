@@ -1,7 +1,7 @@
-// Package evict hands idle keys back, and those that were used the longest ago when the
-// arena is full.
+// Package evict releases idle keys, and the least recently used keys when the arena is full.
 //
-// An Evicter walks over the pages of the arena, lap after lap. A key that has stood still for
-// long enough goes by itself; for want of room whole pages go, the oldest first (pace.go). A
-// key goes back through sections, which knows whether it may; evict only says which.
+// An Evicter scans the arena's pages in repeated passes, called laps. A key that has been unused
+// for long enough is evicted individually. Under memory pressure whole pages are evicted, oldest
+// first (pace.go). This package only selects the keys; package sections decides whether each may be
+// released, and releases it.
 package evict

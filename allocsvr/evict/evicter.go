@@ -12,44 +12,45 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Config of an Evicter.
+// Config configures an Evicter.
 type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
 	// Window, if set, is trimmed before any key is evicted.
 	Window *requestid.Window
-	// IdleAfter and HighWater: see allocsvr.Config.
+	// IdleAfter and HighWater are IdleAfter and ArenaHighWater of allocsvr.Config.
 	IdleAfter time.Duration
 	HighWater int
-	// Crowded is how many requests wait for room in the arena, Returning how many keys are on their way back.
+	// Crowded is the number of requests waiting for arena space. Returning is the number of key
+	// releases not yet acknowledged.
 	Crowded, Returning *atomic.Int64
 }
 
-// Evicter looks at the keys of one session, lap after lap, and hands those back that
-// are idle, or that must go for want of room. One goroutine does all of it, so much
-// at a time: it holds no lock for longer than a page, and callers never wait for it
-// but for room, or for a key that it closed.
+// Evicter scans the keys of one session and releases those that are idle or must be evicted to free
+// arena space. A single goroutine does the work in bounded steps, and holds a lock for at most one
+// page. Callers wait for it only if they need arena space or a key that it has closed.
 type Evicter struct {
 	cfg  Config
 	stop context.CancelFunc
 	done chan struct{}
-	wake chan struct{} // holds one token: room is wanted
+	wake chan struct{} // capacity 1; signaled when a request needs arena space
 
-	// The goroutine's own:
+	// Only the eviction goroutine accesses the remaining fields.
 	pace    pace
 	begun   time.Time
-	lapped  time.Time // when the last lap that ages began
+	lapped  time.Time // start of the last aging pass
 	lapping bool
-	aging   bool // this lap ages
+	aging   bool // whether the current pass increases key ages
 	pressed bool
 	crowded bool
-	// closed is how many keys were; leaving has, for each page that was closed whole and
-	// is on its way out, how many it was then.
+	// closed counts the keys closed so far. leaving holds, for each page whose eviction is in
+	// flight, the value of closed after that page's keys were closed.
 	closed  int64
 	leaving []int64
-	// sec comes next, and so many after it, in this lap: the last one ended there. A
-	// lap that is for room only stops where there is enough, so each page is tried in its turn.
+	// sec is the next section to scan, and left is the number of sections remaining in this pass. A
+	// pass that only frees space stops once enough is free, and the next pass continues from there,
+	// so that all pages are considered in turn.
 	sec, left int
 	shelves   []arena.Shelf
 	held      []arena.Held
@@ -57,17 +58,18 @@ type Evicter struct {
 }
 
 const (
-	// stepShelves and stepKeys bound what one step looks at and closes.
+	// stepShelves and stepKeys limit the shelves scanned and the keys closed in one step.
 	stepShelves = 256
 	stepKeys    = 4096
-	// returningMax bounds the keys on their way out: what one batch holds, twice.
+	// returningMax limits unacknowledged key releases to two batches.
 	returningMax = 2 * storelink.DefaultBatchOps
-	// stepEvery is the time between steps, hurriedEvery that when room is wanted.
+	// stepEvery is the normal interval between steps, and hurriedEvery the interval under memory
+	// pressure.
 	stepEvery    = time.Second
 	hurriedEvery = 5 * time.Millisecond
 )
 
-// Start begins to look. Close ends it.
+// Start starts the eviction goroutine, which runs until Close.
 func Start(cfg Config) *Evicter {
 	ctx, stop := context.WithCancel(context.Background())
 	v := &Evicter{
@@ -78,13 +80,13 @@ func Start(cfg Config) *Evicter {
 	return v
 }
 
-// Close ends the goroutine. What it closed stays so.
+// Close stops the goroutine. Keys that it has closed stay closed.
 func (v *Evicter) Close() {
 	v.stop()
 	<-v.done
 }
 
-// MakeRoom has keys handed back soon, while requests wait for room.
+// MakeRoom wakes the evicter to free arena space for waiting requests.
 func (v *Evicter) MakeRoom() { notify.Ring(v.wake) }
 
 func (v *Evicter) run(ctx context.Context) {
@@ -102,7 +104,7 @@ func (v *Evicter) run(ctx context.Context) {
 			return
 		case <-t.C:
 		case <-v.wake:
-			// Room is no sooner there for asking more often.
+			// Rate-limit the steps; running them more often would not free space sooner.
 			if rest := hurriedEvery - time.Since(stepped); rest > 0 {
 				t.Reset(rest)
 				continue
@@ -120,17 +122,17 @@ func (v *Evicter) run(ctx context.Context) {
 	}
 }
 
-// step looks at some shelves, if it is time to, and hands back what should go.
+// step scans some shelves, if a pass is due, and releases the keys selected for eviction.
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
 	if v.cfg.Window != nil {
 		v.cfg.Window.Trim(uint64(time.Now().UnixMilli()))
 	}
-	// Nobody else has pages that names have left serve other keys.
+	// Free the pages that evicted names have left empty; no other code path does so.
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()
 	g := waterMarkOf(limit, v.cfg.HighWater)
-	// Keys are handed back in the order in which they were closed.
+	// Keys are released in the order in which they were closed.
 	for back := v.closed - v.cfg.Returning.Load(); len(v.leaving) > 0 && v.leaving[0] <= back; {
 		v.leaving = v.leaving[1:]
 	}
@@ -161,13 +163,13 @@ func (v *Evicter) step(ctx context.Context) {
 	if len(items) == 0 {
 		return
 	}
-	// Cut short only when the session has ended: then none of them is sent.
+	// Wait fails only if the session has ended, in which case none of the items is sent.
 	_ = v.cfg.Arena.Guard().Wait(ctx)
-	// On failure the queue has closed, and so does all else.
+	// Submit fails only if the queue is closed, which means that the node is shutting down.
 	_ = v.cfg.Queue.Submit(storelink.HandBack, items...)
 }
 
-// next is the shelf to look at; false at the end of a lap.
+// next returns the next shelf to scan, or false at the end of a pass.
 func (v *Evicter) next() (arena.Shelf, bool) {
 	for len(v.shelves) == 0 {
 		if v.left == 0 {
@@ -184,7 +186,8 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 	return sh, true
 }
 
-// look ages the keys of a shelf and closes those that should go; room: the page should, if it is old.
+// scanShelf ages the keys of a shelf and closes those to be evicted. If room is true, it evicts the
+// whole page provided that the page is old enough.
 func (v *Evicter) look(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]

@@ -6,36 +6,38 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// pace decides which keys are old enough to be handed back. A lap is a look at
-// every key held. Time is told in laps that age: a key's age is at how many of them
-// in a row its number has stood still, and their ends say what that means in time.
+// pace decides which keys are old enough to evict. It is pure logic. A lap is one pass over all
+// keys in the arena. A key's age is the number of consecutive aging laps in which its counter did
+// not change; the laps' end times convert ages to durations.
 //
-// For want of room whole pages go, those first of which no key was used for
-// longest: each lap counts what it leaves, and the next takes from the oldest of
-// that. Pages in use go only if a caller waits for room. Pure.
+// Under memory pressure whole pages are evicted, least recently used first. Each lap counts the
+// pages that it keeps by age, and the next lap evicts from the oldest group. Pages in active use
+// are evicted only while a caller waits for arena space.
 type pace struct {
-	idleAfter time.Duration // ≤ 0: a key is never idle
-	// ends of the last laps, the newest first.
+	idleAfter time.Duration // zero or negative disables idle eviction
+	// ends holds the end times of the most recent aging laps, newest first.
 	ends [arena.AgeMax]time.Duration
 	laps int
-	// crowd is from which age on a page goes for want of room.
+	// evictAge is the minimum age at which a page is evicted under memory pressure.
 	crowd int
-	// left are the pages that stayed in this lap, by the age of their youngest key.
+	// kept counts the pages not evicted in this lap, indexed by the age of their most recently used
+	// key.
 	left [arena.AgeMax + 1]int
-	// spent: there is nothing to choose before keys have aged.
+	// noCandidates is true if no page can be evicted until keys have aged further.
 	spent bool
 }
 
 func newPace(idleAfter time.Duration) pace { return pace{idleAfter: idleAfter, crowd: arena.AgeMax} }
 
 const (
-	// pressedLapEvery is the time between laps that age while room is wanted.
+	// pressedLapEvery is the interval between aging laps under memory pressure.
 	pressedLapEvery = time.Second
-	// agelessLapEvery is that where no key is ever idle.
+	// agelessLapEvery is the interval between aging laps when idle eviction is disabled.
 	agelessLapEvery = 30 * time.Minute
 )
 
-// lapEvery is the time between laps that age: without need so that AgeMax of them are more than idleAfter.
+// lapEvery returns the interval between aging laps. Without memory pressure, AgeMax laps span more
+// than idleAfter.
 func (p *pace) lapEvery(pressed bool) time.Duration {
 	if pressed {
 		return min(pressedLapEvery, p.lapEvery(false))
@@ -46,8 +48,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// began tells of a lap: the last one's oldest pages, if they were not used since,
-// are older by one if it ages.
+// beginLap records the start of a lap. An aging lap increases the eviction age by one, because
+// pages unused since the last lap become one lap older.
 func (p *pace) began(aging bool) {
 	p.left = [arena.AgeMax + 1]int{}
 	if aging {
@@ -55,7 +57,8 @@ func (p *pace) began(aging bool) {
 	}
 }
 
-// ended tells of the end of a lap: whether it aged, and whether somebody waits for room.
+// endLap records the end of a lap. aged is true for an aging lap, and crowded is true if a request
+// is waiting for arena space.
 func (p *pace) ended(now time.Duration, aged, crowded bool) {
 	if aged {
 		copy(p.ends[1:], p.ends[:])
@@ -69,23 +72,24 @@ func (p *pace) ended(now time.Duration, aged, crowded bool) {
 	p.spent = p.crowd == 0 && !crowded
 }
 
-// idle: a key of this age has certainly not been used for idleAfter.
+// idle reports whether a key of this age has certainly been unused for idleAfter.
 func (p *pace) idle(age int, now time.Duration) bool {
 	return p.idleAfter > 0 && age > 0 && age <= p.laps && now-p.ends[age-1] >= p.idleAfter
 }
 
-// old: a page whose youngest key is of this age goes for want of room.
+// evictable reports whether memory pressure evicts a page whose most recently used key has the
+// given age.
 func (p *pace) old(youngest int, crowded bool) bool {
 	return youngest >= p.crowd && (youngest > 0 || crowded)
 }
 
-// stays tells of a page that does not go.
+// keep counts a page that is not evicted in this lap.
 func (p *pace) stays(youngest int) { p.left[youngest]++ }
 
 // Hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
 const Hysteresis = 10
 
-// waterMark says when room is wanted: from high on, until low.
+// waterMark holds the arena usage at which eviction starts (high) and stops (low).
 type waterMark struct{ high, low int64 }
 
 func waterMarkOf(limit int64, percent int) waterMark {
@@ -95,7 +99,8 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
 }
 
-// pressed: keys must go. Records of request ids alone are no reason: they are bounded elsewhere.
+// pressed reports whether keys must be evicted. Usage that consists mostly of request IDs does not
+// count, because the deduplication cache has its own limit.
 func (g waterMark) pressed(before bool, keys, used, limit int64) bool {
 	return keys > limit/4 && (used > g.high || before && used > g.low)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// lap has pages of these ages looked at by a pace that may choose one; it says the
-// age of the page that it chose, −1 for none.
+// lap runs one eviction pass over pages of the given ages, evicting at most one. It returns the age
+// of the evicted page, or −1.
 func lap(p *pace, aging, crowded bool, ages ...int) (chosen int) {
 	p.began(aging)
 	chosen = -1
@@ -23,7 +23,6 @@ func lap(p *pace, aging, crowded bool, ages ...int) (chosen int) {
 	return chosen
 }
 
-// The next lap takes from the oldest pages that the last one left; none goes by in vain.
 func TestALapTakesTheOldestThatTheLastOneLeft(t *testing.T) {
 	p := newPace(0)
 	for i, l := range []struct {
@@ -31,14 +30,14 @@ func TestALapTakesTheOldestThatTheLastOneLeft(t *testing.T) {
 		ages           []int
 		want           int
 	}{
-		{ages: []int{0, 1, 2}, want: -1}, // the first lap knows nothing
+		{ages: []int{0, 1, 2}, want: -1}, // The first pass has no age counts yet.
 		{ages: []int{0, 1, 2}, want: 2},
 		{ages: []int{0, 1}, want: 1},
 		{ages: []int{0, 0}, want: -1},
-		{ages: []int{0, 0}, want: -1}, // in use, and nobody waits
+		{ages: []int{0, 0}, want: -1}, // All pages are in use, and no request waits.
 		{crowded: true, ages: []int{0, 0}, want: 0},
 		{crowded: true, ages: []int{0}, want: 0},
-		// Those that were not used since are older now, and the others stay.
+		// An aging pass makes unused pages older; pages in use are kept.
 		{aging: true, crowded: true, ages: []int{0, 1}, want: 1},
 		{crowded: true, ages: []int{0, 3, 1}, want: 0},
 		{crowded: true, ages: []int{1, 3}, want: 3},
@@ -51,7 +50,6 @@ func TestALapTakesTheOldestThatTheLastOneLeft(t *testing.T) {
 	}
 }
 
-// Laps that could choose nothing are not made.
 func TestLapsAreSpentWhenAllIsInUse(t *testing.T) {
 	p := newPace(0)
 	for i, l := range []struct {

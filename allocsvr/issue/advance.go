@@ -10,30 +10,33 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Advance asks for a key to count as issued up to To, and has the answer.
+// Advance is a request to increase a key's counter to at least To, together with its result.
 type Advance struct {
 	Key terms.Key
 	To  terms.Seq
-	// IfNone: only if the key has no number yet; that is decided together with the raise.
+	// IfNone makes the advance apply only if the key has no number yet. The check and the advance
+	// are atomic.
 	IfNone bool
 	// Issued is as in seqpb.AdvanceRequest.
 	Issued bool
-	// Before is what the key was at, and Now what it is at; equal if it was not raised.
+	// Before and Now are the counter's values before and after the call. They are equal if it was
+	// not advanced.
 	Before, Now terms.Seq
 	Err         error
-	// Presence tells, with Before, whether the key existed.
+	// Presence, together with Before, indicates whether the key existed.
 	Presence terms.Presence
 
-	begun *sections.Advance // under way
-	// viaOwner: the last attempt was one without ownership and came to nothing, so the next is the owner's.
+	begun *sections.Advance // the operation in flight, if any
+	// viaOwner is set after an attempt without ownership. If that attempt has no result, the next
+	// one goes through the owner.
 	viaOwner bool
 }
 
-// advancePause is the time until a key is looked at again of which there are no news.
+// advancePause is the polling interval for an advance that cannot start yet.
 const advancePause = 10 * time.Millisecond
 
-// Advance raises keys, and never lowers one. Those of one request travel together.
-// Repeating it is harmless.
+// Advance increases counters and never lowers one. The keys of one request are sent to the stores
+// together. The operation is idempotent.
 func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration) {
 	todo := make([]pending, len(asks))
 	for i := range asks {
@@ -71,7 +74,8 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 	})
 }
 
-// beginAdvance answers an advance, or begins it if that can be done now.
+// beginAdvance answers an advance immediately if it can. Otherwise it starts the operation, or sets
+// wait to when it should try again.
 func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
 	if a.viaOwner = !a.viaOwner && s.cfg.Table.ServesExact(a.Key); a.viaOwner {
 		a.begun = s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone)
@@ -102,8 +106,8 @@ func (a *Advance) take(done *sections.Advance) {
 	a.Presence = terms.PresenceOf(done.Existed || done.Before > 0, done.Before)
 }
 
-// settle takes the answer over, if there is one. What was begun and came to nothing is to
-// be begun again.
+// settle copies the result of a finished operation and reports whether the advance is answered. An
+// operation that finished without a result is cleared, so that it is started again.
 func (a *Advance) settle() bool {
 	if a.begun == nil {
 		return false

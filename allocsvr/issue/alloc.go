@@ -12,22 +12,22 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Alloc answers every ask. A key that is asked for twice gets its numbers in the
-// order of the asks. It waits for most at the longest.
+// Alloc sets the result or error of every Ask. A key that appears twice gets its numbers in slice
+// order. The most parameter is the timeout.
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
-		waiting := slices.Clone(asks) // another goroutine answers these, and asks may stay on the stack
+		waiting := slices.Clone(asks) // Another goroutine fills the copy, so asks does not escape to the heap.
 		s.AllocCold(ctx, waiting, cold, most)
 		copy(asks, waiting)
 	}
 }
 
-// AllocReady is the hot path: no lock, no wait, no allocation per key. It answers what
-// it can and adds the rest to cold, which is empty.
+// AllocReady is the hot path, which does not lock, block or allocate per key. It answers the asks
+// that it can, and appends the indexes of the others to cold, which must be empty.
 //
-// The guard is what a close waits for: it holds that whoever saw the section open
-// has also finished taking. The lease is looked at inside it, after the request
-// is in hand, so a process that was paused before this line serves nothing.
+// Closing a section waits for the arena guard, so every caller that saw the section open has
+// finished by then. The lease is checked inside the guard, after the request has arrived, so a
+// process that was paused before that check cannot serve on an expired lease.
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -37,7 +37,7 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
 	}
 	alive, ours, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
-	var behind map[terms.Key]bool // those in cold: a later ask of one waits its turn
+	var behind map[terms.Key]bool // keys already in cold, whose later asks must wait to preserve order
 	for i := range asks {
 		at := &ahead[i%seekAhead]
 		key := *at
@@ -92,18 +92,18 @@ func (s *Issuer) prefetch(asks []Ask) {
 	s.cfg.Arena.Prefetch(keys)
 }
 
-// sought is what Arena.Seek said of a key.
+// seekResult is the result of Arena.Seek for one key.
 type sought struct {
 	cell  arena.Cell
 	found bool
 }
 
-// seekAhead is how many keys' memory is on its way while one is served: about
-// what a processor can have under way.
+// seekAhead is the number of keys whose memory is loaded while the current key is served. It is
+// about the number of cache misses that a CPU can have outstanding.
 const seekAhead = 8
 
-// take issues the numbers if the key has them. It needs the guard, the section
-// open, and the lease alive.
+// take issues the numbers if the key has enough reserved. The caller must hold the guard, and must
+// have checked that the section is open and the lease valid.
 func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.Cell) bool {
 	first, left, r, fail := a.takeNoted(cell)
 	if fail != nil {
@@ -118,7 +118,8 @@ func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.
 	return true
 }
 
-// takeNoted is Cell.Take, for an ask with a request id on record in the same step.
+// takeAndRecord is Cell.Take, except that for an Ask with a request ID it records the result in the
+// deduplication cache in the same step.
 func (a *Ask) takeNoted(cell arena.Cell) (first, left terms.Seq, r arena.TakeResult, fail *status.Failure) {
 	if a.token == nil {
 		first, left, r = cell.Take(uint64(a.N))
@@ -128,14 +129,15 @@ func (a *Ask) takeNoted(cell arena.Cell) (first, left terms.Seq, r arena.TakeRes
 	return first, left, r, tokenFailure(err)
 }
 
-// follow has an ask wait for what another one waits for. The raise is that one's alone: what
-// fails one key must not fail others.
+// follow makes an Ask wait for the same event as other. It does not share other's reservation, so
+// that one key's failure does not fail other keys.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil
 }
 
-// look answers an ask, with numbers or a failure, or says in c what it waits for.
+// poll answers an Ask with numbers or a failure if it can. Otherwise it records in c what the Ask
+// must wait for.
 func (s *Issuer) look(a *Ask, c *pending) (answered bool) {
 	s.cfg.Count.ColdLooks.Add(1)
 	if c.replay != nil {
@@ -174,15 +176,15 @@ func (s *Issuer) look(a *Ask, c *pending) (answered bool) {
 }
 
 const (
-	// crowdedShare is how many keys of one request may be raised at a time while requests
-	// wait for room in the arena: a large request leaves some room to the others.
+	// crowdedShare limits the reservations in flight for one request while requests wait for arena
+	// space, so that a large request leaves space for others.
 	crowdedShare = 256
-	// roomPause is the time until a request looks for room again.
+	// roomPause is the interval at which a request polls for free arena space.
 	roomPause = 5 * time.Millisecond
 )
 
-// takeCold is take for a key that needed more than the hot path: after a hole it issues
-// the first numbers together with the hole.
+// takeCold is take for a key that the hot path could not serve. After a gap, it issues the first
+// numbers and reports the gap with them.
 func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -214,7 +216,8 @@ func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	return true
 }
 
-// extendTakeNoted is Cell.ExtendTake, likewise.
+// extendTakeAndRecord is Cell.ExtendTake, except that it also records the result of an Ask with a
+// request ID.
 func (a *Ask) extendTakeNoted(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
 	if a.token == nil {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
@@ -223,7 +226,8 @@ func (a *Ask) extendTakeNoted(cell arena.Cell, floor, bound terms.Seq) (first te
 	return first, tokenFailure(err)
 }
 
-// begun: the ask may take numbers, which are on record with its id if it has one.
+// mayTake reports whether the Ask may take numbers: it either has no request ID or holds the ID's
+// token.
 func (a *Ask) begun() bool { return a.ID == nil || a.token != nil }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }

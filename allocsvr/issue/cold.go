@@ -13,35 +13,36 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// pollPause is the time between two looks at something that gives no signal.
+// pollPause is the polling interval for events that have no signal.
 const pollPause = 2 * time.Millisecond
 
-// Cold is a request whose keys wait for the stores. It has no goroutine or timer of its own:
-// after Park it belongs to the goroutine in waiters.go, until that reports it as done.
+// Cold is a request whose keys wait for the stores. It has no goroutine or timer of its own. After
+// Park, the goroutine in waiters.go owns it until the request is reported as done.
 type Cold struct {
 	s    *Issuer
 	asks []Ask
-	// todo has the unanswered keys. Asks of one key lie together, in their order.
+	// todo holds the unanswered asks. Asks for the same key are adjacent and in request order.
 	todo []pending
-	// answered has the positions of the asks that were answered since the last report.
+	// answered holds the indexes of the asks answered since the last report.
 	answered []int
 	report   func(answered []int, done bool)
 
-	// commits and releases are collected during a look, and sent together after it.
+	// commits and releases are collected during a poll and sent together after it.
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// After the deadline only operations that were sent are waited for, until giveUp.
+	// After deadline, the request waits only for operations already sent, and only until giveUp.
+	// handOver ends the wait for a section handover.
 	deadline, giveUp, handOver time.Time
-	// news and settled are the Issuer's signals as of the last look.
+	// news and settled are the Issuer's signal channels as of the last poll.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
-	// partial is for AllocSome. crowded: the request waits for room in the arena.
+	// partial is set by AllocSome. crowded is true while the request waits for arena space.
 	partial, crowded bool
 }
 
-// AllocCold answers the asks listed in cold, and waits for most at the longest. Asks of one
-// key are answered in their order.
+// AllocCold answers the asks whose indexes are in cold, with most as the timeout. Asks for the same
+// key are answered in order.
 func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
 	s.start(asks, cold, most, false).await(ctx)
 }
@@ -52,8 +53,9 @@ func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, most tim
 	s.start(asks, cold, most, true).await(ctx)
 }
 
-// StartCold is AllocCold without waiting: it answers what it can, and starts what the other
-// keys need. It returns nil if nothing is left. Otherwise the caller must call Park.
+// StartCold is the non-blocking form of AllocCold. It answers the asks that it can and starts the
+// operations that the others need. It returns nil if all are answered; otherwise the caller must
+// call Park.
 func (s *Issuer) StartCold(asks []Ask, cold []int, most time.Duration) *Cold {
 	return s.start(asks, cold, most, false)
 }
@@ -81,14 +83,14 @@ func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool)
 	return c
 }
 
-// Park hands the request over. report is then called from another goroutine each time that
-// asks have been answered, with their positions. It must neither block nor keep the list.
+// Park passes the request to the waiters goroutine, which calls report with the indexes of newly
+// answered asks. report must not block or retain the slice.
 func (c *Cold) Park(report func(answered []int, done bool)) {
 	c.report = report
 	c.s.waiters.add(c)
 }
 
-// Cancel fails the asks that are still waiting, soon.
+// Cancel asynchronously fails the asks that are still waiting.
 func (c *Cold) Cancel() {
 	c.cancelled.Store(true)
 	c.s.waiters.poke()
@@ -112,9 +114,9 @@ func (c *Cold) await(ctx context.Context) {
 	}
 }
 
-// step does what is due at this time, and reports it.
+// step handles the request's due events and timeouts, and reports newly answered asks.
 func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
-	// No number is issued to a caller who is gone, or as good as.
+	// Do not issue numbers to a caller that has canceled or timed out.
 	switch gone := c.cancelled.Load() || c.s.stopping(); {
 	case !now.Before(c.deadline):
 		c.expire(context.DeadlineExceeded, gone || !now.Before(c.giveUp))
@@ -132,7 +134,7 @@ func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 	return done
 }
 
-// due reports whether what some key waits for has happened.
+// due reports whether any key is ready to be polled again.
 func (c *Cold) due(now time.Time) bool {
 	for i := range c.todo {
 		p := &c.todo[i]
@@ -147,7 +149,7 @@ func (c *Cold) due(now time.Time) bool {
 	return false
 }
 
-// lookAt is when to look at a key again without a signal; zero for never.
+// lookAt returns when to poll a key again if no signal arrives, or the zero time for never.
 func (c *Cold) lookAt(p *pending) time.Time {
 	if p.wait.Passing {
 		return c.handOver
@@ -177,14 +179,15 @@ func (c *Cold) wakeAt(now time.Time) time.Time {
 	return next
 }
 
-// look takes the numbers that have come, and starts what brings them for each other key.
+// poll answers the keys whose numbers have arrived, and starts the operations that the remaining
+// keys need.
 func (c *Cold) look(now time.Time) {
 	s := c.s
-	share := len(c.todo) // so many keys may have a reservation in flight
+	share := len(c.todo) // how many more keys may have a reservation in flight
 	if s.cfg.Count.Crowded.Load() > 0 {
 		share = crowdedShare
 	}
-	var last pending // with it the share came to its end
+	var last pending // the key that used up the share; later keys wait with it
 	full := false
 	rest := c.todo[:0]
 	for i := range c.todo {
@@ -203,7 +206,7 @@ func (c *Cold) look(now time.Time) {
 			c.answered = append(c.answered, p.at)
 			continue
 		case p.wait.Room:
-			// There is none for others either.
+			// The arena has no space for the remaining keys either.
 			share, last, full = 0, *p, true
 		case p.wait.Raise != nil:
 			share, last = share-1, *p
@@ -238,7 +241,7 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-// failWaiting fails all asks but those that the stores are to answer themselves.
+// failWaiting fails all asks except those with an exact-space allocation queued or in flight.
 func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
 		if p.commit == nil {
@@ -248,7 +251,8 @@ func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	})
 }
 
-// finish counts the request out if all of it is answered.
+// finish reports whether all asks are answered, and if so removes the request from the waiting
+// count.
 func (c *Cold) finish() (done bool) {
 	if len(c.todo) > 0 {
 		return false

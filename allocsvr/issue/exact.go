@@ -16,13 +16,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// In an exact space each ask becomes one state.OpAlloc. That needs no ownership, lease or
-// arena. Every such operation has a request ID, so the queue repeats it safely.
+// In an exact space each Ask becomes one state.OpAlloc, which needs no ownership, lease or arena.
+// Every such operation has a request ID, so the queue can retry it safely.
 //
-// Around a switch (see storesvr/state/exact.go) the key's owner is involved in two ways: it
-// releases a reservation that is left, and it checks its own cache for the request ID.
+// While a space is being switched (see storesvr/state/exact.go), the key's owner has two tasks: it
+// releases any remaining reservation, and it checks its own deduplication cache for the request ID.
 
-// refusedPause is the time until an operation that the stores refused for now is sent again.
+// refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
 
 var (
@@ -30,20 +30,21 @@ var (
 	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
 )
 
-// atOnce is the Wait of a key that can be looked at again without delay.
+// atOnce is the Wait for a key that can be polled again immediately.
 var atOnce = func() sections.Wait {
 	done := make(chan struct{})
 	close(done)
 	return sections.Wait{End: done}
 }()
 
-// exactState is what a pending ask knows about its way through the stores.
+// exactState tracks the progress of an Ask that goes through the stores.
 type exactState struct {
 	// commit is the operation in the queue, or its result.
 	commit *commit
-	// reserved: the stores refused because the owner has a reservation.
+	// reserved is true if the stores rejected the Ask because the key's owner holds a reservation.
 	reserved bool
-	// cacheChecked and storesChecked: the request ID is not in that place.
+	// cacheChecked and storesChecked are true once the request ID is known to be absent from the
+	// local cache and from the stores, respectively.
 	cacheChecked, storesChecked bool
 }
 
@@ -79,8 +80,9 @@ func (c *commit) withdraw(force bool) (neverSent bool) {
 	return c.sent.CompareAndSwap(0, math.MinInt32)
 }
 
-// ViaStores reports whether an ask goes to the stores, from any node of its Set: because its
-// space is exact, or was a moment ago and may know its request ID.
+// ViaStores reports whether an Ask must be sent to the stores, which any node of the Set can do.
+// This is the case if its space is exact, or was exact so recently that the stores may still know
+// its request ID.
 func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
 
 func viaStores(spaces *sections.Spaces, a *Ask) bool {
@@ -88,18 +90,19 @@ func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
 }
 
-// needsStores is ViaStores for an ask that has been waiting.
+// needsStores is ViaStores for a waiting Ask, taking into account the checks already made.
 func (s *Issuer) needsStores(a *Ask, p *pending) bool {
 	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
 }
 
-// lookExact is Issuer.look for an ask that needsStores. It adds what is to be sent to c.
+// pollExact is Issuer.poll for an Ask that goes through the stores. It collects the operations to
+// send in c.
 func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
 	s, t := c.s, c.s.cfg.Table
 	if p.commit != nil {
 		return s.committed(a, p)
 	}
-	if a.token != nil { // it began before the switch
+	if a.token != nil { // The Ask started before the space became exact.
 		a.token.Abort()
 		a.token, p.cacheChecked = nil, true
 	}
@@ -114,7 +117,7 @@ func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
 		if epoch, p.wait, fail = t.Here(a.Key); epoch != 0 {
 			p.wait = atOnce
 		}
-		p.reserved = false // ask the stores again if the owner changes meanwhile
+		p.reserved = false // Retry at the stores in case the owner changes meanwhile.
 	case t.Closed() != nil:
 		fail = t.Closed()
 	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
@@ -142,7 +145,8 @@ func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
 	return fail != nil
 }
 
-// checkCache looks for an answer that this node gave before the space became exact.
+// checkCache searches the deduplication cache for a result that this node returned before the space
+// became exact.
 func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 	switch was := s.begin(a); {
 	case a.answered():
@@ -151,21 +155,21 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 		p.replay = s.declareAgain(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
 	case was.Kind == requestid.Miss && a.token != nil:
-		p.wait = atOnce // lookExact gives the token back
+		p.wait = atOnce // pollExact releases the token.
 	default:
 		p.wait = sections.Wait{Late: errUnderWay, Until: time.Now().Add(pollPause)}
 	}
 	return false
 }
 
-// committed answers an ask with the result of its operation, or says in p how it goes on.
+// committed answers an Ask with the result of its operation, or records in p how to retry.
 func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	c, t := p.commit, s.cfg.Table
 	p.commit = nil
 	var fail *status.Failure
 	switch res, sent := c.res, c.sent.Load(); {
 	case c.err != nil && sent > 0, res.Refusal == state.RefusedClosed && sent > 1:
-		fail = errInDoubt // a closed Set may have lost the first attempt
+		fail = errInDoubt // A closed Set may have applied and then lost the first attempt.
 	case c.err != nil:
 		if !errors.As(c.err, &fail) {
 			fail = sections.ErrStopping
@@ -208,7 +212,7 @@ func (s *Issuer) requestsSince() uint64 {
 	return 0
 }
 
-// send starts what lookExact has collected.
+// send submits the operations that pollExact collected.
 func (c *Cold) send() {
 	t := c.s.cfg.Table
 	t.SendAdvances(c.releases)
@@ -220,8 +224,8 @@ func (c *Cold) send() {
 	c.releases, c.commits = nil, nil
 }
 
-// expire fails the asks whose time is over. An operation that has been sent is waited for
-// until force is set, because until then its caller can still get a definite answer.
+// expire fails the asks of a timed-out or canceled request. Unless force is set, it keeps waiting
+// for operations already sent, so that the caller can still get a definite result.
 func (c *Cold) expire(why error, force bool) {
 	rest := c.todo[:0]
 	for i := range c.todo {

@@ -1,23 +1,22 @@
-// Package issue gives callers their numbers.
+// Package issue allocates sequence numbers for callers.
 //
-// A request is a list of Asks. What has numbers is answered at once and without a lock
-// (AllocReady, alloc.go); the rest starts a reservation and is answered after its commit (cold.go). A
-// request with an id gets the same numbers again (once.go). Reading (read.go) and watching (watch.go)
-// acquire nothing. One goroutine serves all waiting allocations (waiters.go); reads and advances
-// wait in their caller's (wait.go).
+// A request is a list of Asks. Keys with reserved numbers are answered immediately and without a
+// lock (AllocReady, alloc.go). Other keys start a range reservation and are answered after its
+// commit (cold.go). A repeated request ID gets the same numbers again (once.go). Reads (read.go)
+// and watches (watch.go) reserve nothing. One goroutine serves all waiting allocations
+// (waiters.go); reads and advances wait in the caller's goroutine (wait.go).
 //
 // Guarantees:
-//   - In an exact space (exact.go) a number leaves after its commit. In the others
-//     it leaves when, in this order and without a wait in between, the key's section is
-//     open here, its range is the Set's, the lease holds, and the key had numbers left below
-//     a bound that the store group has made durable.
-//   - The numbers of one ask are consecutive, and follow the key's last number; across a hole
-//     that a lost machine left, the first answer says so. Asks of one key are answered in order.
-//   - Nothing waits without a bound: callers by their time and by Config.MaxInFlight.
-//   - Watching costs those who allocate nothing.
+//   - In an exact space (exact.go), a number is returned only after its commit. In other spaces it
+//     is returned only after these checks pass, in order and without blocking in between: the key's
+//     section is open on this node, its range belongs to the Set, the lease is valid, and the key
+//     has numbers left below a durable bound.
+//   - The numbers of one Ask are consecutive and follow the key's last number. The first reply
+//     after a machine loss reports the gap. Asks for the same key are answered in order.
+//   - Waiting is bounded by each caller's timeout and by Config.MaxInFlight.
+//   - Watching adds no cost to allocation.
 //
-// The package does not know how a bound is raised or a key handed back (sections), nor which
-// keys make room for others (evict).
+// Package sections reserves and releases ranges, and package evict chooses the keys to evict.
 package issue
 
 import (
@@ -33,54 +32,59 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Config of an Issuer.
+// Config configures an Issuer.
 type Config struct {
 	Arena  *arena.Arena
 	Table  *sections.Table
 	Window *requestid.Window
 	Store  Store
-	// MakeRoom has keys handed back while Counters.Crowded is not 0. nil: a full arena refuses new keys.
+	// MakeRoom triggers eviction, which continues while Counters.Crowded is nonzero. If it is nil,
+	// a full arena rejects new keys.
 	MakeRoom func()
-	// MaxInFlight, MaxWatchedKeys and MaxWait: see allocsvr.Config.
+	// MaxInFlight, MaxWatchedKeys and MaxWait are described in allocsvr.Config.
 	MaxInFlight, MaxWatchedKeys int
 	MaxWait                     time.Duration
-	// News is closed at the next change of sections, routes or the lease.
+	// News returns a channel that is closed at the next change of sections, routes or the lease.
 	News func() <-chan struct{}
-	// Settled is closed when the queue next settles items. Without it, waiting allocations poll.
+	// Settled returns a channel that is closed when queued operations next complete. If it is nil,
+	// waiting allocations poll.
 	Settled func() <-chan struct{}
-	// Stopping is closed when callers that wait are to be let go.
+	// Stopping is closed at shutdown to unblock waiting callers.
 	Stopping <-chan struct{}
-	// Leaving, if set, reports that the node is about to stop, and takes no more calls for exact spaces.
+	// Leaving, if set, reports whether the node is about to stop and so accepts no more calls for
+	// exact spaces.
 	Leaving func() bool
 	Jitter  func(time.Duration) time.Duration
 	Count   *Counters
 }
 
-// Store is the way to the store group.
+// Store is the Issuer's connection to the stores.
 type Store interface {
-	// Alive tells whether the lease holds now; nothing is issued without it.
+	// Alive reports whether the lease is valid. Reserved numbers are issued only while it is.
 	Alive() bool
-	// Leader is "" while none is known.
+	// Leader returns the store leader's address, or "" if none is known.
 	Leader() string
-	// Read answers the last numbers; away are the keys, by their place, whose range is not the Set's.
+	// Read returns the keys' last numbers. away lists the indexes of the keys whose range does not
+	// belong to the Set.
 	Read(ctx context.Context, keys []terms.Key) (last []terms.Seq, away []int, err error)
 	ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error)
 }
 
-// Counters are of all sessions since the start. None is touched by a call that is served warm.
+// Counters are cumulative across sessions. Calls on warm keys do not update them.
 type Counters struct {
-	// ColdWaits are requests that had to wait, ColdLooks the looks at single keys that they
-	// took, and Busy those refused since too many waited.
+	// ColdWaits counts the requests that had to wait, ColdLooks the per-key checks made for them,
+	// and Busy the requests rejected because too many were waiting.
 	ColdWaits, ColdLooks, Busy atomic.Uint64
-	// Waiting are the requests that wait now, Crowded those of them that wait for room in the
-	// arena, and Watched the keys of all subscriptions.
+	// Waiting is the number of waiting requests, and Crowded how many of them wait for arena space.
+	// Watched is the total number of keys across all subscriptions.
 	Waiting, Crowded, Watched atomic.Int64
 }
 
-// Issuer answers the calls for keys in one session. Its goroutine ends when it is idle, or with Config.Stopping.
+// Issuer serves the calls of one session. Its goroutine exits when idle or when Config.Stopping is
+// closed.
 type Issuer struct {
 	cfg Config
-	// WatchReads has a token while a subscription reads keys that are not held.
+	// WatchReads is a semaphore that a subscription holds while it reads cold keys from the stores.
 	WatchReads chan struct{}
 	waiters    *waiters
 	ids        *terms.IDSource
@@ -93,37 +97,39 @@ func New(cfg Config) *Issuer {
 	return s
 }
 
-// IDBytes is the length of a request id: a UUID.
+// IDBytes is the length of a request ID, which is the size of a UUID.
 const IDBytes = 16
 
-// Ask is one key of a request, and its answer.
+// Ask is an allocation request for one key, together with its result.
 type Ask struct {
-	// Key of which N numbers are wanted; ID is the request's, if it has one.
+	// Key is the key to allocate N numbers for. ID is the optional request ID.
 	Key terms.Key
 	N   uint32
 	ID  *[IDBytes]byte
-	// Result or Err answers. An ask that has an Err from the start is left alone.
+	// Either Result or Err is set on return. The Issuer skips an Ask whose Err is already set.
 	Result
 	Err error
 
-	// Since is from when on (Unix ms) a repetition of a request with an id is known to be one.
+	// Since is the Unix time, in milliseconds, from which repeated request IDs are guaranteed to be
+	// detected.
 	Since uint64
 
-	token *requestid.Token // the right to carry out a request with an id
+	token *requestid.Token // the exclusive right to execute the request with this ID
 }
 
-// Fail gives an ask up. Who repeats the request may carry it out now.
+// Fail sets the Ask's error and releases its request ID, so that a retry can execute.
 func (a *Ask) Fail(why error) {
 	if a.Err = why; a.token != nil {
 		a.token.Abort()
 	}
 }
 
-// Result of an ask: First, First+1 … First+Count−1.
+// Result is the allocated range First to First+Count−1.
 type Result struct {
 	First terms.Seq
 	Count uint32
-	// HoleFrom..HoleTo may never have been issued; HoleTo is 0 for no hole, else First−1.
+	// HoleFrom to HoleTo is a gap: a range of numbers that may never have been issued. HoleTo is
+	// First−1 if there is a gap, and 0 otherwise.
 	HoleFrom, HoleTo terms.Seq
 	Replayed         bool
 }
@@ -131,7 +137,8 @@ type Result struct {
 // Prev is the number before First.
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
-// tooLate is the failure of a key whose time ran out; late is what it waited for, if that says more.
+// timeoutFailure returns the failure for a key that timed out. late, if not nil, describes what the
+// key was waiting for.
 func (s *Issuer) tooLate(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
@@ -144,19 +151,21 @@ func (s *Issuer) tooLate(late *status.Failure, err error) *status.Failure {
 	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not reserve a range for the key in time: %v", err)
 }
 
-// Those without particulars are shared: a node that lost its lease says so many times a second.
+// Failures without per-call details are preallocated, because a node without a lease may return
+// them at a high rate.
 var (
 	errLeaseExpired = &status.Failure{Code: seqpb.Code_CODE_LEASE_EXPIRED, Message: "this node's lease has run out; it serves again once it reaches the store group's leader"}
 	errBusyWaiting  = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "too many requests wait for the store group; back off"}
 )
 
-// ErrWouldWait is for a key that only a call which may wait can answer. Nothing was issued for it.
+// ErrWouldWait is the error for a key that cannot be answered without blocking. No number was
+// issued for that key.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key needs a call that may wait"}
 
 // errReserving answers a cold key whose caller does not wait.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
-// expired is the context of such a caller.
+// expired is an already expired context, used for callers that do not wait.
 var expired = func() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 0)
 	cancel()

@@ -2,7 +2,6 @@ package issue
 
 import "testing"
 
-// So many small requests may wait that as many large ones would be too much.
 func TestALargeRequestThatWaitsCountsForSeveral(t *testing.T) {
 	s := New(Config{MaxInFlight: 800, Count: &Counters{}})
 	enter := func(keys int) (n int) {

@@ -13,14 +13,15 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// An ask with a request id begins by looking that up. What was answered before gets the same
-// answer; what is being answered now, to somebody else, waits for that; and what is new gets a
-// token, without which it takes no numbers. Whoever has one needs nobody else's to end it, so
-// requests cannot wait for each other in a circle.
+// An Ask with a request ID first checks the deduplication cache. A completed request gets the same
+// result again. A duplicate of a request in flight waits for the original. A new request gets a
+// token, without which it cannot take numbers. A token holder never needs another token to finish,
+// so requests cannot deadlock.
 
 var errUnderWay = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this id is still under way")
 
-// begin looks the id of an ask up. A hole before an earlier answer is still to be declared again.
+// begin checks the deduplication cache for the Ask's request ID. It answers a cache hit, unless the
+// cached result followed a gap, which the caller must then read and report again.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
@@ -28,7 +29,7 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 		a.Since = max(a.Since, sp.RequestsSinceMS())
 	}
 	switch {
-	case errors.Is(err, requestid.ErrNotReady): // the section is going
+	case errors.Is(err, requestid.ErrNotReady): // The section is being released.
 	case err != nil:
 		a.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", err)
 	case was.Kind == requestid.Hit && !was.AfterHole:
@@ -37,8 +38,8 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	return was
 }
 
-// replay is an earlier answer that followed a gap. The gap is reported again, because the
-// reply that reported it first may never have arrived. gaps and err are set before done is closed.
+// replay is a cached result that followed a gap. The gap is reported again, because the original
+// reply may never have arrived. gaps and err are set before done is closed.
 type replay struct {
 	first terms.Seq
 	done  chan struct{}
@@ -46,7 +47,7 @@ type replay struct {
 	err   error
 }
 
-// declareAgain starts to read the key's gaps from the stores.
+// startReplay starts reading the key's gaps from the stores in the background.
 func (s *Issuer) declareAgain(key terms.Key, first terms.Seq) *replay {
 	r := &replay{first: first, done: make(chan struct{})}
 	go func() {
@@ -68,8 +69,8 @@ func (r *replay) answer(a *Ask) {
 	a.HoleFrom, a.HoleTo = holeBefore(r.gaps, r.first)
 }
 
-// holeBefore finds the hole that ends just before first, with those that it
-// touches; zeros if the ledger has none.
+// gapBefore returns the recorded gap that ends just before first, merged with adjacent gaps. It
+// returns zeros if there is none.
 func holeBefore(gaps []*seqpb.Gap, first terms.Seq) (from, to terms.Seq) {
 	for _, g := range slices.Backward(gaps) {
 		switch {
@@ -92,6 +93,6 @@ func tokenFailure(err error) *status.Failure {
 	case errors.As(err, &full):
 		return status.Refusef(seqpb.Code_CODE_BUSY, "%v", full)
 	}
-	// The section changed hands under the request; its present owner knows more.
+	// The section changed owners during the request, so the caller must ask the new owner.
 	return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", err)
 }

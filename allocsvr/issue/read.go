@@ -13,46 +13,46 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Read is one key whose last number is asked for, and its answer.
+// Read is a request for one key's last issued number, together with its result.
 type Read struct {
 	Key   terms.Key
 	Value terms.Seq
 	Err   error
-	// Presence tells, with Value, whether the key exists.
+	// Presence, together with Value, indicates whether the key exists.
 	Presence terms.Presence
 
-	epoch terms.Epoch // of the section when the store was asked
+	epoch terms.Epoch // the section's epoch when the store read started
 	// least is the last number of a key that was being released, which the stores may not know yet.
 	least terms.Seq
 }
 
 func (r *Read) fail(f *status.Failure) { r.Value, r.Err = 0, f }
 
-// readKeysMax is the most keys in one read of the StoreSvr group.
+// readKeysMax is the maximum number of keys in one read from the stores.
 const readKeysMax = 4096
 
-// The pauses between reads that failed, for instance because there is no leader.
+// These constants bound the backoff between failed reads, for example while there is no leader.
 const (
 	readRetryMin = 5 * time.Millisecond
 	readRetryMax = 100 * time.Millisecond
 )
 
-// Current answers the last number issued for each key, linearizably, and
-// acquires nothing. Held keys are answered from the arena (ReadReady). For the others the
-// store is asked (ReadCold); its answer counts only if afterwards the lease still holds, the
-// section is still ours in the same epoch, and the key still is not held: then
-// nobody can have issued a number in between. What was read is not kept.
+// Current returns each key's last issued number, linearizably and without reserving a range. Warm
+// keys are read from the arena (ReadReady), and cold keys from the stores (ReadCold). A store
+// result is used only if, after the read, the lease is still valid, this node still owns the
+// section in the same epoch, and the key is still cold. No number can then have been issued in
+// between. Results are not cached.
 func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
 	s.ReadCold(ctx, reads, s.ReadReady(reads), most)
 }
 
-// ReadReady answers the keys that are held here, and lists the others.
+// ReadReady answers the reads of warm keys and returns the indexes of the others.
 func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	for i := range reads {
 		reads[i].least = 0
-		if !alive && spaces.Exact(reads[i].Key) { // it needs no lease
+		if !alive && spaces.Exact(reads[i].Key) { // Exact spaces need no lease.
 			cold = append(cold, i)
 		} else if answered, _ := s.readHeld(&reads[i], alive, ranges); !answered {
 			cold = append(cold, i)
@@ -61,7 +61,8 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	return cold
 }
 
-// readHeld answers a key that is held here. ours: its section and range are, at least. It needs the guard.
+// readHeld answers the read if the key is in the arena. ours reports whether this node serves the
+// key's section and range. The caller must hold the guard.
 func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answered, ours bool) {
 	if !s.cfg.Table.Of(r.Key).Open() || !ranges.Has(r.Key) {
 		return false, false
@@ -88,8 +89,8 @@ func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most ti
 	s.readCold(ctx, reads, cold, most, s.lookup)
 }
 
-// lookup is Store.Read with the presence of the keys, if the Store reports it. With exact it
-// needs no ownership, and away also has the keys that their owner has reserved.
+// lookup is Store.Read plus the keys' presence, if the Store reports it. If exact is true, the read
+// needs no ownership, and away also lists the keys that their owner has reserved.
 func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	switch session, ok := s.cfg.Store.(*storelink.Session); {
 	case ok && exact:
@@ -103,10 +104,10 @@ func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last
 	return last, nil, away, err
 }
 
-// readFunc is lookup.
+// readFunc is the signature of Issuer.lookup.
 type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error)
 
-// readCold answers the keys listed in cold, which are not held here, by what read says of them.
+// readCold answers the reads whose indexes are in cold, using read to query the stores.
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most time.Duration, read readFunc) {
 	if len(cold) == 0 {
 		return
@@ -207,7 +208,7 @@ func readStore(ctx context.Context, reads []Read, asked []pending, exact bool, r
 	return away, nil
 }
 
-// ReadFailure is the failure of a read that the store did not answer.
+// ReadFailure converts the error of a failed store read to a Failure.
 func (s *Issuer) ReadFailure(err error) *status.Failure {
 	switch {
 	case s.stopping():

@@ -13,17 +13,17 @@ import (
 
 // pending is one key of a request that has no answer yet.
 type pending struct {
-	at   int // in the request
+	at   int // index in the request
 	key  terms.Key
 	wait sections.Wait
-	// original: the same request, made before, is under way until that is closed.
+	// original is closed when the in-flight request with the same request ID finishes.
 	original <-chan struct{}
-	// replay is set while the gap before an earlier answer is being read.
+	// replay is set while the gap before a cached result is being read.
 	replay *replay
 	exactState
 }
 
-// pendings are those of the keys listed, of a request.
+// pendings returns a pending entry for each request index in list.
 func pendings(list []int, key func(i int) terms.Key) []pending {
 	todo := make([]pending, len(list))
 	for j, i := range list {
@@ -32,13 +32,14 @@ func pendings(list []int, key func(i int) terms.Key) []pending {
 	return todo
 }
 
-// handOverWait is how long a caller is kept while a section changes hands here,
-// so that it can be told the new owner instead of being sent away to look for it.
+// handOverWait is how long a call waits during a section handover, so that its error can name the
+// new owner.
 const handOverWait = 250 * time.Millisecond
 
-// persist sees a read or an advance of so many keys through, for most at the longest. look answers what it
-// can of the keys that are left, and begins what brings the others their answers; that is waited
-// for, and they are looked at again. fail gives a key up. False: too many requests wait already.
+// pollUntilDone drives a read or an advance to completion, with most as the timeout. It repeatedly
+// calls look, which answers the keys that it can, starts operations for the others and returns
+// them. It calls fail for each key that it gives up on. It returns false if too many requests are
+// already waiting.
 func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo []pending,
 	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
 ) bool {
@@ -59,7 +60,7 @@ func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo
 	defer cancel()
 	handOver := time.Now().Add(min(handOverWait, most/2))
 	for {
-		news := s.cfg.News() // before looking, so that no change is missed
+		news := s.cfg.News() // Get the channel before polling, so that no change is missed.
 		todo = slices.DeleteFunc(look(ctx, todo), func(p pending) bool {
 			if !p.wait.Passing || time.Now().Before(handOver) {
 				return false
@@ -72,7 +73,7 @@ func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo
 		}
 		s.await(ctx, todo, handOver, news)
 		if ctx.Err() != nil || s.stopping() {
-			// The callers are gone, or as good as: no number is issued to nobody.
+			// The caller has canceled or timed out, or the node is stopping.
 			for _, p := range todo {
 				fail(p.at, s.tooLate(p.wait.Late, ctx.Err()))
 			}
@@ -81,8 +82,8 @@ func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo
 	}
 }
 
-// await waits until it is time to look again. Operations in flight come first, so that
-// one key of a frozen range does not hold up the others.
+// await blocks until the keys should be polled again. Operations in flight take priority, so that
+// one key in a frozen range does not delay the others.
 func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
 	ended := false
 	var until time.Time
@@ -105,7 +106,8 @@ func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, 
 	}
 }
 
-// awaitAny returns at the first of all these; until may be zero for never.
+// awaitAny blocks until event fires, until is reached, ctx ends or the node stops. A zero until
+// means no time limit.
 func (s *Issuer) awaitAny(ctx context.Context, until time.Time, event <-chan struct{}) {
 	var due <-chan time.Time
 	if !until.IsZero() {
@@ -121,10 +123,11 @@ func (s *Issuer) awaitAny(ctx context.Context, until time.Time, event <-chan str
 	}
 }
 
-// keysAWait is how many keys of a request that waits count as one more request.
+// keysPerWaitSlot is the number of keys that count as one additional request against MaxInFlight.
 const keysAWait = 64
 
-// enter counts a request in among those that wait; false if there are too many. leave follows if not.
+// enter adds a request to the waiting count. It returns false if too many requests are waiting;
+// otherwise the caller must call leave later.
 func (s *Issuer) enter(keys int) bool {
 	if s.cfg.Count.Waiting.Add(s.weight(keys)) <= int64(s.cfg.MaxInFlight) {
 		return true
@@ -136,7 +139,8 @@ func (s *Issuer) enter(keys int) bool {
 
 func (s *Issuer) leave(keys int) { s.cfg.Count.Waiting.Add(-s.weight(keys)) }
 
-// weight is never so much that a request could not wait at all.
+// weight returns how much a request counts against MaxInFlight. It is capped so that even the
+// largest request can be admitted.
 func (s *Issuer) weight(keys int) int64 {
 	return int64(min(1+keys/keysAWait, max(1, s.cfg.MaxInFlight/8)))
 }

@@ -9,27 +9,29 @@ import (
 )
 
 const (
-	// waitersLinger is how long the goroutine stays without requests.
+	// waitersLinger is how long the waiters goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// With many requests, timers are merged, so that each pass over them has several to serve.
+	// passPerRequest sets the minimum sleep per waiting request. With many requests this merges
+	// their timers, so that each pass serves several.
 	passPerRequest = 2 * time.Microsecond
 )
 
-// waiters has all allocations that wait. One goroutine passes over them after each commit,
-// at news of sections and ranges, and when one of them has a time limit.
+// waiters holds all waiting allocations. One goroutine checks them after each commit, after each
+// change of sections or ranges, and when one of their deadlines passes.
 type waiters struct {
 	s *Issuer
-	// wake has one token, sent when a pass is needed for any other reason.
+	// wake has capacity 1 and is signaled when a pass is needed for any other reason.
 	wake chan struct{}
 
 	mu      sync.Mutex
 	arrived []*Cold
 	running bool
-	// wakeAt is when the sleeping goroutine passes again at the latest; zero during a pass.
+	// wakeAt is the latest time of the sleeping goroutine's next pass. It is zero during a pass.
 	wakeAt time.Time
 }
 
-// signals are closed at the next news, and after the next commit.
+// signals returns channels that are closed at the next change of sections, routes or the lease, and
+// after the next commit.
 func (s *Issuer) signals() (news, settled <-chan struct{}) {
 	if s.cfg.Settled != nil {
 		settled = s.cfg.Settled()
@@ -39,7 +41,8 @@ func (s *Issuer) signals() (news, settled <-chan struct{}) {
 
 func (w *waiters) poke() { notify.Ring(w.wake) }
 
-// add wakes the goroutine only if it would otherwise be late for the request.
+// add registers a waiting request. It wakes the goroutine only if the next scheduled pass would be
+// too late for that request.
 func (w *waiters) add(c *Cold) {
 	at, news, settled := c.wakeAt(time.Now()), c.news, c.settled
 	w.mu.Lock()
@@ -59,7 +62,7 @@ func (w *waiters) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for busy := time.Now(); ; {
-		news, settled := w.s.signals() // before the pass, so that no change is missed
+		news, settled := w.s.signals() // Get the channels before the pass, so that no change is missed.
 		now := time.Now()
 		w.mu.Lock()
 		all, w.arrived, w.wakeAt = append(all, w.arrived...), nil, time.Time{}

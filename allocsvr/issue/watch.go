@@ -12,43 +12,42 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A subscription looks at its keys' cells from time to time; nobody tells it
-// anything. So allocating costs the same whether anybody watches or not, values
-// coalesce by themselves, and a consumer that does not take holds up its own
-// goroutine and nothing else: it finds the newest when it takes again, and is told
-// how many looks it missed. What a subscription holds is fixed when it begins.
+// A subscription polls its keys' cells and is never notified. Watching therefore adds no cost to
+// allocation, and updates coalesce naturally. A slow consumer blocks only its own goroutine; when
+// it reads again, it gets the latest values and the number of polls that it missed. A
+// subscription's memory use is fixed when it starts.
 //
-// A key that was handed back, its section going on to serve, is read once more; so
-// is one that may have been held and handed back since it was read.
+// A key is read from the stores again if it was evicted, or may have been loaded and evicted since
+// the last read.
 //
-// A key whose section has left is read once more the way Current reads it. That
-// answers if the section is ours again, and else says where it went. So is a key
-// whose range has left for another Set; and one whose range came from there, which
-// may have left, and got numbers, between two looks.
+// A key whose section has moved away is read as Current reads it. The read succeeds if this node
+// owns the section again, and otherwise names the new owner. The same applies to a key whose range
+// migrated to another Set, or came back from one, because it may have been used there between two
+// polls.
 //
-// When many watched keys come at once, say with the sections of a node that is
-// drained, one subscription reads at a time, a part of its keys: else reading them
-// all takes from the node and from the store group what heartbeats need, the leases
-// run out, and all that is read is in vain. What could not be read is read later.
+// When many watched keys arrive at once, for example during a drain, only one subscription at a
+// time reads from the stores, and only some of its keys. Unlimited reads could starve heartbeats on
+// the node and the stores until leases expired. The remaining keys are read later.
 const (
-	// watchInterval is how often a subscription looks, unless it says otherwise.
+	// watchInterval is the default polling interval of a subscription.
 	watchInterval    = 10 * time.Millisecond
 	watchIntervalMin = time.Millisecond
 	watchIntervalMax = 10 * time.Second
-	// watchKeyCost stretches the interval where many keys are watched: one look at
-	// a cell takes about a tenth of it, so looking takes at most a tenth of one core.
+	// watchKeyCost lengthens the interval when many keys are watched. Reading one cell takes about
+	// a tenth of this time, so polling uses at most a tenth of one core.
 	watchKeyCost = 1500 * time.Nanosecond
 	// exactWatchInterval is the shortest time between two reads of keys in exact spaces, which have no cells.
 	exactWatchInterval = 50 * time.Millisecond
-	// watchAlive is how long a stream is silent at most.
+	// watchAlive is the keepalive interval of an idle stream.
 	watchAlive = time.Second
-	// watchReadWait bounds the reading of keys that are not in the arena.
+	// watchReadWait is the timeout for reading keys that are not in the arena.
 	watchReadWait = 500 * time.Millisecond
-	// watchReadKeys is how many of them one subscription reads at a time.
+	// watchReadKeys is the maximum number of cold keys that a subscription reads at a time.
 	watchReadKeys = 1000
 )
 
-// watchPause is the time between two looks of each subscription while watched keys are subscribed in all.
+// watchPause returns a subscription's effective polling interval, given the total number of watched
+// keys on the node.
 func watchPause(interval time.Duration, watched int64) time.Duration {
 	return max(interval, time.Duration(watched)*watchKeyCost)
 }
@@ -60,14 +59,14 @@ func watchIntervalOf(ms uint32) time.Duration {
 	return min(max(time.Duration(ms)*time.Millisecond, watchIntervalMin), watchIntervalMax)
 }
 
-// KeyStream is where a subscription's news go: the stream of a caller.
+// KeyStream is the stream on which a subscription sends updates to its caller.
 type KeyStream interface {
 	Context() context.Context
 	Send(*seqpb.KeyValues) error
 }
 
-// Watch sends the keys' last numbers, and then what changes, looking every intervalMS
-// (0: as often as is usual). It ends by itself when every key has left.
+// Watch sends the keys' last numbers and then their changes, polling every intervalMS milliseconds
+// (0 selects the default). It returns once this node serves none of the keys.
 func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to KeyStream) error {
 	n := int64(len(keys))
 	if s.cfg.Count.Watched.Add(n) > int64(s.cfg.MaxWatchedKeys) {
@@ -79,12 +78,12 @@ func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to KeyStream) error 
 	return p.run(to.Context(), newKeyWatch(s, keys))
 }
 
-// pusher sends what one subscription finds.
+// pusher sends the updates of one subscription.
 type pusher struct {
 	s        *Issuer
 	stream   KeyStream
 	interval time.Duration
-	last     time.Time // of the last message
+	last     time.Time // when the last message was sent
 	missed   time.Duration
 }
 
@@ -100,7 +99,7 @@ func (p *pusher) run(ctx context.Context, kw *keyWatch) error {
 			return sections.ErrStopping
 		}
 		doubtful := kw.look()
-		// What is known at once does not wait for what must be asked for.
+		// Send the values found in the arena without waiting for the store reads.
 		if err := p.push(kw); err != nil {
 			return err
 		}
@@ -123,7 +122,7 @@ func (p *pusher) run(ctx context.Context, kw *keyWatch) error {
 
 func (p *pusher) pause() time.Duration { return watchPause(p.interval, p.s.cfg.Count.Watched.Load()) }
 
-// push sends the news, if there are any or it is time for a sign of life.
+// push sends the pending updates, or a keepalive if one is due.
 func (p *pusher) push(kw *keyWatch) error {
 	m := kw.news()
 	if m == nil {
@@ -140,16 +139,17 @@ func (p *pusher) push(kw *keyWatch) error {
 	return err
 }
 
-// keyWatch is what a subscription knows of its keys. One goroutine has it.
+// keyWatch holds the state of a subscription's keys. Only the subscription's goroutine uses it.
 type keyWatch struct {
 	s        *Issuer
-	ranges   *sections.Ranges // as of the last look
+	ranges   *sections.Ranges // the Set's ranges as of the last poll
 	sections []watchedSection
 	keys     []watchedKey
-	left     int   // keys that are still watched
-	unread   []int // keys that are to be read still, since the last look
+	left     int   // number of keys still watched
+	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// polls: the last look found keys of an exact space. pollAll: this look lists them, since none is unread.
+	// polls is true if the last poll found keys of an exact space. pollAll is true if the current
+	// poll should read those keys, which it does only when no other key is unread.
 	polls, pollAll bool
 }
 
@@ -157,7 +157,8 @@ type keyWatch struct {
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// epoch and taken at the last look: while both are the same, no key of the section has moved.
+	// epoch and taken are the section's values at the last poll. While both are unchanged, no
+	// counter in the section has changed.
 	epoch terms.Epoch
 	taken uint64
 }
@@ -165,12 +166,13 @@ type watchedSection struct {
 type watchedKey struct {
 	key   terms.Key
 	value terms.Seq
-	// known: value is one. told: it was sent. held: it came from the arena.
+	// known is true if value is valid, told if it has been sent, and held if it came from the
+	// arena.
 	known, told, held bool
 	gone              bool
-	// unread: it is in keyWatch.unread.
+	// unread is true while the key is in keyWatch.unread.
 	unread bool
-	// left is Section.Left when it was last not found.
+	// left is the value of Section.Left when the key was last missing from the arena.
 	left uint32
 }
 
@@ -191,8 +193,8 @@ func newKeyWatch(s *Issuer, keys []terms.Key) *keyWatch {
 	return kw
 }
 
-// look reads the cells of keys that can have moved since the last time, and
-// lists those of which the arena does not tell.
+// poll reads the cells of the keys that may have changed, and returns the keys that must be read
+// from the stores.
 func (kw *keyWatch) look() (doubtful []int) {
 	r := kw.s.cfg.Table.Ranges()
 	moved := r != kw.ranges
@@ -206,7 +208,7 @@ func (kw *keyWatch) look() (doubtful []int) {
 		}
 	}
 	kw.sections = rest
-	for _, i := range kw.unread { // they have waited
+	for _, i := range kw.unread { // Keys left over from earlier polls go first.
 		if !kw.keys[i].gone {
 			doubtful = append(doubtful, i)
 		}
@@ -214,8 +216,8 @@ func (kw *keyWatch) look() (doubtful []int) {
 	return append(doubtful, found...)
 }
 
-// lookAt is look for one section. The guard is held for no more than the keys
-// of one section, so that a close does not wait for all of a large subscription.
+// lookAt polls the keys of one section. It holds the guard for that section only, so that closing a
+// section does not wait for all of a large subscription.
 func (kw *keyWatch) lookAt(ws *watchedSection, moved bool, doubtful []int) []int {
 	defer kw.s.cfg.Arena.Guard().Enter().Exit()
 	live := ws.keys[:0]
@@ -248,9 +250,9 @@ func (kw *keyWatch) lookAt(ws *watchedSection, moved bool, doubtful []int) []int
 		ws.keys = nil
 		return doubtful
 	}
-	// Taken is read before the cells: a number that is missed here is counted
-	// after its cell has changed, so the next look sees the count. It is counted
-	// inside the guard, thus before the key can be handed back and forgotten.
+	// Read Taken before the cells. An allocation increments it after changing the cell, so the next
+	// poll detects any number that this one misses. The increment happens inside the guard, and so
+	// before the key can be released and freed.
 	taken := ws.sec.Taken()
 	fresh := epoch != ws.epoch
 	if !fresh && !moved && taken == ws.taken {
@@ -269,9 +271,9 @@ func (kw *keyWatch) lookAt(ws *watchedSection, moved bool, doubtful []int) []int
 				continue
 			}
 		}
-		// A key that is not held has not moved since it was read, unless it was held in
-		// between, or was another Set's. That is counted before it is not found, and before
-		// the ranges have it.
+		// A cold key cannot have changed since it was read, unless it was warm or belonged to
+		// another Set in between. Left is incremented in both cases, before the key disappears from
+		// the arena and before the ranges include it again.
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)
@@ -286,8 +288,8 @@ func (k *watchedKey) set(v terms.Seq, held bool) {
 	k.value, k.known, k.held = max(k.value, v), true, held
 }
 
-// ask reads some of the keys as Current does. Those that are not served here leave;
-// those for which there was no time stay unread.
+// readKeys reads up to watchReadKeys of the keys as Current does. Keys that this node does not
+// serve are dropped from the subscription, and keys that time out stay unread.
 func (kw *keyWatch) ask(ctx context.Context, doubtful []int) {
 	n := min(len(doubtful), watchReadKeys)
 	rs := make([]Read, n)
@@ -313,7 +315,7 @@ func (kw *keyWatch) ask(ctx context.Context, doubtful []int) {
 	}
 }
 
-// readInTurn reads for one subscription at a time.
+// readInTurn reads from the stores, allowing only one subscription to do so at a time.
 func (s *Issuer) readInTurn(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	select {
 	case s.WatchReads <- struct{}{}:
@@ -330,7 +332,7 @@ func (kw *keyWatch) fail(i int, f *status.Failure) {
 	kw.failed = append(kw.failed, f.At(i))
 }
 
-// news is what was not sent yet; nil if there is nothing.
+// updates returns the changes and failures not yet sent, or nil if there are none.
 func (kw *keyWatch) news() *seqpb.KeyValues {
 	m := &seqpb.KeyValues{Failures: kw.failed}
 	kw.failed = nil

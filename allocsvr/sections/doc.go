@@ -1,24 +1,24 @@
-// Package sections is what this node owns: the sections that the leader gave it, each in an
-// epoch, and the ranges that are its Set's.
+// Package sections tracks what this node may serve: the sections that the leader assigned to it,
+// each with an epoch, and the key ranges that belong to its Set.
 //
-// A Table belongs to one session. Its manager, one goroutine, compares what the leader wants
-// (the last directive) with what there is, and opens sections, hands them back (release.go)
-// and vacates ranges that leave for another Set (freeze.go). What a
-// call asks of a key's section is in section.go, and what brings the key numbers in raise.go:
-// it begins there, and ends in handback.go, release.go or freeze.go, and nowhere else.
+// A Table belongs to one session. Its manager goroutine reconciles the local state with the
+// leader's latest directive: it opens sections, releases them (release.go), and releases ranges
+// that migrate to another Set (freeze.go). section.go has the per-call checks, and reservation.go
+// reserves ranges for keys. A key's reservation starts there and ends only in key_release.go,
+// release.go or freeze.go.
 //
 // Guarantees:
-//   - Only open sections and the Set's own ranges are served (Table.Serves). The store keeps
-//     both too, and its word counts.
-//   - Closing is one-way within an epoch. A hand-back leaves only after the closed mark is in
-//     the arena and every caller that was inside has left, so what it says is exact.
-//   - A key is forgotten only after its hand-back was acknowledged.
-//   - A key is raised only while its section serves, and no further than a step beyond what
-//     calls ask for (raise.go).
-//   - The first numbers after a hole leave together with the hole (Table.TakeFirst).
+//   - Only keys in open sections and in the Set's own ranges are served (Table.Serves). The stores
+//     track both as well, and are authoritative.
+//   - A closed section never reopens in the same epoch. A release is sent only after the close is
+//     recorded in the arena and all callers have left the guard, so the released counter is exact.
+//   - A key is freed only after its release has been acknowledged.
+//   - A range is reserved only while the key's section is serving, and extends at most one step
+//     beyond what callers requested (reservation.go).
+//   - The first numbers after a gap are returned together with the gap (Table.TakeFirst).
 //
-// floors.go records the last numbers of quiet keys, and exact.go has what exact spaces need here.
+// floors.go records the last numbers of quiet keys, and exact.go supports exact spaces.
 //
-// The lock of a section never leaves this package. It is held neither while waiting nor by
-// callers whose keys have numbers.
+// A section's lock is private to this package. It is never held while waiting, or by a caller whose
+// key has reserved numbers.
 package sections

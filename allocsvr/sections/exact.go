@@ -38,7 +38,7 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 		if !t.Spaces().Exact(k) {
 			return false
 		}
-		if a, _, _ := t.Release(k); a != nil { // otherwise the leader asks again
+		if a, _, _ := t.Release(k); a != nil { // If the release cannot start now, the leader requests it again.
 			releases = append(releases, a)
 		}
 		return true
@@ -47,13 +47,13 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	return keys
 }
 
-// AdvanceExact is Advance for a key of an exact space, on any node. If the result is not
-// Settled, the key is reserved, moving, or no longer in an exact space.
+// AdvanceExact is Advance for a key of an exact space, and works on any node. If the result is not
+// Settled, the key is reserved, migrating, or no longer in an exact space.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &handBack{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }
 
-// Submit queues operations that callers wait for, all or none.
+// Submit queues operations that callers are waiting for. It queues either all of them or none.
 func (t *Table) Submit(items []storelink.Item) *status.Failure {
 	if err := t.cfg.Queue.Submit(storelink.Urgent, items...); err != nil {
 		return submitFailure(err)
@@ -69,5 +69,6 @@ func (t *Table) Committed(n uint32, afterGap bool) {
 	}
 }
 
-// ExactIssued is the count of those numbers since the process started.
+// ExactIssued returns how many numbers of exact spaces were issued through this node since the
+// process started.
 func (t *Table) ExactIssued() uint64 { return t.cfg.Count.Exact.Load() }

@@ -5,9 +5,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// MayIssue tells whether a number of the key could leave this node now, without a
-// word from the store group: what no two nodes may answer yes to at one time. It
-// is for simulations to hold against each other; serving looks for itself.
+// MayIssue reports whether this node could issue a number for the key right now without contacting
+// the stores. The simulator uses it to check that this is never true on two nodes at once. The
+// serving path does its own checks.
 func (t *Table) MayIssue(k terms.Key) bool {
 	if t.lost.Load() || !t.Spaces().Have(k) {
 		return false
@@ -28,7 +28,7 @@ func (t *Table) MayIssue(k terms.Key) bool {
 	return hole && sec.phase == Serving
 }
 
-// UnderWay is the raise of a key that went out with a batch and has no answer yet; nil for none.
+// UnderWay returns the key's in-flight range reservation, or nil if there is none.
 func (sec *Section) UnderWay(k terms.Key) storelink.Item {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()

@@ -11,23 +11,25 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The gap after a machine loss starts at the key's floor in the stores. Serving from a
-// reservation does not move that floor, so the recorder does: it sweeps the arena, and sends
-// the last number of each key that has not changed for quietSweeps sweeps. The key stays warm.
-// A missed record only widens a declared gap.
+// The gap after a machine loss starts at the key's floor in the stores. Serving from a reservation
+// does not move that floor, so a background recorder does. It sweeps the arena and sends the last
+// number of each key that has been unchanged for quietSweeps sweeps. The key stays warm. A missed
+// record only widens a reported gap.
 const (
-	// sweepEvery and quietSweeps make a key's record leave 6 to 9 s after its last use.
+	// With these values, a key's floor is recorded 6 to 9 s after its last use.
 	sweepEvery  = 3 * time.Second
 	quietSweeps = 2
-	// A sweep that took long is followed by sweepRest times as long a pause.
+	// The pause after a slow sweep is sweepRest times the sweep's duration.
 	sweepRest = 30
-	// recordsMax records are queued at a time, so that they leave room for prefetches.
+	// At most recordsMax floor records are queued at a time, to leave queue capacity for
+	// prefetches.
 	recordsMax  = storelink.DefaultBatchOps
 	recordPause = 20 * time.Millisecond
 )
 
-// mark is what the last sweep saw of a key: 14 bits that depend on the key and its last
-// number, and in the lowest two for how many sweeps that has been so, plus one.
+// mark is a key's state at the last sweep. The upper 14 bits are a hash of the key and its last
+// number. The lower 2 bits are one more than the number of sweeps for which the hash has been
+// unchanged.
 type mark uint16
 
 const (
@@ -39,10 +41,11 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 	return mark((k.Hi*0x9e3779b97f4a7c15)>>32+uint64(cur)) << 2
 }
 
-// sweptSection is what the recorder remembers of a section.
+// sweptSection is the floor recorder's state for one section.
 type sweptSection struct {
 	epoch terms.Epoch
-	// taken is Section.Taken before the last sweep. unrecorded: that sweep left keys for later.
+	// taken is the value of Section.Taken before the last sweep. unrecorded is true if that sweep
+	// found keys whose floors are still to be recorded.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
@@ -67,7 +70,7 @@ func (t *Table) recordFloors(ctx context.Context) {
 	}
 }
 
-// sendRecords queues records once the stores keep up.
+// sendRecords queues floor records, pausing while the queue has a backlog.
 func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 	for len(records) > 0 {
 		n := min(len(records), recordsMax)
@@ -121,7 +124,8 @@ type floorRecord struct {
 	cur   terms.Seq
 }
 
-// Fill implements storelink.Item. The key must still be open: a reservation after its release would take it again.
+// Fill implements storelink.Item. It skips a key that is no longer open, because a reservation sent
+// after the release would acquire the key again.
 func (r *floorRecord) Fill(op *state.Op) bool {
 	sec := r.sec
 	sec.mu.Lock()
@@ -139,5 +143,5 @@ func (r *floorRecord) Fill(op *state.Op) bool {
 	return bound != 0 && !closed && cur == r.cur
 }
 
-// Done implements storelink.Item. The result is of no use to the node.
+// Done implements storelink.Item. The result is ignored.
 func (*floorRecord) Done(state.OpResult, error) {}

@@ -15,51 +15,51 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A range leaves for another Set (Directive.frozen) as follows, all its sections
-// going on to serve their other keys:
+// A range that migrates to another Set (Directive.frozen) is released in these steps, while its
+// sections keep serving their other keys:
 //
-//	shut     callers of keys of the range wait for news               (memory)
-//	guard    those inside have left
-//	close    each key of the range is closed, which yields its exact last number (arena)
-//	return   one op a key
-//	free     they were acknowledged: the keys' memory is free
-//	vacate   one op: the session holds nothing of the range
+//	block    new calls for keys in the range wait (in memory)
+//	guard    wait until current callers have left the arena guard
+//	close    close each key in the range, which yields its exact last number (in the arena)
+//	return   send one OpReturn per key
+//	free     free the keys' memory once the stores have acknowledged
+//	vacate   send one OpVacate, which states that the session holds no key of the range
 //
-// Each hand-back of a key that is not served wakes the manager, and so does the end of a
-// release. If one did not go well, or keys were in a section under release, the range is looked
-// at again: that takes a look at every key of its sections.
+// The manager wakes whenever the release of a blocked key or of a section completes. If a key's
+// release failed, or some keys were in a section being released, the manager scans every key of the
+// range's sections again.
 //
-// What may come in between, and why it does no harm:
-//   - A raise under way. From "shut" on nothing is asked for, and what an answer
-//     brings is not put where callers find it (Raise.publish). The store's record then
-//     stands at a floor up to which this process issued, and no further: nothing is
-//     lost, if the range leaves or if it stays.
-//   - A key with an undeclared hole has issued nothing above its floor, and is
-//     handed back there. The hole stays undeclared, for the next owner to declare.
-//   - A key that is being handed back already (handback.go), since it was idle or in the
-//     way, is left to that, and waited for: one hand-back of it is under way at a time.
-//   - A section under release takes its keys of the range along. It is waited for.
-//   - The process dies. Closed keys are closed in the arena, and none is forgotten
-//     before its hand-back was acknowledged. The directive still lists the range when
-//     the session resumes, before which nothing is served, and all begins anew. If
-//     the range was vacated and is gone by then, its closed keys are returned by the
-//     first lap, or a call once the range is back, and the answer frees them: the
-//     store has the key's record no more, or knows that it was away since.
-//   - The machine dies. The session ends, its epochs uncleanly; the store declares
-//     what it may have issued.
-//   - The leader stops listing the range: it has thawed, or it is gone. It stays shut
-//     until a vacate under way is answered. Then the Set map says whether keys are
-//     acquired anew, once their hand-backs are answered, or callers sent away. If the map
-//     here is behind, the store refuses: it keeps the ranges, and no key is held.
-//   - A hand-back is refused as impossible: nothing is vacated, loudly. The freeze
-//     times out.
+// These concurrent events are safe:
+//   - A reservation is in flight. Once the range is blocked, no reservation is requested and no
+//     reply is published to callers (Raise.publish). The store's floor is then exactly the last
+//     number that this process issued, so no gap results whether or not the range migrates.
+//   - A key has an unreported gap. It has issued nothing above its floor and is released at that
+//     floor. The next owner reports the gap.
+//   - A key is already being released (key_release.go), for example by eviction. The freeze waits
+//     for that release, so each key has at most one in flight.
+//   - A section is being released. That release includes the section's keys in the range, and the
+//     freeze waits for it.
+//   - The process dies. The keys stay closed in the arena, and none is freed before its release is
+//     acknowledged. Nothing is served until the session resumes; the directive then still lists the
+//     range, and the steps start over. If the range has migrated by then, its closed keys are
+//     released by the first eviction pass, or by a call after the range returns. The reply frees
+//     them, because the store either no longer has the key's record or knows that the key has been
+//     in another Set.
+//   - The machine is lost. The session expires, its epochs end uncleanly, and the store records as
+//     gaps the numbers that it may have issued.
+//   - The leader stops listing the range because it was unfrozen or has migrated. The range stays
+//     blocked until an in-flight OpVacate is answered. The directory then determines whether keys
+//     are reserved again, after their releases complete, or callers are redirected. If the local
+//     directory is stale, the node holds no keys of the range and the store rejects new
+//     reservations.
+//   - The store rejects a key's release as inconsistent. The node logs an error and does not
+//     release the range, so the freeze times out.
 //
-// A request id of a key that left stays in the window of its section, where nobody
-// asks for it. The window does not travel to the other Set; so whatever comes into
-// a Set begins a new window for its sections (Table.learn), and callers are told
-// that by window_since.
+// Deduplication caches do not migrate. The request IDs of a migrated key stay unused in its old
+// section's cache. When keys migrate into a Set, the retention period of their sections restarts
+// (Table.applyRoutes), which callers see in window_since.
 
-// freezeRanges brings the freezes forward as far as can be done now.
+// freezeRanges takes each freeze through all the steps that are possible now.
 func (k *manager) freezeRanges(ctx context.Context) {
 	for _, f := range k.freezes.list {
 		if !f.listed || f.phase != freezeShut || !f.returned() {
@@ -87,8 +87,8 @@ func (k *manager) freezeRanges(ctx context.Context) {
 	}
 }
 
-// closeRange closes the keys of the range, and lists their hand-backs. Nobody is
-// inside any more who saw the range open.
+// closeRange closes the keys of a frozen range and returns their release operations. Every caller
+// that saw the range open must have left the guard.
 func (k *manager) closeRange(f *freeze) (l look, items []storelink.Item) {
 	if k.t.cfg.Bugs.ServeFrozen {
 		return l, nil
@@ -112,8 +112,8 @@ func (k *manager) closeRange(f *freeze) (l look, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// Nothing came of it here. If a raise of it was applied and its
-						// answer lost, the store's record stands at its floor.
+						// The key has no reservation on this node. If one was applied and its reply
+						// lost, the store's floor is still the key's last number.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -131,7 +131,8 @@ func (k *manager) closeRange(f *freeze) (l look, items []storelink.Item) {
 	return l, items
 }
 
-// vacateItem tells the store that nothing of a frozen range is held.
+// rangeReleaseItem is the operation that reports to the stores that this session holds no key of a
+// frozen range.
 type vacateItem struct {
 	k *manager
 	f *freeze
@@ -146,8 +147,9 @@ func (it *vacateItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. A part that the store refuses is over there, or it
-// contradicts a key; then the range is looked at again.
+// Done implements storelink.Item. A rejection normally means that the chunk's freeze has already
+// ended. If the store found an inconsistent key, or the operation was not sent, the range is
+// scanned again.
 func (it *vacateItem) Done(res state.OpResult, err error) {
 	then := it.f.vacated
 	switch {
@@ -161,38 +163,39 @@ func (it *vacateItem) Done(res state.OpResult, err error) {
 	it.k.event(event{then: then})
 }
 
-// freezes is the book of the ranges that are leaving. It decides
-// and does nothing. The manager's goroutine has it.
+// freezes tracks the ranges that are migrating away. It only keeps state and performs no I/O. Only
+// the manager goroutine uses it.
 type freezes struct{ list []*freeze }
 
 type freezePhase uint8
 
 const (
-	// freezeShut: callers are turned away; keys are still to be closed, or on their way back.
+	// freezeBlocked means that calls are blocked, and keys are still being closed or released.
 	freezeShut freezePhase = iota
-	// freezeVacating: the store is being told that nothing is held.
+	// freezeReleasing means that the range release has been submitted to the stores.
 	freezeVacating
-	// freezeVacated: the store was told, or does not want to know any more.
+	// freezeReleased means that the stores have acknowledged the range release or no longer need
+	// it.
 	freezeVacated
-	// freezeStuck: the store contradicts a key. Without a word from us the freeze
-	// times out, which is loud and harmless.
+	// freezeStuck means that a store record contradicts the arena. The range is never released, so
+	// the freeze times out, which is safe and visible to operators.
 	freezeStuck
 )
 
-// freeze is one frozen part of a move.
+// freeze is one frozen migration chunk.
 type freeze struct {
 	move  sets.MoveID
 	part  sets.Part
 	rng   sets.Range
 	phase freezePhase
-	// listed: the last directive has it.
+	// listed is true if the latest directive includes this chunk.
 	listed bool
-	found  look // the last time
+	found  look // result of the last scan
 }
 
-// directed compares the book with what the leader wants, and tells whether
-// anything is shut or may be served that was not before. What the leader does not
-// list any more ends once nothing of it is under way.
+// reconcile updates the freezes to match the leader's directive, and reports whether the set of
+// blocked ranges changed. A freeze that is no longer listed ends once its range release is not in
+// flight.
 func (b *freezes) directed(want []*seqpb.FrozenRange) (changed bool) {
 	for _, f := range b.list {
 		f.listed = false
@@ -223,7 +226,7 @@ func (b *freezes) find(m sets.MoveID, p sets.Part) *freeze {
 	return b.list[i]
 }
 
-// settle drops what is over, and tells whether anything was.
+// prune removes finished freezes and reports whether there were any.
 func (b *freezes) settle() bool {
 	n := len(b.list)
 	b.list = slices.DeleteFunc(b.list, func(f *freeze) bool {
@@ -232,7 +235,7 @@ func (b *freezes) settle() bool {
 	return len(b.list) != n
 }
 
-// shut are the ranges of which nothing may be served, in normal form.
+// shut returns the blocked ranges, in normal form.
 func (b *freezes) shut() []sets.Range {
 	all := make([]sets.Range, 0, len(b.list))
 	for _, f := range b.list {
@@ -241,15 +244,15 @@ func (b *freezes) shut() []sets.Range {
 	return sets.Normal(all)
 }
 
-// look is what was found of the range when its keys were looked for: closed are on
-// their way now (also those that were already), elsewhere are in sections under
-// release, doubted are contradicted by the store.
+// rangeScan is the result of scanning a frozen range. closed lists the key releases in flight,
+// including those started earlier. elsewhere counts the keys in sections being released, and
+// doubted the keys that a store record contradicts.
 type look struct {
 	closed             []*handBack
 	elsewhere, doubted int
 }
 
-// looked says what follows from a look.
+// applyScan sets the freeze's phase from the latest scan.
 func (f *freeze) looked() {
 	switch {
 	case f.found.doubted > 0:
@@ -259,8 +262,9 @@ func (f *freeze) looked() {
 	}
 }
 
-// returned is false while hand-backs that were found are under way. The range is vacated if
-// they were all there was, and went well: nothing of it can have been acquired since.
+// returned reports whether all key releases from the last scan have finished. If they all succeeded
+// and covered every key, it moves on to the range release, because no key of a blocked range can
+// have been reserved since.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
@@ -277,14 +281,14 @@ func (f *freeze) returned() bool {
 	return true
 }
 
-// vacated: the store has answered.
+// markReleased records the stores' reply to the range release.
 func (f *freeze) vacated() {
 	if f.phase == freezeVacating {
 		f.phase = freezeVacated
 	}
 }
 
-// again: the store was not told, or does not believe it.
+// rescan restarts the freeze after the range release was not sent or was rejected.
 func (f *freeze) again() {
 	if f.phase == freezeVacating {
 		f.phase, f.found = freezeShut, look{}

@@ -21,7 +21,7 @@ func TestAFreezeVacatesOnlyWhenNothingIsHeld(t *testing.T) {
 	back := func(freed bool) *handBack { return &handBack{done: make(chan struct{}), freed: freed} }
 	for _, c := range []struct {
 		found look
-		after freezePhase // when the hand-backs have ended
+		after freezePhase // expected phase after the key releases finish
 	}{
 		{look{elsewhere: 1}, freezeShut},
 		{look{closed: []*handBack{back(true), back(false)}}, freezeShut},
@@ -69,7 +69,7 @@ func TestADoubtedKeyKeepsTheRangeFromBeingVacated(t *testing.T) {
 	}
 }
 
-// The next part of a move begins its own freeze: what is shut does not open in between.
+// Each migration chunk has its own freeze, and the range stays blocked from one chunk to the next.
 func TestThePartsOfAMoveAreFreezesOfTheirOwn(t *testing.T) {
 	var b freezes
 	b.directed([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})

@@ -13,40 +13,42 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Handing one key back, while its section goes on serving, goes
+// keyRelease is the release of one key while its section keeps serving. The steps are:
 //
-//	close    the key is closed (arena), which yields its exact last number
-//	guard    those who may still hold its cell have left
-//	return   one op
-//	forget   it was acknowledged: the key's memory is free, and the next call for
-//	         the key acquires it anew, at the number after the last
+//	close    close the key in the arena, which yields its exact last number
+//	guard    wait until callers that may hold its cell have left the guard
+//	return   send one OpReturn
+//	free     free the key's memory once the stores have acknowledged
 //
-// From "close" to "forget" the key is in section.returning. No raise of it is
-// asked for meanwhile, so the return is the last op on the key until it is
-// acknowledged; callers wait for that. A sweep closes no key under a raise; what a
-// freeze does about those, see freeze.go.
+// The next call for the key reserves a new range that starts after the last number.
 //
-// A process that dies in between leaves a closed key in an open section. Its
-// successor finds it so, at a call for it or in its first lap, and returns it anew,
-// which does no harm if the first return was applied.
+// From close to free, the key is in Section.returning. No reservation is requested in that time, so
+// the release is the key's last operation until it is acknowledged, and callers wait for it.
+// Eviction never closes a key that has a reservation pending; freeze.go describes how a freeze
+// handles such keys.
 //
-// A section that is closed takes its closed keys along: its release lists them
-// again, and what is left here of their returns is moot.
+// If the process dies in between, it leaves a closed key in an open section. The next process finds
+// the key on a call or in its first eviction pass, and releases it again, which is safe even if the
+// first release was applied.
+//
+// The release of a section includes its closed keys, and supersedes their pending key releases.
 type handBack struct {
 	sec   *Section
 	key   terms.Key
 	epoch terms.Epoch
 	cur   terms.Seq
-	sent  bool // for Bugs.ForgetBeforeAck
-	// raised: it is part of an Advance, not of an eviction.
+	sent  bool // used only by Bugs.ForgetBeforeAck
+	// forAdvance is true if the release is part of an Advance rather than an eviction.
 	raised bool
-	// done is closed when the key may be asked for again, and freed set before if it went back.
+	// done is closed when the key may be reserved again. freed is set before that if the release
+	// succeeded.
 	done  chan struct{}
 	freed bool
 }
 
-// HandBackIdle closes those of the keys that may be handed back now, and lists their
-// returns, to be submitted after the guard's grace. It needs the guard.
+// HandBackIdle closes those of the given keys that can be released now, and returns their release
+// operations. The caller must hold the guard, and must leave it and call Guard.Wait before
+// submitting them.
 func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -57,14 +59,15 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 		if sec.raises[h.Key] != nil || sec.returning[h.Key] != nil || sec.doubted[h.Key] {
 			continue
 		}
-		// Found anew: since the look the key may have been forgotten and acquired again.
+		// Find the cell again, because the key may have been freed and reserved again since the
+		// scan.
 		cell, ok := sec.t.cfg.Arena.Find(h.Key)
 		if !ok {
 			continue
 		}
 		if _, bound, _ := cell.Load(); bound == 0 {
-			// Nothing was issued from it in this epoch, or StoreSvr knows of all that
-			// was; a hole that nobody was told of yet is answered again.
+			// The stores already know every number issued for this key, so it needs no release.
+			// They return any unreported gap again with the next reservation.
 			delete(sec.holes, h.Key)
 			sec.forgetKey(h.Key)
 			continue
@@ -74,9 +77,8 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 	return items
 }
 
-// closeKey begins the hand-back of one key. It needs sec.mu, with the section
-// serving, and the guard. The guard's grace is for the caller to see to, before it
-// submits.
+// closeKey starts the release of one key. The caller must hold sec.mu and the guard, and the
+// section must be serving. The caller must also call Guard.Wait before submitting the release.
 func (sec *Section) closeKey(k terms.Key, c arena.Cell) *handBack {
 	ev := &handBack{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
 	bugs := &sec.t.cfg.Bugs
@@ -86,7 +88,7 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *handBack {
 		ev.cur = c.Close()
 	}
 	if h, ok := sec.holes[k]; ok {
-		// Nothing was issued above its floor.
+		// The key's gap is unreported, so nothing was issued above its floor.
 		ev.cur = h.floor
 		delete(sec.holes, k)
 	}
@@ -100,16 +102,16 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *handBack {
 	return ev
 }
 
-// forgetKey frees the memory of a key, open or not. Those who watch the key and do
-// not find it are told before, so that they know when to read it again. It needs
-// sec.mu of the key's section.
+// forgetKey frees a key's memory, whether the key is open or closed. It first increments
+// Section.left, so that a watcher that no longer finds the key reads it from the stores. The caller
+// must hold sec.mu.
 func (sec *Section) forgetKey(k terms.Key) {
 	sec.left.Add(1)
 	sec.t.cfg.Arena.Free(k)
 }
 
-// Fill implements storelink.Item. A key of which nothing is known has nothing to hand
-// back: what the store has of it stands at its floor.
+// Fill implements storelink.Item. It drops the release if the section is no longer serving in the
+// same epoch.
 func (ev *handBack) Fill(op *state.Op) bool {
 	ev.sec.mu.Lock()
 	defer ev.sec.mu.Unlock()
@@ -128,7 +130,7 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 	defer sec.mu.Unlock()
 	defer func() {
 		if !t.ranges.Load().Has(ev.key) {
-			t.manager.nudge() // a freeze may wait for it
+			t.manager.nudge() // A freeze may be waiting for this release.
 		}
 	}()
 	t.cfg.Count.Returning.Add(-1)
@@ -140,13 +142,13 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 		delete(sec.returning, ev.key)
 	}
 	if err != nil || !sec.servingAt(ev.epoch) {
-		// The queue has closed, or the section has: then its release has the key.
+		// Either the queue has closed, or the section has and its release includes this key.
 		return
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedRange:
-		// The latter: a process before us handed it back and vacated its range, which
-		// is another Set's by now.
+		// RefusedRange means that a previous process released the key and its range, which now
+		// belongs to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
 		if !ev.raised {
@@ -161,43 +163,45 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 	}
 }
 
-// Advance raises one key to a number that counts as issued. It is a hand-back (see
-// handback.go) whose operation also raises the key: a key that is held is closed first,
-// so that the store raises it from its exact last number. A key that nobody holds takes
-// the same way, so that nobody acquires it meanwhile. Afterwards the key is not held, and
-// its next number comes with the declared hole.
+// Advance increases one key's counter to a given number. It is a key release (see keyRelease) whose
+// operation also advances the counter. A warm key is closed first, so that the stores advance it
+// from its exact last number. A cold key takes the same path, so that it cannot be reserved in the
+// meantime. Afterwards the key is cold, and its next allocation reports the gap.
 type Advance struct {
 	back   *handBack
 	to     terms.Seq
 	ifNone bool
-	// exact: it needs no ownership, and back only carries the key and the signal.
+	// exact is true for a key of an exact space. The advance then needs no ownership, and back only
+	// holds the key and the done channel.
 	exact bool
-	// sent more than once: an earlier operation may have been carried out.
+	// sent counts the attempts. If it is above 1, an earlier attempt may have been applied.
 	sent int
 	// Issued is as in seqpb.AdvanceRequest. It may be set until SendAdvances.
 	Issued bool
 
-	// What came of it, once End is closed.
+	// Before and Now are the counter's old and new values. They are valid once End is closed.
 	Before, Now terms.Seq
-	// Existed is known to be true of the key; it also existed if Before is above 0.
+	// Existed is true if the stores reported that the key existed. A key with Before above 0 also
+	// existed.
 	Existed bool
-	// Fail says why the key was not looked at. Without it and with Settled false it is
-	// to be begun again: the section or the range moved.
+	// Fail is set if the advance failed. If Fail is nil and Settled is false, the section or range
+	// moved and the caller must start the advance again.
 	Fail    *status.Failure
 	Settled bool
 }
 
-// End is closed when the advance is over.
+// End returns a channel that is closed when the advance finishes.
 func (a *Advance) End() <-chan struct{} { return a.back.done }
 
-// Advance begins to raise a key, or answers it if it is there already (Settled), or says
-// what to wait for. What it begins must be given to SendAdvances. The order of the cases
-// is their meaning, as in Acquire.
+// Advance starts advancing a key, and the caller must pass the result to SendAdvances. If the
+// counter needs no change, the result is already Settled. If the advance cannot start yet, Advance
+// returns what to wait for. As in Acquire, the order of the checks matters.
 func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, to, ifNone, false)
 }
 
-// advance releases a key that is held even if it need not be raised, if release is set.
+// advance implements Advance. If release is true, it releases a warm key even if the counter needs
+// no change.
 func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -219,7 +223,7 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 		cur, bound, closed := cell.Load()
 		switch {
 		case bound == 0:
-			// Nothing was issued from it, and the store knows of all that was before.
+			// The key has no reservation on this node, so the stores know all its issued numbers.
 			delete(sec.holes, k)
 			sec.forgetKey(k)
 		case !release && !closed && (to <= cur || ifNone && cur > 0):
@@ -237,7 +241,8 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 	return a, Wait{}, nil
 }
 
-// SendAdvances sends what was begun, once nobody can hold a closed cell any more.
+// SendAdvances submits started advances, after waiting until no caller can still hold one of their
+// closed cells.
 func (t *Table) SendAdvances(all []*Advance) {
 	if len(all) == 0 {
 		return
@@ -246,7 +251,7 @@ func (t *Table) SendAdvances(all []*Advance) {
 	for i, a := range all {
 		items[i] = (*advanceItem)(a)
 	}
-	// Not cut short by any caller: a closed key must go back.
+	// The wait ignores the caller's context, because a closed key must always be released.
 	_ = t.cfg.Arena.Guard().Wait(context.Background())
 	if t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 		for _, it := range items {
@@ -286,7 +291,7 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 	}
 }
 
-// answer notes what came of it, and says what that means for the hand-back.
+// answer records the stores' result, and translates it to the result of the underlying key release.
 func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 	a.Existed = res.Existed
 	switch res.Refusal {
@@ -295,14 +300,14 @@ func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 	case state.RefusedLower:
 		a.Before, a.Now, a.Settled = res.Floor, res.Floor, true
 		if a.ifNone && a.sent > 1 && res.Floor == a.to {
-			a.Before, a.Existed = 0, false // an earlier attempt did it, and its answer was lost
+			a.Before, a.Existed = 0, false // An earlier attempt succeeded, but its reply was lost.
 		}
 		res.Refusal = state.OK
 	case state.RefusedInvalid:
 		a.Fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses to advance the key to %d", a.to)
 		return res, storelink.ErrMoot
 	case state.RefusedFrozen:
-		// The key stays closed, for the freeze to hand back.
+		// The key stays closed, and the freeze releases it.
 		return res, storelink.ErrMoot
 	case state.RefusedCur:
 		a.Fail = ErrUntrusted

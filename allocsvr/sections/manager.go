@@ -14,54 +14,55 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// manager opens, closes and hands back the sections of one table. One goroutine
-// does all of it, so the life of a section is a straight line: what the leader
-// wants (the last directive) is compared with what there is, again and again.
+// manager opens, closes and releases the sections of one Table. A single goroutine repeatedly
+// reconciles the local state with the leader's latest directive, so a section's state changes are
+// serialized.
 type manager struct {
 	t    *Table
 	log  *zap.Logger
 	stop context.CancelFunc
 	done chan struct{}
-	wake chan struct{} // holds one token
+	wake chan struct{} // capacity 1
 
-	carried atomic.Uint64 // version of the last directive carried out
+	carried atomic.Uint64 // version of the last directive applied
 
 	mu        sync.Mutex
-	directive *seqpb.Directive // the last one
+	directive *seqpb.Directive // the latest directive
 	events    []event
-	held      []terms.Key // that lost owners had, to be raised
+	held      []terms.Key // keys of failed owners, to be prefetched
 
-	// The goroutine's own:
+	// Only the manager goroutine accesses the remaining fields.
 	releases map[terms.Section]*release
-	// over has, per section, the epoch that was released or dropped last, so
-	// that a directive from before that does not bring it back.
+	// endedEpoch holds each section's last released or dropped epoch, so that an older directive
+	// cannot reopen the section.
 	over map[terms.Section]terms.Epoch
-	// doubts counts, per section, the releases in a row that ended in doubt. Such a
-	// section stays in releases until retry fires.
+	// doubts counts each section's consecutive releases that the stores rejected as inconsistent.
+	// Such a section stays in releases until retry fires.
 	doubts map[terms.Section]int
 	retry  *time.Timer
-	// outstanding ops of releases: the group that is closed now, since closed.
+	// outstanding counts the unacknowledged operations of the group being released, and closed is
+	// when that group was closed.
 	outstanding int
 	closed      time.Time
-	// rest fires when another group may close; resting: until then none does.
+	// No group may close while resting is true. The rest timer ends that pause.
 	rest    *time.Timer
 	resting bool
-	// left are the sections to hand back after this group.
+	// left is the number of sections to release after the current group.
 	left    int
 	freezes freezes
 
-	carrier  *requestid.Carrier // nil: nothing is carried along
+	carrier  *requestid.Carrier // nil if deduplication caches are not transferred
 	warmer   *warmer
 	recorder sync.WaitGroup
 }
 
-// event is something that happened to a section elsewhere.
+// event is a notification to the manager from another goroutine.
 type event struct {
 	sec   terms.Section
 	epoch terms.Epoch
-	// rel is the release that came to its end; nil: drop the section.
+	// rel is the release that finished. If it is nil, the section must be dropped.
 	rel *release
-	// then is all there is to do, if it is set.
+	// then, if set, is called instead of the default handling.
 	then func()
 }
 
@@ -81,7 +82,7 @@ func newManager(t *Table) *manager {
 	return k
 }
 
-// close ends the goroutine; what is half handed back stays so.
+// close stops the manager's goroutines. Unfinished releases stay unfinished.
 func (k *manager) close() {
 	k.stop()
 	<-k.done
@@ -138,9 +139,10 @@ func (k *manager) run(ctx context.Context) {
 	}
 }
 
-// carryOut makes the sections what the directive says, as far as it can be done now.
+// applyDirective brings the sections in line with the directive, as far as is possible without
+// waiting for the stores.
 func (k *manager) carryOut(ctx context.Context, d *seqpb.Directive) {
-	// First, so that nothing of a frozen range is served when its section opens.
+	// Block frozen ranges first, so that they are not served when their sections open.
 	if k.freezes.directed(d.Frozen) && !k.t.cfg.Bugs.ServeFrozen {
 		k.t.freeze(k.freezes.shut())
 	}
@@ -160,7 +162,7 @@ func (k *manager) carryOut(ctx context.Context, d *seqpb.Directive) {
 		if _, ok := owned[sec.no]; ok {
 			continue
 		}
-		// A section under release is left to it: the store's answer ends it.
+		// A section that is being released is not dropped; the stores' reply ends it.
 		if ph, _ := sec.State(); ph == Serving || ph == Absent && k.t.cfg.Arena.SectionKeys(sec.no) > 0 {
 			dropped = append(dropped, sec.no)
 		}
@@ -186,15 +188,16 @@ func (k *manager) carryOut(ctx context.Context, d *seqpb.Directive) {
 	k.freezeRanges(ctx)
 }
 
-// open makes a section that the leader gave us serve, unless it has been closed in this epoch.
+// open starts serving an assigned section, unless the section was already closed in this epoch.
 func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	sec := &k.t.sections[no]
 	ph, at := sec.State()
 	switch {
 	case k.releases[no] != nil, ph != Absent && at >= e:
-		return // closing stays closing, also if it is no longer revoked
+		return // A closing section stays closing, even if the revocation was canceled.
 	case ph != Absent:
-		// Ours again in a later epoch, and we did not know that the last was over.
+		// The section was reassigned to this node in a later epoch, and the end of the earlier
+		// epoch was missed.
 		k.dropAll(ctx, []terms.Section{no})
 	}
 	var held []terms.Key
@@ -203,7 +206,7 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	case stored > e:
 		return
 	case stored == e && closed:
-		// A process before us closed it; it remains to be handed back.
+		// A previous process closed the section, so it must still be released.
 		sec.mu.Lock()
 		sec.phase, sec.epoch = Closing, e
 		sec.mu.Unlock()
@@ -221,7 +224,7 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	}
 }
 
-// start makes the section serve. The arena has it open at that epoch.
+// start makes the section serve. It must already be open in the arena at that epoch.
 func (sec *Section) start(e terms.Epoch) bool {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -237,7 +240,8 @@ func (sec *Section) start(e terms.Epoch) bool {
 	return true
 }
 
-// shut stops callers from entering, for good in this epoch. Those inside may still be taking.
+// shut blocks new callers for the rest of this epoch. Callers already inside the guard may still
+// take numbers.
 func (sec *Section) shut() {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -246,7 +250,7 @@ func (sec *Section) shut() {
 	sec.holes = nil
 }
 
-// gone ends the section's life here.
+// markAbsent records that this node no longer owns the section.
 func (sec *Section) gone() {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -255,8 +259,8 @@ func (sec *Section) gone() {
 	sec.holes = nil
 }
 
-// notOurs: the leader knows better. Its directive will say so too; until then,
-// the section serves nothing. It needs mu.
+// ownershipLost stops serving a section after the stores rejected this node as its owner, without
+// waiting for the leader's directive. The caller must hold sec.mu.
 func (sec *Section) notOurs() {
 	sec.t.log.Warn("section is not ours any more", zap.Uint32("section", uint32(sec.no)), zap.Uint64("epoch", uint64(sec.epoch)))
 	sec.open.Store(false)
@@ -264,7 +268,8 @@ func (sec *Section) notOurs() {
 	sec.t.manager.event(event{sec: sec.no, epoch: sec.epoch})
 }
 
-// doubt keeps a key closed that the store group contradicts. It needs mu.
+// markInconsistent keeps a key closed because a store record contradicts the arena. The caller must
+// hold sec.mu.
 func (sec *Section) doubt(k terms.Key) {
 	if sec.doubted == nil {
 		sec.doubted = map[terms.Key]bool{}
@@ -272,7 +277,7 @@ func (sec *Section) doubt(k terms.Key) {
 	sec.doubted[k] = true
 }
 
-// wantsRelease: the section is to be handed back and that has not begun.
+// wantsRelease reports whether the section must be released and its release has not started.
 func (k *manager) wantsRelease(no terms.Section, e terms.Epoch, revoked bool) bool {
 	if rel := k.releases[no]; rel != nil {
 		if !revoked && k.t.cfg.Bugs.ReopenClosing {
@@ -284,8 +289,8 @@ func (k *manager) wantsRelease(no terms.Section, e terms.Epoch, revoked bool) bo
 	return at == e && (ph == Closing || ph == Serving && revoked)
 }
 
-// dropAll forgets sections that are not ours any more. Nothing is handed back:
-// the store would refuse it.
+// dropAll discards sections that this node no longer owns. It releases nothing, because the stores
+// would reject the release.
 func (k *manager) dropAll(ctx context.Context, secs []terms.Section) {
 	if len(secs) == 0 {
 		return
@@ -304,7 +309,7 @@ func (k *manager) dropAll(ctx context.Context, secs []terms.Section) {
 	}
 }
 
-// forget ends a section's life in memory and in the arena. Nobody is inside any more.
+// forget removes a section from memory and from the arena. All callers must have left the guard.
 func (k *manager) forget(no terms.Section, e terms.Epoch) {
 	k.over[no] = max(k.over[no], e)
 	delete(k.releases, no)
@@ -338,9 +343,9 @@ func (k *manager) newCarrier() *requestid.Carrier {
 	})
 }
 
-// takeOver imports what the last owner sent of a section that was just opened in
-// the arena and does not serve yet. Without it the window begins now. It answers
-// which keys the last owner held, as far as that is known.
+// takeOver imports the deduplication cache that the previous owner sent for a section that is open
+// in the arena but not yet serving. Without one, the section's retention period starts now. It
+// returns the keys that the previous owner held, if known.
 func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 	window, ok := k.t.stage.Open(no, e)
 	if !ok || window.Since == 0 {
@@ -352,7 +357,7 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
-		// The last owner may not have known that keys came in.
+		// The previous owner may not have known that keys migrated into this section.
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)

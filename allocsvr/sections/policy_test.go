@@ -41,7 +41,6 @@ func TestAdaptiveStepsStayWithinTheirBounds(t *testing.T) {
 	})
 }
 
-// At a steady rate, a step comes to last about the target.
 func TestAStepComesToLastTheTarget(t *testing.T) {
 	for _, perSecond := range []float64{1, 50, 5000, 100_000} {
 		p := newSpaceSteps("", Steps{Adaptive: true, Min: 10, Max: 1_000_000, Target: 10 * time.Second})
@@ -78,7 +77,7 @@ func TestAKeyThatFallsSilentComesDownToTheLeastStep(t *testing.T) {
 	}
 }
 
-// Many keys that are raised once do not take the place of one that is raised all the time.
+// Many keys that are each reserved once must not displace a hot key from the adaptive-step table.
 func TestColdKeysDoNotDisplaceAHotOne(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute, Keys: 64}
 	p := newSpaceSteps("", s)
@@ -90,7 +89,7 @@ func TestColdKeysDoNotDisplaceAHotOne(t *testing.T) {
 	if got := p.last(hot); got != 5000 {
 		t.Errorf("its step is known as %d", got)
 	}
-	// But for ever it does not stay.
+	// Once its entry is stale, the hot key can be displaced.
 	for i := range uint64(100_000) {
 		p.granted(terms.Key{Space: 1, Hi: i}, 0, s.Min, now.Add(time.Hour))
 	}
@@ -103,7 +102,7 @@ func TestARaiseIsAskedForOnceAtHalfAndAgainWhenItDidNotCome(t *testing.T) {
 	for _, c := range []struct {
 		steps Steps
 		step  terms.Seq
-		at    []terms.Seq // what is left when a raise is asked for, numbers going one by one
+		at    []terms.Seq // remaining numbers at each prefetch, when allocating one at a time
 	}{
 		{Fixed(100), 100, []terms.Seq{49, 31, 15, 7, 3, 1, 0}},
 		{Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute}, 100, []terms.Seq{31, 15, 7, 3, 1, 0}},

@@ -19,39 +19,42 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// What the loss of a machine costs a key is bounded here and in Acquire: a raise
-// asks for the key's step, or for what one call wants and, if others were faster
-// before, for up to one step of the largest more. So whenever nobody waits for the
-// key's numbers, at most one step lies between the last issued one and the bound;
-// beyond that step only what a call asked for that has no answer yet, or gave up.
+// This file and Acquire bound the gap that a machine loss can cause. A reservation requests the
+// key's step, or the count of one call if that is larger. If other callers used up the previous
+// reservation first, it requests up to one maximum step more. So while no caller waits, the bound
+// is at most one step above the last issued number. Anything beyond that step was requested by a
+// call that is still waiting or has given up.
 
-// Raise is one raise of one key. Its fields below epoch are guarded by sec.mu.
+// Raise is a range reservation for one key. The fields after epoch are guarded by sec.mu.
 type Raise struct {
 	sec   *Section
 	key   terms.Key
 	epoch terms.Epoch
 
-	// need is the most that one waiting caller wants, and asked what was asked for:
-	// the key's step beyond cur, at the time at, or more if more is needed.
+	// need is the largest count that a waiting caller requires. step is the key's step, computed
+	// from the counter value cur at time at. asked is the size requested, the larger of step and
+	// need.
 	need, asked, step, cur terms.Seq
 	at                     time.Time
-	// spare is what need has beyond what any caller wants; see Acquire.
+	// spare is the part of need that covers competing callers; see Acquire.
 	spare terms.Seq
-	// most is the largest step while no caller waits.
+	// most limits the step while no caller is waiting.
 	most terms.Seq
-	// queued in any lane; urgent: in that of the waiting callers.
+	// queued is true once the reservation is in any lane, and urgent once it is in the Urgent lane.
 	queued, urgent bool
-	// carrier is the ticket that went out with a batch.
+	// carrier is the ticket that was sent in a batch.
 	carrier *ticket
 	settled bool
 
-	// fail is set before done is closed: there will be no numbers. moving: none now.
+	// fail and moving are set before done is closed. fail is the reservation's error; moving means
+	// that the key is temporarily unavailable and should be retried.
 	fail   *status.Failure
 	moving bool
 	done   chan struct{}
 }
 
-// raise has a caller's key raised by need at least. It needs sec.mu, with the section serving.
+// reserve requests at least need numbers for a waiting caller. The caller must hold sec.mu, and the
+// section must be serving.
 func (sec *Section) raise(k terms.Key, need, spare terms.Seq) (Wait, *status.Failure) {
 	e := sec.raises[k]
 	if e == nil {
@@ -64,7 +67,7 @@ func (sec *Section) raise(k terms.Key, need, spare terms.Seq) (Wait, *status.Fai
 		case err == nil:
 			e.urgent, e.queued = true, true
 			sec.t.cfg.Count.Raises.Add(1)
-		case !e.queued: // as a prefetch, which would be better than nothing
+		case !e.queued: // If it is already queued as a prefetch, wait for that instead of failing.
 			sec.raised(e)
 			return Wait{}, submitFailure(err)
 		}
@@ -72,22 +75,23 @@ func (sec *Section) raise(k terms.Key, need, spare terms.Seq) (Wait, *status.Fai
 	return Wait{Raise: e, End: e.done}, nil
 }
 
-// prefetch has a key raised that still has numbers. Nobody waits for it, so it does not go at
-// once, unless the key halved again meanwhile.
+// prefetch reserves the next range for a key that still has numbers. No caller is waiting, so the
+// request is delayed for batching, unless the key's remaining numbers halve again first.
 func (sec *Section) prefetch(k terms.Key) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	switch r := sec.raises[k]; {
 	case !sec.serving():
 	case r == nil:
-		sec.raiseAhead(k, terms.MaxSeq) // if it is refused, the next halving asks again
+		sec.raiseAhead(k, terms.MaxSeq) // If the queue is full, the next halving retries.
 	case r.carrier == nil:
 		sec.t.cfg.Queue.Hurry()
 	}
 }
 
-// raiseAhead has a key raised that nobody waits for, by its step or by most if that is
-// less. nil: not now. It needs sec.mu, with the section serving.
+// startPrefetch queues a reservation that no caller is waiting for, of the key's step but no more
+// than most. It returns nil if none can be started now. The caller must hold sec.mu, and the
+// section must be serving.
 func (sec *Section) raiseAhead(k terms.Key, most terms.Seq) *Raise {
 	if sec.raises[k] != nil || sec.returning[k] != nil {
 		return nil
@@ -104,7 +108,8 @@ func (sec *Section) raiseAhead(k terms.Key, most terms.Seq) *Raise {
 // smallMap is the capacity of the smallest Go map.
 const smallMap = 8
 
-// raised ends a raise. The map of a storm is let go with its last. It needs mu.
+// removeReservation removes a finished reservation. When a map that grew during a burst becomes
+// empty, it is replaced to free its memory. The caller must hold sec.mu.
 func (sec *Section) raised(r *Raise) {
 	sec.raisesGrew = sec.raisesGrew || len(sec.raises) > smallMap
 	if delete(sec.raises, r.key); len(sec.raises) == 0 && sec.raisesGrew {
@@ -119,11 +124,11 @@ func submitFailure(err error) *status.Failure {
 	return status.Refusef(seqpb.Code_CODE_BUSY, "%v: back off and try again", err)
 }
 
-// ticket is a raise's place in a lane of the queue. A prefetch for which a
-// caller came to wait has one in each of two lanes; whichever is called first counts.
+// ticket is a reservation's entry in one lane of the queue. A prefetch that a caller later waits
+// for has tickets in two lanes, and only the first to be sent is used.
 type ticket struct{ e *Raise }
 
-// Fill implements storelink.Item: it asks for what the key needs now.
+// Fill implements storelink.Item. It sizes the reservation from the key's current state.
 func (t *ticket) Fill(op *state.Op) bool {
 	e := t.e
 	e.sec.mu.Lock()
@@ -164,11 +169,12 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	case errors.Is(err, storelink.ErrClosed):
 		e.fail = ErrStopping
 	case err != nil:
-		// No longer wanted, since the section is not ours to raise any more. The callers look again.
+		// The reservation was dropped because this node no longer serves the key. The callers check
+		// again.
 	case !e.wanted():
-		// The section closed while the raise was under way, or the key's range: what
-		// came is not ours to issue. If the key was new, nobody will hand it back; the
-		// clean mark of the release covers it, or what vacating the range says.
+		// The section or range closed while the reservation was in flight, so its numbers must not
+		// be issued. A key that was cold gets no release of its own; the clean release of the
+		// section or range covers it.
 	default:
 		e.apply(res)
 	}
@@ -190,12 +196,13 @@ func (e *Raise) isDone() bool {
 	}
 }
 
-// wanted: the key may be served here. It needs sec.mu.
+// wanted reports whether this node may still serve the key. The caller must hold sec.mu.
 func (e *Raise) wanted() bool {
 	return e.sec.servingAt(e.epoch) && e.sec.returning[e.key] == nil && e.sec.t.ranges.Load().Has(e.key)
 }
 
-// apply needs sec.mu, with the section serving in the epoch of the raise.
+// apply handles the stores' result. The caller must hold sec.mu, and the section must be serving in
+// the reservation's epoch.
 func (e *Raise) apply(res state.OpResult) {
 	if res.Refusal == state.OK {
 		st := e.sec.t.Spaces().of(e.key)
@@ -209,16 +216,16 @@ func (e *Raise) apply(res state.OpResult) {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		e.sec.notOurs()
 	case state.RefusedRange, state.RefusedFrozen, state.RefusedKind:
-		// The key is moving between Sets or its space has become exact, and the news is on its way.
+		// The key is migrating or its space has become exact. This node will be notified shortly.
 		e.moving = true
 	case state.RefusedClosed:
-		// The directive that says why is on its way.
+		// The directive that gives the reason may not have arrived yet.
 		e.fail = cmp.Or(e.sec.t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
 	case state.RefusedExhausted:
 		e.fail = ErrExhausted
 	case state.RefusedCur:
-		// We believe to have issued more than was ever granted. Nothing more
-		// comes out of this key before someone has looked at it.
+		// The arena's counter is above anything that the stores granted. Stop issuing from this key
+		// until an operator has investigated.
 		log.Error("the store group's record contradicts the arena; the key is closed",
 			zap.Stringer("key", e.key), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
 		tok := e.sec.t.cfg.Arena.Guard().Enter()
@@ -234,7 +241,7 @@ func (e *Raise) apply(res state.OpResult) {
 	}
 }
 
-// publish puts the numbers where callers find them.
+// publish makes the reserved numbers available to callers.
 func (e *Raise) publish(res state.OpResult) {
 	tok := e.sec.t.cfg.Arena.Guard().Enter()
 	defer tok.Exit()
@@ -245,8 +252,8 @@ func (e *Raise) publish(res state.OpResult) {
 	}
 	_, bound, _ := cell.Load()
 	if bound == 0 && res.HoleTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutHole) {
-		// A caller must be told of the hole with the first number after it, so the
-		// hot path, which tells nothing, may not see the key before (TakeFirst).
+		// The first number after a gap must be returned together with the gap. The hot path cannot
+		// report gaps, so the range stays hidden from it until TakeFirst.
 		e.sec.holes[e.key] = Hole{floor: res.Floor, bound: res.Bound, From: res.HoleFrom, To: res.HoleTo}
 		return
 	}
@@ -260,30 +267,30 @@ func ensureFailure(err error) *status.Failure {
 	if errors.As(err, &full) {
 		return status.Refusef(seqpb.Code_CODE_BUSY, "%v", full)
 	}
-	// The section was closed, or the arena reset, this moment.
+	// The section was closed or the arena was reset concurrently.
 	return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", err)
 }
 
-// Spaces are those of the cluster, and how far raises go in each.
+// Spaces holds the cluster's spaces and the step policy of each.
 type Spaces struct {
 	all   []terms.Space
-	steps []*spaceSteps // by the space's id; nil: there is none
-	// special has, by id, the spaces that are exact or have been; nil for the others.
+	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
+	// special holds the spaces that are or have been exact, indexed by ID. Other entries are nil.
 	special []*terms.Space
 }
 
-// Have tells whether the key's space exists.
+// Have reports whether the key's space exists.
 func (s *Spaces) Have(k terms.Key) bool {
 	return int(k.Space) < len(s.steps) && s.steps[k.Space] != nil
 }
 
-// of has the steps of the key's space, which exists.
+// of returns the step policy of the key's space, which must exist.
 func (s *Spaces) of(k terms.Key) *spaceSteps { return s.steps[k.Space] }
 
 // All returns the spaces. The caller must not change them.
 func (s *Spaces) All() []terms.Space { return s.all }
 
-// Named finds a space by its name; empty for the default one.
+// Named finds a space by name. An empty name selects the default space.
 func (s *Spaces) Named(name string) (terms.Space, bool) {
 	name = cmp.Or(name, terms.DefaultSpace)
 	i := slices.IndexFunc(s.all, func(sp terms.Space) bool { return sp.Name == name })
@@ -293,46 +300,49 @@ func (s *Spaces) Named(name string) (terms.Space, bool) {
 	return s.all[i], true
 }
 
-// spaceSteps chooses the steps of one space's keys, and counts what came of them.
+// spaceSteps chooses the reservation sizes for one space's keys, and keeps statistics on them.
 //
-// An adaptive step is to last about the target, by how fast the key's numbers went since
-// its last raise. From one raise to the next it grows or shrinks fourfold at most: a burst
-// is no rate. What is known of keys is in a table of fixed size, a key's in one of four
-// places, 16 bytes each, whatever the number of keys. A new key takes, of its four, a place
-// that is free, else one that has long been of no use, else that of the smallest step. A
-// key that lost its place begins again at the least step, as one that was never raised:
-// more raises, never more numbers at risk.
+// An adaptive step is sized to last about Target, based on the key's rate since its last
+// reservation. It changes by at most a factor of four per reservation, so that a burst has limited
+// effect.
+//
+// Per-key state is kept in a fixed-size, four-way set-associative table with 16-byte entries. A new
+// key takes an entry that is free or stale, or else the one with the smallest step. A key that
+// loses its entry restarts at the minimum step, which costs more reservations but never widens a
+// gap.
 type spaceSteps struct {
-	// half of the largest step: a key that has so many left is not low on numbers.
+	// half is half of the largest step. A key with at least that many numbers left needs no
+	// prefetch.
 	half terms.Seq
 	Steps
 	name  string
 	begun time.Time
 	mu    [adaptiveStripes]sync.Mutex
-	known [][adaptiveWays]keyStep // empty if all steps are the same
+	known [][adaptiveWays]keyStep // empty for a fixed step
 
 	sum atomic.Uint64
-	// raises are counted by their step; see stepBuckets.
+	// raises counts reservations by size; see stepBuckets.
 	raises [len(stepBuckets) + 1]atomic.Uint64
 }
 
-// keyStep is what is known of one key.
+// keyStep is the adaptive-step state of one key.
 type keyStep struct {
-	tag  uint32 // of the key; 0: free
-	at   uint32 // ms of the last raise since begun, modulo 2^32
-	cur  uint32 // low bits of the last number issued then
-	step uint32 // of that raise
+	tag  uint32 // hash of the key; 0 marks a free entry
+	at   uint32 // time of the last reservation, in ms since begun, modulo 2^32
+	cur  uint32 // low 32 bits of the counter at the last reservation
+	step uint32 // step of the last reservation
 }
 
 const (
 	adaptiveStripes = 64
 	adaptiveWays    = 4
 	adaptiveChange  = 4
-	// adaptiveStale, in targets: a key that was not raised for so long has nothing to lose.
+	// An entry is stale, and may be replaced, after adaptiveStale times Target without a
+	// reservation.
 	adaptiveStale = 8
 )
 
-// newSpaceSteps needs steps that are right.
+// newSpaceSteps requires s to have passed Check.
 func newSpaceSteps(name string, s Steps) *spaceSteps {
 	st := &spaceSteps{name: name, Steps: s, half: s.Largest() / 2, begun: time.Now()}
 	if !s.Adaptive {
@@ -349,8 +359,8 @@ func newSpaceSteps(name string, s Steps) *spaceSteps {
 	return st
 }
 
-// next is how many numbers beyond cur, the last issued one, a raise of the key asks for
-// now: from Least to Largest. cur 0: the key is not held. It changes nothing.
+// next returns the step for the key's next reservation, between Least and Largest. cur is the last
+// issued number, or 0 for a cold key. next does not modify any state.
 func (st *spaceSteps) next(k terms.Key, cur terms.Seq, now time.Time) terms.Seq {
 	if !st.Adaptive {
 		return st.Step
@@ -368,7 +378,7 @@ func (st *spaceSteps) next(k terms.Key, cur terms.Seq, now time.Time) terms.Seq 
 	return min(max(wanted, st.Min), st.Max)
 }
 
-// granted tells of a raise that came about: what next answered, from cur on.
+// granted records a successful reservation of step numbers after cur.
 func (st *spaceSteps) granted(k terms.Key, cur, step terms.Seq, now time.Time) {
 	if !st.Adaptive {
 		return
@@ -382,7 +392,7 @@ func (st *spaceSteps) granted(k terms.Key, cur, step terms.Seq, now time.Time) {
 	*p = keyStep{tag: tag, at: st.ms(now), cur: uint32(cur), step: uint32(step)}
 }
 
-// last is the step that the key's numbers are of, as far as known.
+// last returns the step of the key's last reservation, or the minimum step if that is unknown.
 func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	if !st.Adaptive {
 		return st.Step
@@ -395,10 +405,11 @@ func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	return st.Min
 }
 
-// runsLow: taking n, which left so many, went below half of the key's step, or past a
-// further halving in case that the raise asked for at the first did not come about. The
-// table is asked only where the number of bits of what is left changes: some twenty times a
-// step, however large; so the raise of an adaptive step begins between a quarter and a half of it.
+// runsLow reports whether an allocation of n numbers, after which left remain, should trigger a
+// prefetch. This happens when left falls below half of the key's step, and again at each further
+// halving in case the first prefetch failed. The table is consulted only when the bit length of
+// left changes, about twenty times per step, so an adaptive prefetch starts when between a quarter
+// and a half of the step remains.
 func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	if left >= st.half {
 		return false
@@ -409,7 +420,7 @@ func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	return left < st.last(k)/2
 }
 
-// lock finds where what is known of a key would be.
+// lock locks and returns the table bucket for a key.
 func (st *spaceSteps) lock(k terms.Key) (places *[adaptiveWays]keyStep, tag uint32, mu *sync.Mutex) {
 	h := (k.Hi*0x9e3779b97f4a7c15 ^ k.Lo) * 0xbf58476d1ce4e5b9
 	h ^= h >> 29
@@ -444,7 +455,7 @@ func (st *spaceSteps) victim(places *[adaptiveWays]keyStep, now uint32) *keyStep
 	return worst
 }
 
-// count takes a raise into the histogram.
+// count adds a reservation to the histogram.
 func (st *spaceSteps) count(step terms.Seq) {
 	i := 0
 	for i < len(stepBuckets) && step > stepBuckets[i] {

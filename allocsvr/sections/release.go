@@ -17,35 +17,32 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Handing a section back goes
+// A section is released in these steps:
 //
-//	shut       callers are turned away           (memory)
-//	guard      those inside have left
-//	close      the section is closed for good    (arena)
-//	           each key is closed, which yields its exact last number
-//	window     what is remembered of request ids, and which keys there are, goes to the next owner
-//	return     one op a key
-//	release    one op, in the last of these batches or after it: the epoch is
-//	           over, cleanly, and the next owner has the section
-//	keep       the same for itself, for a while: the section may come straight back
-//	forget     all of it was acknowledged: the keys' memory is free
+//	shut      block new callers (in memory)
+//	guard     wait until current callers have left the arena guard
+//	close     close the section permanently, then each key, which yields its exact last
+//	          number (in the arena)
+//	transfer  send the deduplication cache and the key list to the next owner
+//	return    send one OpReturn per key
+//	release   send one OpRelease, in or after the last of those batches, which ends the epoch
+//	          cleanly and assigns the section to the next owner
+//	keep      keep the cache and key list for a while, in case the section returns
+//	free      free the keys' memory once the stores have acknowledged everything
 //
-// A process that dies before "close" left a section that its successor goes on
-// serving: nothing was sent. One that dies after it left a closed section, which
-// its successor hands back anew: everything sent may be repeated.
+// If the process dies before the close, nothing has been sent and the next process keeps serving
+// the section. If it dies after the close, the next process releases the section again; all these
+// operations are idempotent.
 //
-// A return that the state machine refuses as impossible must keep the epoch from
-// ending cleanly. In the same batch the state machine sees to that, in a later
-// one release.doubt does.
+// If the state machine rejects a key's release as inconsistent, the epoch must not end cleanly. The
+// state machine enforces this within a batch, and release.inconsistent across batches.
 //
-// Sections close in groups of up to groupKeys keys and groupRequests request IDs,
-// so that a section is frozen for
-// about one batch, however much there is to move. After a group there is a rest of
-// restShare times as long as its hand-back took, and restMax at most. In that time the
-// next owner raises what came: who goes on at once leaves it a heap of cold keys that
-// grows until nearly every caller waits. The remainder is for the callers too, since a
-// move takes processors and disks from them. A node that stops has no time for so much
-// rest: it spreads its sections over the time that it has.
+// Sections close in groups of up to groupKeys keys and groupRequests request IDs, so that each is
+// unavailable for about one batch, however large the handover. After each group the manager pauses
+// for restShare times as long as the group took, up to restMax. The next owner uses the pause to
+// prefetch the keys; without it, cold keys would pile up until nearly every caller waited. The
+// pause also leaves CPU and disk time for callers. A stopping node shortens the pauses to spread
+// its sections over the time that it has left.
 const (
 	groupKeys     = 1024
 	groupRequests = 250_000
@@ -54,26 +51,26 @@ const (
 	restMax       = 500 * time.Millisecond
 )
 
-// release is the hand-back of one section in one epoch.
+// release tracks the release of one section in one epoch.
 type release struct {
 	t     *Table
 	sec   terms.Section
 	epoch terms.Epoch
 	ops   int
-	// held are the keys that it hands back.
+	// held lists the keys being released.
 	held []terms.Key
-	// warm: its next owner was told which keys to raise.
+	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
-	// hurried: its request IDs are discarded; see tooLateFor.
+	// hurried is true if the section's request IDs are discarded; see tooLateFor.
 	hurried bool
-	// doubt: a return was refused as impossible.
+	// inconsistent is set if the stores rejected a key's release as inconsistent.
 	doubt atomic.Bool
-	// abandoned is for Bugs.ReopenClosing.
+	// abandoned is used only by Bugs.ReopenClosing.
 	abandoned atomic.Bool
 }
 
-// startReleases closes the next group of the sections if none is being handed
-// back, and sends its keys. The others keep serving until their turn.
+// startReleases closes and releases the next group of sections, unless a group is already being
+// released. The other sections keep serving until their turn.
 func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	if len(secs) > 0 && k.outstanding == 0 && !k.resting {
 		n, keys, requests := 0, 0, 0
@@ -121,7 +118,8 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 		if to := next[no]; !rel.hurried && k.goesAlong(rel, to) {
 			rel.warm = rel.ops > 1
 			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() {
-				// The queue refuses only when it is closed, and the process with it.
+				// Submit fails only if the queue is closed, which means that the node is shutting
+				// down.
 				_ = k.t.cfg.Queue.Submit(storelink.HandBack, items...)
 			}})
 		} else if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
@@ -140,7 +138,8 @@ func (k *manager) tooLateFor(no terms.Section) bool {
 	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
-// closeSection closes the section in the arena and all its keys, and lists their hand-backs and the release.
+// closeSection closes the section and all its keys in the arena. It returns the key releases,
+// followed by the section release.
 func (k *manager) closeSection(rel *release) []storelink.Item {
 	bugs := &k.t.cfg.Bugs
 	sloppy := bugs.HandBackBeforeClose || bugs.ReopenClosing
@@ -151,8 +150,8 @@ func (k *manager) closeSection(rel *release) []storelink.Item {
 	k.t.cfg.Arena.Each(rel.sec, func(key terms.Key, c arena.Cell) bool {
 		cur, bound, _ := c.Load()
 		if bound == 0 {
-			// Nothing was ever issued from it. If a raise of it was applied and
-			// its answer lost, the clean mark of the release covers it.
+			// No number was issued from this cell. If a reservation was applied and its reply lost,
+			// the section's clean release covers it.
 			return true
 		}
 		if !sloppy {
@@ -167,7 +166,7 @@ func (k *manager) closeSection(rel *release) []storelink.Item {
 	return append(items, (*releaseItem)(rel))
 }
 
-// reopen is what must never be done: see Bugs.ReopenClosing.
+// reopen serves a closing section again. This is unsafe and exists only for Bugs.ReopenClosing.
 func (k *manager) reopen(rel *release) {
 	rel.abandoned.Store(true)
 	delete(k.releases, rel.sec)
@@ -175,7 +174,7 @@ func (k *manager) reopen(rel *release) {
 	k.t.sections[rel.sec].start(rel.epoch)
 }
 
-// released: the store has answered the last op, or will not get it.
+// released finishes a release whose last operation was answered or will not be sent.
 func (k *manager) released(ctx context.Context, rel *release) {
 	if k.releases[rel.sec] != rel {
 		return
@@ -200,8 +199,9 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	k.forget(rel.sec, rel.epoch)
 }
 
-// keep: should the next owner be drained before the section gets there, the leader may
-// give it back to this one. Its callers then find what they would have found elsewhere.
+// keep retains the section's deduplication cache and key list. If the next owner is drained before
+// it gets the section, the leader may reassign the section to this node, which can then still
+// detect repeated requests.
 func (k *manager) keep(rel *release) {
 	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, uint64(time.Now().UnixMilli()))
 	if e.Since != 0 || len(e.Held) > 0 {
@@ -209,7 +209,7 @@ func (k *manager) keep(rel *release) {
 	}
 }
 
-// takeRest lets some time pass until the next group closes; less if all are to be over by a time.
+// startPause delays the next group. The pause is shorter if the releases have a deadline.
 func (k *manager) takeRest() {
 	took := time.Since(k.closed)
 	rest := min(restShare*took, restMax)
@@ -223,18 +223,18 @@ func (k *manager) takeRest() {
 }
 
 const (
-	// doubtTries: a release that ended in doubt so many times in a row will not end well.
+	// inconsistentTries is how many consecutive times a release may be rejected as inconsistent
+	// before the session is abandoned.
 	doubtTries = 3
 	doubtPause = time.Second
 )
 
-// doubted: the store group's records contradict the arena. Were the section
-// released, its epoch would end cleanly on a number that is not true; were it kept
-// closed, it would be served by nobody and a drain would never end. So the release
-// is tried again, in case that whoever wrote the record did not see to the end of
-// it; and when that does not help, the whole session is given up: a memory that is
-// wrong about one key is not to be trusted with others. It costs each key what the
-// loss of a machine does, declared.
+// handleInconsistent handles a release that failed because a store record contradicts the arena.
+// Releasing the section would end its epoch cleanly with a wrong number, and keeping it closed
+// would leave it unserved and block a drain forever. The release is therefore retried, in case the
+// conflict was transient. If it keeps failing, the session is abandoned, because an arena that is
+// wrong about one key cannot be trusted with the others. Each key then gets a recorded gap, as
+// after a machine loss.
 func (k *manager) doubted(ctx context.Context, no terms.Section, log *zap.Logger) {
 	k.doubts[no]++
 	if k.doubts[no] < doubtTries {
@@ -248,7 +248,7 @@ func (k *manager) doubted(ctx context.Context, no terms.Section, log *zap.Logger
 	}
 }
 
-// retryDoubtful has the directive carried out again for sections in doubt.
+// retryInconsistent clears the failed releases, so that the next reconciliation starts them again.
 func (k *manager) retryDoubtful() {
 	for no := range k.doubts {
 		if rel := k.releases[no]; rel != nil && rel.doubt.Load() {
@@ -257,10 +257,10 @@ func (k *manager) retryDoubtful() {
 	}
 }
 
-// current: what is left of the release is still to be sent.
+// current reports whether the release's remaining operations should still be sent.
 func (rel *release) current() bool { return !rel.t.lost.Load() && !rel.abandoned.Load() }
 
-// returnItem hands one key back.
+// returnItem releases one key as part of a section release.
 type returnItem struct {
 	rel  *release
 	key  terms.Key
@@ -286,10 +286,11 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	switch res.Refusal {
 	case state.OK:
 	case state.RefusedRange:
-		// Its range was vacated and has left since; the answer to that was lost. The other
-		// Set goes on from what was handed back then.
+		// The key's range was released and has migrated, but the reply was lost. The other Set
+		// continues from the value released then.
 	case state.RefusedNotOwner, state.RefusedEpoch:
-		// Released already, and the answer was lost; or never ours.
+		// Either the section was already released and the reply lost, or this session never owned
+		// it.
 	default:
 		it.rel.t.log.Error("key release refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(it.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
@@ -297,7 +298,7 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	}
 }
 
-// releaseItem is the last op of a release.
+// releaseItem is the final operation of a section release.
 type releaseItem release
 
 // Fill implements storelink.Item.
@@ -318,7 +319,7 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedNotOwner, state.RefusedEpoch:
-		// The latter two: see returnItem.
+		// The two rejections are harmless; see returnItem.Done.
 	default:
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
 		rel.doubt.Store(true)
@@ -326,7 +327,8 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
 }
 
-// nextOwners are where the leader plans revoked sections to go: of the sections that a directive revokes, without those for which none is planned.
+// nextOwners returns the planned next owner of each section that the directive revokes. Sections
+// without one are omitted.
 func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 	addr := make(map[uint64]string, len(d.Next))
 	for _, n := range d.Next {
@@ -348,15 +350,16 @@ func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 	return next
 }
 
-// goesAlong: the hand-back has to wait until the section's window, or the list of its keys, is at its next owner.
-// Nothing is added to the window any more: the section is closed, and its callers have left.
+// needsTransfer reports whether the release must wait until the section's deduplication cache or
+// key list has reached the next owner. The cache no longer changes, because the section is closed
+// and its callers have left.
 func (k *manager) goesAlong(rel *release, to requestid.Target) bool {
 	bugs := &k.t.cfg.Bugs
 	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&
 		(rel.ops > 1 || k.t.cfg.Window.Used(rel.sec))
 }
 
-// heldOf are the keys that a release hands back.
+// heldOf returns the keys that the items release.
 func heldOf(items []storelink.Item) []terms.Key {
 	keys := make([]terms.Key, 0, len(items))
 	for _, it := range items {

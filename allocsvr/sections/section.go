@@ -16,23 +16,23 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// State of a section's life here: Absent → Serving → Closing → Absent.
+// State is a section's lifecycle state on this node: Absent → Serving → Closing → Absent.
 type State uint8
 
 // The states of a section.
 const (
 	Absent State = iota
 	Serving
-	// Closing is one-way: the section is served again only in another epoch.
+	// Closing is irreversible: the section can be served again only in a later epoch.
 	Closing
 )
 
-// Section is one section as this process has it. Its lock guards its life and its raises
-// under way, and is never held while waiting. Opening it and every change of a cell but
-// Take happen under it, so that a close which holds it sees all or nothing of them.
+// Section is this process's state for one section. Its lock guards the lifecycle state and the
+// pending reservations, and is never held while waiting. Opening the section and every cell update
+// except Take happen under the lock, so they are atomic with respect to a close.
 type Section struct {
-	// open: callers may take numbers. It is set only while the state is Serving, and
-	// only with mu held; callers read it without, inside the arena's guard.
+	// open is true while callers may take numbers. It is set only in state Serving and with mu
+	// held. Callers read it without the lock, inside the arena guard.
 	open atomic.Bool
 	_    [60]byte
 
@@ -40,44 +40,43 @@ type Section struct {
 	t     *Table
 	no    terms.Section
 	phase State
-	epoch terms.Epoch // of the phase; of the last one when absent
-	// raises has those queued or under way, at most one a key.
+	epoch terms.Epoch // the current epoch, or the last one while Absent
+	// raises holds the queued and in-flight reservations, at most one per key.
 	raises     map[terms.Key]*Raise
 	raisesGrew bool
-	// holes has the keys that were acquired with a hole which no caller was told
-	// of yet. They have nothing in the arena, so the hot path does not find them.
+	// holes holds the reserved keys whose gap has not been reported to a caller yet. Their ranges
+	// are not in the arena, so the hot path cannot serve them.
 	holes map[terms.Key]Hole
-	// returning has the closed keys whose hand-back is not acknowledged; see handback.go.
+	// returning holds the closed keys whose release is not yet acknowledged; see keyRelease.
 	returning map[terms.Key]*handBack
-	// doubted keys stay closed: the store group contradicts the arena.
+	// doubted holds the keys that stay closed because a store record contradicts the arena.
 	doubted map[terms.Key]bool
 
-	// left counts the keys that were forgotten here, and the times when keys came into the
-	// Set; see Left.
+	// left is incremented when a key is freed and when keys migrate into the Set; see Left.
 	left atomic.Uint32
 }
 
-// Hole is what is missing before the first number of a key that was acquired anew.
+// Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.
 type Hole struct {
 	From, To terms.Seq
-	// floor and bound of the key.
+	// floor and bound delimit the new reservation.
 	floor, bound terms.Seq
 }
 
-// No is the section's number.
+// No returns the section's number.
 func (sec *Section) No() terms.Section { return sec.no }
 
-// Open tells whether callers may take numbers of the section's keys.
+// Open reports whether callers may take numbers for the section's keys.
 func (sec *Section) Open() bool { return sec.open.Load() }
 
-// State of the section, and its epoch.
+// State returns the section's state and epoch.
 func (sec *Section) State() (State, terms.Epoch) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	return sec.phase, sec.epoch
 }
 
-// Serving is the epoch in which the section serves; 0 if it does not.
+// Serving returns the epoch in which the section is served, or 0 if it is not served.
 func (sec *Section) Serving() terms.Epoch {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -87,58 +86,61 @@ func (sec *Section) Serving() terms.Epoch {
 	return sec.epoch
 }
 
-// serving needs mu.
+// serving reports whether the section is served. The caller must hold sec.mu.
 func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.Load() }
 
-// servingAt needs mu.
+// servingAt reports whether the section is served in epoch e. The caller must hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
 
-// Left changes when what was known of a key that is not held here may be out of date: it may
-// have been acquired, used, handed back and forgotten since, or it was another Set's.
+// Left returns a counter that changes whenever an earlier read of a cold key may have become stale.
+// The key may since have been reserved, used and evicted, or have belonged to another Set.
 func (sec *Section) Left() uint32 { return sec.left.Load() }
 
-// Of is the section of a key.
+// Of returns the section of a key.
 func (t *Table) Of(k terms.Key) *Section { return &t.sections[k.Section(uint32(len(t.sections)))] }
 
-// All are the sections by their numbers, also those that are not here.
+// All returns all sections, indexed by number, including those that this node does not own.
 func (t *Table) All() []Section { return t.sections }
 
-// Set that this node is of.
+// Set returns the name of this node's Set.
 func (t *Table) Set() string { return t.cfg.Set }
 
-// Spaces of the cluster, as far as they are known.
+// Spaces returns the cluster's spaces as this node knows them.
 func (t *Table) Spaces() *Spaces { return t.spaces.Load() }
 
-// Closed is what callers are told while the Set is closed: why, and what opens it. nil: it is open.
+// Closed returns the failure for calls to a closed Set, which gives the reason and how to reopen
+// it. It returns nil if the Set is open.
 func (t *Table) Closed() *status.Failure { return t.closed.Load() }
 
-// Serves tells whether the key's section is open here and its range is ours. Ask inside
-// the arena's guard: whoever closes either of them waits until those inside have left.
+// Serves reports whether the key's section is open on this node and its range belongs to the Set.
+// Call it inside the arena guard, because closing a section or range waits for callers in the
+// guard.
 func (t *Table) Serves(k terms.Key) bool { return t.Of(k).Open() && t.ranges.Load().Has(k) }
 
-// Ranges are what may be served now; nil, of which nothing is, while no routes are known.
+// Ranges returns the ranges that may be served now. It returns nil, which contains no key, until
+// routes are known.
 func (t *Table) Ranges() *Ranges { return t.ranges.Load() }
 
-// Ranges is what may be served here of all positions: what the Set map gives to
-// the Set, without what is frozen for a move to another. Two Sets must never serve
-// one key. It is not changed once made.
+// Ranges is an immutable set of the positions that this node may serve: the Set's ranges in the
+// directory, minus those frozen for a migration. It ensures that two Sets never serve the same key.
 type Ranges struct {
-	// whole: every position of every space may be served, so that no key needs a look.
+	// whole is true if every position of every space may be served, so that no search is needed.
 	whole bool
-	// spaces has the served ranges of each space, for a search that touches little memory.
+	// spaces holds the served ranges of each space, in a compact layout for searching.
 	spaces []spaceRanges
-	// version is the map's, and own is the Set's by it; frozen is a part of it, or was until a moment ago.
+	// version is the directory's version, and own the Set's ranges in it. The frozen ranges are, or
+	// very recently were, part of own.
 	version     uint64
 	own, frozen []sets.Range
 }
 
-// spaceRanges are ascending and do not overlap: lo[i]..last[i].
+// spaceRanges holds one space's sorted, disjoint ranges lo[i] to last[i].
 type spaceRanges struct {
 	space    terms.SpaceID
 	lo, last []terms.Position
 }
 
-// Has tells whether the key may be served.
+// Has reports whether the key may be served.
 func (r *Ranges) Has(k terms.Key) bool {
 	if r == nil {
 		return false
@@ -169,8 +171,8 @@ func (r *Ranges) search(k terms.Key) bool {
 	return false
 }
 
-// Frozen: the key is on its way to another Set, or stays after all; it is not
-// known yet which.
+// Frozen reports whether the key is in a range frozen for a migration whose outcome is not yet
+// known.
 func (r *Ranges) Frozen(k terms.Key) bool {
 	if r == nil {
 		return false
@@ -183,8 +185,8 @@ func (r *Ranges) Frozen(k terms.Key) bool {
 	return false
 }
 
-// Here is the epoch in which the key is served here, while the Set is open. Else it is 0, with
-// what to wait for, or why not to.
+// Here returns the epoch in which this node serves the key. If the key is not served or the Set is
+// closed, it returns 0 and either what to wait for or a failure.
 func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -196,7 +198,7 @@ func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return e, wait, fail
 }
 
-// here is Here, whether the Set is open or not. It needs sec.mu.
+// here is like Here, but ignores whether the Set is closed. The caller must hold sec.mu.
 func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	switch ours := sec.t.ranges.Load(); {
 	case ours.Frozen(k):
@@ -211,13 +213,12 @@ func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return 0, Wait{Passing: true, Late: fail}, nil
 }
 
-// elsewhere says where a key is served that is not served here. stay: nobody
-// else is known to serve it, and the section is about to be ours, or about to be
-// somebody else's, so that waiting a little is better than being sent away. It
-// needs sec.mu.
+// redirect returns the NOT_OWNER failure for a key that this node does not serve, naming the owner
+// if it is known. stay is true if the section is being handed over to or from this node and no
+// other owner is known, so that the caller should wait briefly. The caller must hold sec.mu.
 func (sec *Section) elsewhere(k terms.Key) (fail *status.Failure, stay bool) {
 	t := sec.t
-	// One look at the table, or an answer would come of two halves of it.
+	// Load the route table once, so that the answer comes from a single version.
 	routes := t.cfg.Routes.Load()
 	if !routes.Known() {
 		return ErrNotOwner, !t.lost.Load()
@@ -230,8 +231,8 @@ func (sec *Section) elsewhere(k terms.Key) (fail *status.Failure, stay bool) {
 		return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the key is served by set %s; its owners are known to its stores %v", r.Set, routes.Set(r.Set).Stores), false
 	case r.Owned() && r.Owner.Session != t.cfg.Session && r.Owner.Addr != t.cfg.Addr:
 	case t.lost.Load() || r.Owned() && r.Owner.Session != t.cfg.Session:
-		// Also when it is a session that a process before us had: nobody serves it
-		// until its lease has run out.
+		// This includes a section owned by an earlier session of this node, which no node serves
+		// until that session's lease expires.
 		return ErrNotOwner, false
 	default:
 		return ErrNotOwner, r.Owned() || sec.phase == Closing
@@ -242,24 +243,26 @@ func (sec *Section) elsewhere(k terms.Key) (fail *status.Failure, stay bool) {
 	}, false
 }
 
-// Wait is what to wait for before a key is looked at again. If it has neither an end nor
-// a time, it is for news of sections and ranges.
+// Wait describes what to wait for before checking a key again. If End and Until are both unset, the
+// caller waits for a change of sections or ranges.
 type Wait struct {
-	// End of a raise or of a hand-back.
+	// End is closed when the pending reservation or release finishes.
 	End <-chan struct{}
-	// Raise under way, if it is that.
+	// Raise is the pending range reservation, if the key is waiting for one.
 	Raise *Raise
-	// Room in the arena.
+	// Room is true if the key is waiting for arena space.
 	Room bool
-	// Passing: the section changes hands this moment.
+	// Passing is true while the section is being handed over.
 	Passing bool
-	// Until is when to look again at the latest; zero: with the next news.
+	// Until is the latest time to check again. Zero means no time limit.
 	Until time.Time
-	// Late is the failure if the caller's time runs out; nil: the usual.
+	// Late is the failure to return if the caller times out. If it is nil, a generic failure is
+	// used.
 	Late *status.Failure
 }
 
-// Why a key gets no numbers here. Those without particulars are shared.
+// These failures explain why a key gets no numbers. They have no per-call details, so they are
+// shared.
 var (
 	ErrExhausted = &status.Failure{Code: seqpb.Code_CODE_EXHAUSTED, Message: fmt.Sprintf("the key has fewer numbers left below %d than were asked for", terms.MaxSeq)}
 	ErrStopping  = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "this node is stopping"}
@@ -268,15 +271,15 @@ var (
 	ErrUntrusted = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "the store group contradicts this node's memory of the key; see its log"}
 )
 
-// movingPause is the time until a key is asked for again that the store refused since its
-// range is moving. News of the ranges end it sooner.
+// movingPause is the delay before retrying a key that the stores rejected because its range is
+// migrating. A change of ranges ends the delay early.
 const movingPause = 10 * time.Millisecond
 
-// now is for keys that can be looked at again at once.
+// ready is a closed channel, for keys that can be checked again immediately.
 var now = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Acquire starts what brings a key n numbers, and says what to wait for. last is the
-// raise that the caller has waited for, if any. The order of the cases is their meaning.
+// Acquire starts whatever operation the key needs to get n numbers, and returns what to wait for.
+// last is the reservation that the caller last waited for, if any. The order of the checks matters.
 func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -285,7 +288,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case last != nil && last.isDone() && last.fail != nil:
 		return Wait{}, last.fail
 	case last != nil && last.isDone() && last.moving:
-		// The store knows more of the ranges than we do: look again when we may have heard.
+		// The stores have newer ranges than this node, so retry after the update may have arrived.
 		return Wait{Until: time.Now().Add(movingPause), Late: ErrMoving}, nil
 	}
 	if e, wait, fail := sec.here(k); e == 0 {
@@ -300,7 +303,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 		return Wait{End: sec.returning[k].done}, nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
-	// Room for the key first: what cannot be kept must not be acquired.
+	// Allocate the cell first, so that no range is reserved that the arena cannot hold.
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
 		var full *region.FullError
@@ -315,10 +318,10 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	}
 	switch {
 	case closed && bound == 0:
-		sec.forgetKey(k) // nothing was issued from it
+		sec.forgetKey(k) // No number was issued from this cell.
 		return Wait{End: now}, nil
 	case closed:
-		// A process before us closed it, and may not have handed it back.
+		// A previous process closed the key and may not have released it.
 		ev := sec.closeKey(k, cell)
 		if err := t.cfg.Queue.Submit(storelink.HandBack, ev); err != nil {
 			return Wait{}, submitFailure(err)
@@ -327,12 +330,11 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case bound != 0 && terms.MaxSeq-cur < n:
 		return Wait{}, ErrExhausted
 	case bound != 0 && bound-cur >= n:
-		return Wait{End: now}, nil // numbers came this moment
+		return Wait{End: now}, nil // A reservation has just completed.
 	}
-	// What a call wants is raised even if it is more than a step. Where others were faster
-	// while the last raise was under way, twice as many as they took are asked for beside
-	// that, or a large call would never come through beside a stream of small ones; but no
-	// more than a step is put at risk for it.
+	// Reserve the call's full count, even if it exceeds a step. If other callers took numbers while
+	// the last reservation was in flight, add twice what they took, so that a stream of small calls
+	// cannot starve a large one. The addition is capped at one maximum step.
 	var spare terms.Seq
 	if last != nil {
 		if spare = last.spare; last.asked >= n+spare && bound != 0 {
@@ -342,9 +344,9 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	return sec.raise(k, min(n+spare, terms.MaxSeq), spare)
 }
 
-// TakeFirst has the first n numbers after a hole taken, and only then shows the key to
-// the hot path, which tells nobody of holes. first 0 without a failure: there is no Hole, or there are too
-// few numbers after it. It needs the guard, and the lease alive.
+// TakeFirst takes the first n numbers after a gap, and only then exposes the key to the hot path,
+// which cannot report gaps. It returns 0 and no failure if the key has no unreported gap or too few
+// numbers after it. The caller must hold the guard and have checked the lease.
 func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(floor, bound terms.Seq) (terms.Seq, *status.Failure)) (terms.Seq, Hole, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -363,8 +365,8 @@ func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(fl
 	return first, h, nil
 }
 
-// Took counts numbers that were taken of a key, with so many left, and has the key raised
-// ahead of need if those are few. It takes the lock only then. It needs the guard.
+// Took counts n numbers issued for a key, and starts a prefetch if few are left. It takes the
+// section's lock only in that case. The caller must hold the guard.
 func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Seq) {
 	t.taken.add(in, sec.no, uint64(n))
 	if st := t.Spaces().of(k); left < st.half && st.runsLow(k, left, n) {
@@ -372,10 +374,10 @@ func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Se
 	}
 }
 
-// taken counts the numbers issued of each section. Callers that run at the same
-// time mostly count in stripes of their own, far apart: one counter a section would be
-// the one thing that callers of different keys write to, and costs them more than all else.
-type taken [takenStripes][]atomic.Uint64 // by section
+// taken counts the numbers issued in each section. The counters are striped so that concurrent
+// callers rarely share a cache line. A single counter per section would be the only memory that
+// calls for different keys both write, and would dominate their cost.
+type taken [takenStripes][]atomic.Uint64 // indexed by stripe, then section
 
 const takenStripes = 16
 
@@ -387,13 +389,13 @@ func newTaken(sections uint32) *taken {
 	return &t
 }
 
-// add counts n numbers more, of whoever is inside the guard.
+// add counts n issued numbers in the stripe of the caller's guard token.
 func (t *taken) add(in arena.Token, no terms.Section, n uint64) {
 	t[in.Stripe()%takenStripes][no].Add(n)
 }
 
-// Taken is how many numbers of the section were issued here in this session. It sees all that
-// were counted before, and never less than once before.
+// Taken returns how many numbers this session has issued in the section. The result includes
+// everything counted before the call and never decreases.
 func (sec *Section) Taken() (n uint64) {
 	for i := range sec.t.taken {
 		n += sec.t.taken[i][sec.no].Load()

@@ -9,28 +9,29 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Steps says how far raises go: the numbers that the loss of a machine may cost
-// a key, against the raises that traffic costs. The zero value says nothing.
+// Steps is a policy for the size of range reservations. Larger steps need fewer reservations but
+// leave larger gaps after a machine loss. The zero value means unset.
 type Steps struct {
 	Adaptive bool
-	// Step of each raise, if not Adaptive.
+	// Step is the size of every reservation if Adaptive is false.
 	Step terms.Seq
-	// Min and Max bound an adaptive step; Target is how long one is to last.
+	// Min and Max bound an adaptive step. Target is how long one step should last.
 	Min, Max terms.Seq
 	Target   time.Duration
-	// Keys of which is known at once how fast their numbers go, at 16 bytes each; 0 is DefaultAdaptiveKeys.
+	// Keys is the number of keys whose rate is tracked, at 16 bytes each. Zero means
+	// DefaultAdaptiveKeys.
 	Keys int
 }
 
-// Fixed is the same step for every raise.
+// Fixed returns a policy with the same step for every reservation.
 func Fixed(step terms.Seq) Steps { return Steps{Step: step} }
 
-// Adaptive is that of the defaults.
+// Adaptive returns the adaptive policy with default settings.
 func Adaptive() Steps {
 	return Steps{Adaptive: true, Min: DefaultMin, Max: DefaultMax, Target: DefaultTarget}
 }
 
-// The defaults of adaptive steps, and their limits.
+// Defaults and limits for adaptive steps.
 const (
 	DefaultMin          terms.Seq = 10
 	DefaultMax          terms.Seq = 10_000
@@ -41,7 +42,7 @@ const (
 	TargetMax                     = 24 * time.Hour
 )
 
-// Largest is the largest step of any key: what the loss of a machine may cost one.
+// Largest returns the maximum step, which bounds a key's gap after a machine loss.
 func (s Steps) Largest() terms.Seq {
 	if s.Adaptive {
 		return s.Max
@@ -49,7 +50,7 @@ func (s Steps) Largest() terms.Seq {
 	return s.Step
 }
 
-// Least is the smallest.
+// Least returns the minimum step.
 func (s Steps) Least() terms.Seq {
 	if s.Adaptive {
 		return s.Min
@@ -57,7 +58,7 @@ func (s Steps) Least() terms.Seq {
 	return s.Step
 }
 
-// Check says what is wrong with it.
+// Check validates the policy.
 func (s Steps) Check() error {
 	switch {
 	case !s.Adaptive && (s.Step < 1 || s.Step > terms.MaxSeq):
@@ -76,20 +77,21 @@ func (s Steps) Check() error {
 	return nil
 }
 
-// stepBuckets are the upper ends of the step histogram's buckets; one more has the rest.
+// stepBuckets are the upper bounds of the step histogram's buckets. One more bucket has no bound.
 var stepBuckets = [...]terms.Seq{1, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000, 100_000, 1_000_000}
 
-// SpaceSteps is what there is to know of the raises of one space in this session.
+// SpaceSteps summarizes one space's range reservations in this session.
 type SpaceSteps struct {
 	Space string
 	Steps Steps
-	// Raises that came about, and the Numbers that they asked for.
+	// Raises counts the successful reservations, and Numbers is their total size.
 	Raises, Numbers uint64
-	// UpTo counts, per upper end of a step, the raises of a step up to it.
+	// UpTo is a cumulative histogram: for each bound, the number of reservations of at most that
+	// size.
 	UpTo map[float64]uint64
 }
 
-// with has more spaces; what is known of those that were there stays.
+// with returns a copy updated to the given spaces. Existing spaces keep their step state.
 func (s *Spaces) with(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
 	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
 	for i, sp := range all {
@@ -107,7 +109,7 @@ func (s *Spaces) with(all []terms.Space, steps func(terms.Space) Steps) *Spaces 
 	return next
 }
 
-// Steps is what there is to know of the raises in each space, in the order of their ids.
+// Steps returns the reservation statistics of each space, ordered by space ID.
 func (s *Spaces) Steps() []SpaceSteps {
 	var all []SpaceSteps
 	for _, st := range s.steps {

@@ -18,60 +18,64 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config of a Table. All but DialPeer and Bugs is needed.
+// Config configures a Table. All fields except DialPeer and Bugs are required.
 type Config struct {
-	// ClusterID, Set, Session, Spaces and the number of Sections are as the leader said.
+	// ClusterID, Set, Session, Spaces and the number of Sections come from the leader's Welcome.
 	ClusterID, Set string
 	Session        terms.SessionID
-	// Pass is the session's.
+	// Pass is the session's credential.
 	Pass     []byte
 	Spaces   []terms.Space
 	Sections uint32
-	// Addr is this node's own.
+	// Addr is this node's address.
 	Addr string
 
 	Arena  *arena.Arena
 	Queue  *storelink.Queue
 	Window *requestid.Window
 	Routes *router.Hub
-	// Steps says how far raises of a space's keys go.
+	// Steps returns the step policy of a space.
 	Steps func(terms.Space) Steps
-	// DialPeer reaches the next owners of sections; nil: they get no request ids.
+	// DialPeer connects to the next owner of a section. If it is nil, request IDs are not
+	// transferred.
 	DialPeer requestid.DialPeer
 	Count    *Counters
 	Logger   *zap.Logger
 
-	// Changed wakes callers who wait for something about sections to change.
+	// Changed wakes the callers that are waiting for a change of sections.
 	Changed func()
-	// Abandon gives the session up. It is false if there is nobody to tell.
+	// Abandon abandons the session. It returns false if the request could not be delivered and must
+	// be retried.
 	Abandon func(reason string) bool
 
 	Bugs Bugs
 }
 
-// Bugs switches single rules off, so that tests can show that they would
-// notice. Never set outside tests.
+// Bugs disables individual safety rules, so that tests can prove that they detect the resulting
+// violations. It must be set only in tests.
 type Bugs struct {
 	// IgnoreLease serves after the lease has run out.
 	IgnoreLease bool
-	// HandBackBeforeClose hands keys back while callers still take numbers, and closes after it.
+	// HandBackBeforeClose releases keys while callers can still take numbers, and closes them only
+	// afterwards.
 	HandBackBeforeClose bool
 	// ReopenClosing serves a section again, in the same epoch, when the leader stops revoking it.
 	ReopenClosing bool
-	// ForgetBeforeAck forgets keys when their hand-back was sent, not when it was acknowledged.
+	// ForgetBeforeAck frees keys when their release is sent instead of when it is acknowledged.
 	ForgetBeforeAck bool
-	// ServeFrozen goes on serving a range that is leaving for another Set, and says
-	// that nothing of it is held.
+	// ServeFrozen keeps serving a range that is migrating to another Set, while reporting it as
+	// released.
 	ServeFrozen bool
-	// WarmWithoutRaise issues numbers of keys that a section's last owner held without asking the store.
+	// WarmWithoutRaise issues numbers for the previous owner's keys without reserving a range.
 	WarmWithoutRaise bool
-	// WarmWithoutHole raises such keys after a loss, and tells nobody what the loss cost them.
+	// WarmWithoutHole prefetches the previous owner's keys after a machine loss without reporting
+	// their gaps.
 	WarmWithoutHole bool
 	Arena           arena.Bugs
 }
 
-// Table is everything that belongs to one session. A new session has a new table;
-// nothing of the old one is served or sent again.
+// Table holds the sections of one session. Each new session gets a new Table, and nothing in the
+// old one is served or sent again.
 type Table struct {
 	cfg      Config
 	log      *zap.Logger
@@ -79,28 +83,29 @@ type Table struct {
 	sections []Section
 	taken    *taken
 	manager  *manager
-	// stage has the request ids of sections that are about to come.
+	// stage holds the request IDs of sections that are about to be handed over to this node.
 	stage *requestid.Stage
-	// lost is set, for good, before anything of the table is dropped.
+	// lost is set permanently before any of the table's sections is dropped.
 	lost atomic.Bool
-	// ranges is what may be served, by the newest routes known and what is frozen;
-	// nil while no routes are known, then nothing is served.
+	// ranges holds the positions that may be served, based on the latest routes and the frozen
+	// ranges. While it is nil, no routes are known and nothing is served.
 	ranges atomic.Pointer[Ranges]
-	// rangesMu orders the changes of ranges. frozen are those that are leaving, and left
-	// all that were since the map that is known;
-	// gained is, per section, when keys came into the Set last, in Unix ms.
+	// rangesMu serializes updates of ranges and guards the next three fields. frozen holds the
+	// ranges frozen now, and left all ranges frozen since the known directory version. gained
+	// holds, per section, when keys last migrated into the Set, in Unix ms.
 	rangesMu sync.Mutex
 	frozen   []sets.Range
 	left     []sets.Range
 	gained   []uint64
-	// told: a directive has been carried out, so that "owns nothing" is knowledge.
+	// told is set once a directive has been applied, after which the node's list of sections is
+	// authoritative, even if empty.
 	told atomic.Bool
-	// by is when all is to be handed back; nil: there is no hurry.
+	// releaseDeadline is when all sections must have been released, or nil if there is no deadline.
 	by     atomic.Pointer[time.Time]
-	closed atomic.Pointer[status.Failure] // see Closed
+	closed atomic.Pointer[status.Failure]
 }
 
-// New has the sections of a session that has just begun, or was resumed. Close ends it.
+// New returns the Table for a new or resumed session. The caller must Close it.
 func New(cfg Config) *Table {
 	t := &Table{
 		cfg: cfg, log: cfg.Logger, sections: make([]Section, cfg.Sections),
@@ -119,7 +124,7 @@ func New(cfg Config) *Table {
 	return t
 }
 
-// Lose drops the sections: nothing of them is served once this returned.
+// Lose drops all sections. None of their keys is served after it returns.
 func (t *Table) Lose() {
 	t.lost.Store(true)
 	for i := range t.sections {
@@ -127,20 +132,20 @@ func (t *Table) Lose() {
 	}
 }
 
-// Lost tells whether the sections were dropped.
+// Lost reports whether the sections have been dropped.
 func (t *Table) Lost() bool { return t.lost.Load() }
 
-// Close drops the sections. Nothing touches the arena for them any more.
+// Close drops all sections and stops the table's goroutines, which then no longer access the arena.
 func (t *Table) Close() {
 	t.Lose()
 	t.manager.close()
 }
 
-// Session that the sections belong to.
+// Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 
-// know takes up the spaces that were added or switched. They have room in the arena
-// before a key of theirs can come.
+// updateSpaces applies added or switched spaces. It registers them with the arena first, so that
+// the arena is ready before any of their keys is accepted.
 func (t *Table) know(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
@@ -148,7 +153,7 @@ func (t *Table) know(all []terms.Space) {
 	}
 }
 
-// newer reports whether a list of spaces is a later one than old.
+// newer reports whether all is a later version of the space list than old.
 func newer(all, old []terms.Space) bool {
 	if len(all) != len(old) {
 		return len(all) > len(old)
@@ -161,10 +166,11 @@ func newer(all, old []terms.Space) bool {
 	return false
 }
 
-// Stage has the request ids of sections that are about to come.
+// Stage returns the staging area for the request IDs of sections that are about to be handed over
+// to this node.
 func (t *Table) Stage() *requestid.Stage { return t.stage }
 
-// Directed takes over what the leader wants now.
+// Directed accepts the leader's latest directive, which the manager applies asynchronously.
 func (t *Table) Directed(d *seqpb.Directive) {
 	var closed *status.Failure
 	if d.Closed != "" {
@@ -178,11 +184,12 @@ func (t *Table) Directed(d *seqpb.Directive) {
 	k.nudge()
 }
 
-// Hurry shortens the rests between sections that are handed back, for all to be gone by then.
+// Hurry shortens the pauses between section releases so that all finish by the given time.
 func (t *Table) Hurry(by time.Time) { t.by.Store(&by) }
 
-// Held takes keys that the leader found reserved. Those of exact spaces are released. The others
-// were a lost owner's, and are reserved anew once the directive with their sections is carried out.
+// Held accepts keys that the leader found still reserved. Keys of exact spaces are released. The
+// others belonged to a failed owner, and are prefetched once the directive that assigns their
+// sections has been applied.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -191,11 +198,11 @@ func (t *Table) Held(keys []terms.Key) {
 	k.nudge()
 }
 
-// CarriedOut is the version of the last directive that was carried out, in so far as it
-// does not take the store's help.
+// CarriedOut returns the version of the last directive applied. Releases that it started may still
+// be waiting for the stores.
 func (t *Table) CarriedOut() uint64 { return t.manager.carried.Load() }
 
-// Told tells whether a directive was carried out: then what is not served is not ours.
+// Told reports whether a directive has been applied, so that the node knows which sections it owns.
 func (t *Table) Told() bool { return t.told.Load() }
 
 // Routed takes up the newest routes, and spaces that came with them.
@@ -208,9 +215,9 @@ func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.learn(t.cfg.Routes.Load(), false)
 }
 
-// learn takes routes into the ranges. Before keys are served that were not the Set's, the
-// windows of their sections are told: what they remember of them begins there. first: the
-// routes are what a process before this one knew, at the least.
+// applyRoutes recomputes the served ranges from the routes. Before keys that migrated into the Set
+// are served, it restarts the deduplication retention period of their sections. It skips this if
+// first is true, because the previous process already knew at least these routes.
 func (t *Table) learn(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -227,8 +234,8 @@ func (t *Table) learn(routes *router.Table, first bool) {
 	t.ranges.Store(next)
 }
 
-// returned are ranges that may have been at another Set and back between two maps that
-// were heard of here. It needs rangesMu.
+// returned lists the ranges that may have migrated to another Set and back between two directory
+// versions seen by this node. The caller must hold rangesMu.
 func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	was := t.ranges.Load()
 	if was == nil || next.version == was.version {
@@ -241,7 +248,7 @@ func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	return back
 }
 
-// freeze has nothing served of the frozen ranges, and of no others that were.
+// freeze stops serving the given ranges, and unblocks all other previously frozen ranges.
 func (t *Table) freeze(frozen []sets.Range) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -251,25 +258,28 @@ func (t *Table) freeze(frozen []sets.Range) {
 	}
 }
 
-// gainedAt is when keys of the section came into the Set last; 0 for never.
+// gainedAt returns when keys of the section last migrated into the Set, or 0 if they never did.
 func (t *Table) gainedAt(no terms.Section) uint64 {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
 	return t.gained[no]
 }
 
-// Counters count since the start, for all sessions. None is touched by a call that is served warm.
+// Counters are cumulative across sessions. Calls on warm keys do not update them.
 type Counters struct {
-	// Raises that a caller waited for, and Prefetches that nobody did.
+	// Raises counts the range reservations that a caller waited for, and Prefetches those made in
+	// advance.
 	Raises, Prefetches atomic.Uint64
-	// Discontinuities are holes that were given to callers, Released are sections.
+	// Discontinuities counts the gaps reported to callers, and Released the sections released.
 	Discontinuities, Released atomic.Uint64
-	// Exact are the numbers of exact spaces that were issued through this node.
+	// Exact counts the numbers of exact spaces issued through this node.
 	Exact atomic.Uint64
-	// Evicted are keys that were handed back one by one, Returning those on their way.
+	// Evicted counts the keys released individually. Returning is the number of such releases not
+	// yet acknowledged.
 	Evicted   atomic.Uint64
 	Returning atomic.Int64
-	// Windows of request ids: sent to a next owner, not sent for want of an answer, and taken over from a last one.
+	// These fields count deduplication caches: sent to a section's next owner, not delivered, and
+	// received from a previous owner.
 	WindowsSent, WindowsUnsent, WindowsTaken atomic.Uint64
 }
 
@@ -292,9 +302,8 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// gained lists what next has of the map and r has not: keys whose past is unknown
-// here. Without an r, one that has served nothing, all of a map that was ever
-// changed counts.
+// gained returns the ranges that the Set owns in next but not in r, whose history this node does
+// not know. If r is nil, that is all of next's ranges, unless the directory has never changed.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {
@@ -309,7 +318,7 @@ func (r *Ranges) gained(next *Ranges) []sets.Range {
 	return more
 }
 
-// eachSection calls f with the sections that a range has positions of.
+// eachSection calls f for each section that contains positions of the range.
 func eachSection(r sets.Range, sections int, f func(terms.Section)) {
 	first, last := uint64(r.Lo)>>terms.BlockShift, uint64(r.Last)>>terms.BlockShift
 	n := uint64(sections)

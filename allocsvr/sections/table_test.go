@@ -31,7 +31,7 @@ func TestAStormOfColdKeysLeavesNoMemoryBehind(t *testing.T) {
 			sec.raised(e)
 		}
 	}
-	// Kept maps would be about 16 kB each.
+	// Each retained map would use about 16 kB.
 	if after := live(); after > before+uint64(len(sections))<<11 {
 		t.Errorf("%d bytes more are in use after the storm than before", after-before)
 	}

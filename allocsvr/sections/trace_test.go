@@ -8,18 +8,19 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-// traceResult is what a policy does to the chat trace.
+// traceResult is the cost of a step policy on the chat trace.
 type traceResult struct {
 	raises, messages int
-	// wasted numbers are lost by a machine that is lost then, on average over the day; most, at the worst moment.
+	// wasted is how many numbers a machine loss would skip, averaged over the trace. most is the
+	// maximum.
 	wasted float64
 	most   terms.Seq
 }
 
 func (r traceResult) perMillion() float64 { return float64(r.raises) * 1e6 / float64(r.messages) }
 
-// playTrace gives each message of the trace a number, on one machine on which every
-// conversation stays: what it costs at the most. A raise that is due comes at once.
+// playTrace allocates a number for each message of the trace. It models the worst case of one
+// machine that never evicts a conversation, and completes reservations instantly.
 func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 	type counter struct{ cur, bound terms.Seq }
 	p, space := newSpaceSteps("", s), terms.DefaultSpaces()[1]
@@ -59,7 +60,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 	return r
 }
 
-// The table of docs/operate/steps.md; run with -v.
+// Run this test with -v to print the table in docs/operate/steps.md.
 func TestStepPoliciesOnTheChatTrace(t *testing.T) {
 	tr, err := testdata.ChatTrace()
 	if err != nil {

@@ -8,34 +8,35 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A section that arrives is warm soon: the keys that its last owner held are raised here
-// before callers ask. In a planned move that owner says which they are, after its loss the
-// leader does. The list is only a hint. What is issued comes from raises like any other, and
-// a key that is not in it costs its first caller a wait.
+// When a section arrives, the warmer prefetches the keys that the previous owner held, before
+// callers need them. The key list comes from that owner in a planned handover, and from the leader
+// after a machine loss. It is only a hint: numbers still come from ordinary reservations, and an
+// unlisted key just makes its first caller wait.
 const (
-	// warmStep is how far such a raise goes at most: the loss of the machine costs a key so
-	// many numbers, also one that nobody uses any more. The first halving asks for a whole step.
+	// warmStep limits the size of these prefetches, because a machine loss would skip that many
+	// numbers even for a key that is no longer used. Once half is used, the next prefetch requests
+	// a full step.
 	warmStep terms.Seq = 100
-	// warmBatch keys are raised at a time: what arrives together, and some more. A caller's
-	// raise goes before those that wait, so it comes behind one such batch at most.
+	// warmBatch is the number of keys prefetched at a time, which covers one group of sections with
+	// slack. A caller's reservation has priority, so it waits behind at most one such batch.
 	warmBatch = 2 * groupKeys
-	// warmKeysMax is how many keys may wait. What comes beyond is raised when it is asked for.
+	// warmKeysMax limits the keys waiting to be prefetched. Further keys are reserved on demand.
 	warmKeysMax = 1 << 20
 )
 
-// warmer raises the keys of sections that have arrived. It owns one goroutine.
+// warmer prefetches the keys of newly assigned sections. It runs one goroutine.
 type warmer struct {
 	t    *Table
 	stop context.CancelFunc
 	done chan struct{}
-	wake chan struct{} // holds one token
+	wake chan struct{} // capacity 1
 
 	mu       sync.Mutex
 	arrivals []arrival
-	waiting  int // keys of all of them
+	waiting  int // total keys in arrivals
 }
 
-// arrival is a section, with the keys that are still to be raised.
+// arrival is a newly assigned section with the keys that remain to be prefetched.
 type arrival struct {
 	sec   *Section
 	epoch terms.Epoch
@@ -54,7 +55,7 @@ func (w *warmer) close() {
 	<-w.done
 }
 
-// arrived has the keys of a section raised that serves now.
+// arrived queues the keys of a section that has just started serving.
 func (w *warmer) arrived(a arrival) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -66,7 +67,8 @@ func (w *warmer) arrived(a arrival) {
 	notify.Ring(w.wake)
 }
 
-// called has keys raised of sections that serve, in the order of the keys.
+// enqueueKeys queues keys for prefetching in the given order, skipping those whose section is not
+// serving.
 func (w *warmer) called(keys []terms.Key) {
 	for len(keys) > 0 {
 		sec, n := w.t.Of(keys[0]), 1
@@ -103,7 +105,7 @@ func (w *warmer) run(ctx context.Context) {
 	}
 }
 
-// batch begins the next raises; more: there may be others after them.
+// batch starts the next batch of prefetches. more is true if further keys may be waiting.
 func (w *warmer) batch() (raises []*Raise, more bool) {
 	for n := 0; n < warmBatch; {
 		a, ok := w.next(warmBatch - n)
@@ -112,7 +114,7 @@ func (w *warmer) batch() (raises []*Raise, more bool) {
 		}
 		n += len(a.keys)
 		if _, used, limit := w.t.cfg.Arena.Usage(); used > limit/4*3 {
-			continue // room is for keys that are asked for
+			continue // Keep the remaining arena space for keys that callers request.
 		}
 		for _, k := range a.keys {
 			if r := w.raise(a, k); r != nil {
@@ -123,7 +125,7 @@ func (w *warmer) batch() (raises []*Raise, more bool) {
 	return raises, true
 }
 
-// next takes up to n keys of the section that came first.
+// next dequeues up to n keys of the oldest arrival.
 func (w *warmer) next(n int) (arrival, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -142,7 +144,8 @@ func (w *warmer) next(n int) (arrival, bool) {
 	return a, true
 }
 
-// raise has a key raised that nobody has asked for here; nil if there is no need.
+// raise prefetches a key that no caller has requested yet. It returns nil if no reservation is
+// needed or possible.
 func (w *warmer) raise(a arrival, k terms.Key) *Raise {
 	t := w.t
 	if !t.Spaces().Have(k) || t.Of(k) != a.sec {
@@ -154,7 +157,7 @@ func (w *warmer) raise(a arrival, k terms.Key) *Raise {
 		return nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
-	// Room for the key first, as in Acquire.
+	// Allocate the cell first, as Acquire does.
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
 		return nil

@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Execute commits one batch under the session's present identity and the next
-// sequence number. It waits for a leader. After an error the outcome is
-// unknown; asking again is safe since every op may be repeated. One call at a time.
+// Execute commits one batch with the session's current identity and the next sequence number,
+// waiting for a leader if necessary. After an error the outcome is unknown, but a retry is safe
+// because every operation is idempotent. Calls must not overlap.
 func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error) {
 	if _, err := s.await(ctx); err != nil {
 		return nil, err
@@ -43,14 +43,16 @@ func (s *Session) depth() (int, <-chan struct{}) {
 	return 1, changed
 }
 
-// streams reports whether the link's batches use a commit stream. Released stores have none.
+// streams reports whether the link's batches use a commit stream, which older stores do not
+// support.
 func (s *Session) streams(l *link) bool {
 	_, ok := l.conn.(commitstream.Dialer)
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
-// start implements pipeline. The batch's number is noted in the arena before it leaves.
-// A link that was given up numbers nothing more: the next greeting says what was sent.
+// start implements pipeline. It records the batch's sequence number in the arena before sending.
+// Once the link is abandoned no further numbers are assigned, so the next Hello reports exactly
+// what was sent.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -69,7 +71,7 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	stream := l.stream
 	s.mu.Unlock()
 	if s.clusterVersion.Load() < 2 {
-		// Until a rolling upgrade is complete, seeding works as before: the numbers are a gap.
+		// Cluster version 1 does not support these flags, so seeded numbers are recorded as a gap.
 		for i := range ops {
 			ops[i].Issued, ops[i].IfAbsent = false, false
 		}
@@ -107,19 +109,19 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		s.cfg.Memory.Note(b.Session, arena.Progress{BatchAcked: b.Seq})
 		return out.Results, nil
 	case state.RefusedOldBatch:
-		// A late copy, or one overtaken by its own repetition: outgrow it.
+		// The stores have already seen a later batch. A retry gets a higher sequence number.
 		return nil, fmt.Errorf("store %s: batch %d is old", l.addr, b.Seq)
 	}
-	// The session has ended, or another incarnation has it: the leader will say
-	// which when it is greeted again.
+	// The session has ended, or another incarnation holds it. The reply to the next Hello shows
+	// which.
 	s.giveUp(l, fmt.Errorf("batch refused: %v", out.Refusal))
 	return nil, fmt.Errorf("store %s: batch refused: %v", l.addr, out.Refusal)
 }
 
 var errNoOutcome = errors.New("the leader did not answer the batch in time")
 
-// batchStream bounds the batches of a commit stream in time. It ends with its link, at
-// the first error, or when a batch has no answer in time, and then fails all that are in flight.
+// batchStream adds a timeout to a commit stream. It ends with its link, at the first error, or when
+// no reply arrives in time, and then fails all batches in flight.
 type batchStream struct {
 	commitstream.Stream
 	unary    bool
@@ -128,9 +130,10 @@ type batchStream struct {
 	end      context.CancelCauseFunc
 
 	mu sync.Mutex
-	// pending has the unanswered batches. Whoever removes one reports its outcome.
+	// pending holds the unanswered batches. The goroutine that removes an entry must report its
+	// outcome.
 	pending map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error)
-	// silence runs while batches are pending, and restarts with each answer.
+	// replyTimer runs while batches are pending, and is reset by each reply.
 	silence *time.Timer
 }
 

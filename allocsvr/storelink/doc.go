@@ -1,40 +1,36 @@
-// Package storelink is an AllocSvr's way to its StoreSvr group: the session with its lease,
-// and the queue of operations.
+// Package storelink connects an AllocSvr to its stores. It provides the session with its lease, and
+// the queue of operations.
 //
-// A Session registers or resumes, keeps the lease, and receives what the leader decides
-// (Handler). session.go is what others call of it: is the lease alive, carry out this batch.
-// machine.go decides, as a pure state machine: events in, actions out; loop.go carries them out.
+// A Session registers or resumes, renews the lease, and passes the leader's decisions to a Handler.
+// session.go has its API. machine.go is a pure state machine that turns events into actions, and
+// loop.go executes those actions.
 //
-// Guarantees of a Session:
-//   - The lease's deadline is the send time of an acknowledged heartbeat + TTL −
-//     margin, the send time being read before the heartbeat leaves. Nothing
-//     else ever moves it forward; losing the session sets it to 0.
-//   - An identity (session, incarnation) is used only after the Handler has
-//     persisted it (Handler.Welcomed returned).
-//   - A broken stream does not cost a section: the next store is tried at once,
-//     and the session resumed. Only the leader's word ends a session.
-//   - Messages of a stream that was given up are not looked at.
+// A Session guarantees:
+//   - The lease expires at the send time of the last acknowledged heartbeat, plus the TTL, minus
+//     the margin. The send time is read before sending. Nothing else extends the lease, and losing
+//     the session revokes it.
+//   - An identity (session and incarnation) is used only after Handler.Welcomed has persisted it.
+//   - A broken stream does not lose any section. The Session tries the next store immediately and
+//     resumes. Only the leader can end a session.
+//   - Messages from an abandoned stream are ignored.
 //
-// A Queue collects operations into batches, sends them (sender.go, batch.go), and hands each
-// operation its result. Guarantees:
-//   - Reservations may have several batches in flight, since their order does not
-//     matter. A batch with a release is sent only after all earlier batches have been
-//     applied or fenced off, and no batch follows before it has been applied.
-//   - A batch whose outcome is unknown is repeated under a higher sequence number,
-//     and the fence refuses the late original.
-//   - An item is asked what it wants when its batch is formed, each time anew,
-//     so that a retry never carries a stale intent (Item.Fill).
-//   - Each accepted item is settled exactly once (Item.Done), at the latest when
-//     the queue closes.
-//   - The queue is bounded. What does not fit is refused with ErrFull and is
-//     the submitter's to answer; only hand-backs are always taken, since the
-//     number of keys held already bounds them.
+// A Queue collects operations into batches, sends them (sender.go, batch.go) and delivers each
+// operation's result. It guarantees:
+//   - Several batches of reservations may be in flight, because their order does not matter. A
+//     batch with a release is sent only after all earlier batches have been applied or fenced off,
+//     and no batch follows until it has been applied.
+//   - A batch whose outcome is unknown is retried with a higher sequence number, and the fence
+//     rejects a late original.
+//   - Item.Fill builds the operation anew for each attempt, so a retry never sends stale data.
+//   - Item.Done is called exactly once for each accepted item, at the latest when the queue closes.
+//   - The queue is bounded, and rejects excess items with ErrFull. Releases are always accepted,
+//     because the number of keys held already bounds them.
 //
-// A cold caller's item is sent at once; the leader combines batches. Prefetches are
-// collected for up to QueueConfig.PrefetchDelay or PrefetchKeys first, or until one of
-// them is in a Hurry: nobody waits for them yet, and 1000 keys in one Raft entry cost
-// little more than one. Sent as they come, 2000 a second took two thirds of the rate of
-// callers who share the processors with the StoreSvrs.
+// An item that a caller waits for is sent immediately, and the leader combines batches. Prefetches
+// are collected until QueueConfig.PrefetchDelay has passed, PrefetchKeys are queued, or Hurry is
+// called. No caller waits for them yet, and 1,000 keys in one Raft entry cost little more than one.
+// Without batching, 2,000 prefetches per second cost two thirds of the throughput of callers that
+// share CPUs with the stores.
 //
-// The package does not know what the operations mean, what a section holds, or who owns what.
+// The package does not interpret operations, and knows nothing about sections or ownership.
 package storelink

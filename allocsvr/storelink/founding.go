@@ -13,21 +13,23 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A store that was founded on its own, or anew, answers as if nothing had ever been
-// issued. No store knows that of another one, so whoever serves asks all of them.
+// A store that was bootstrapped separately, or bootstrapped again, answers as if no number had ever
+// been issued. Stores cannot detect this in each other, so each AllocSvr compares the bootstrap IDs
+// of all of them.
 
 const (
-	// foundingsEvery is how often the stores are asked of which founding they are,
-	// foundingsAgain how soon after a round in which one was silent.
+	// bootstrapPollEvery is the interval between polls of the stores' bootstrap IDs.
+	// bootstrapPollRetry applies instead after a store did not reply.
 	foundingsEvery, foundingsAgain = 5 * time.Second, time.Second
-	// foundingsPatience bounds the wait for a store's answer: a dead one holds up the start for so long.
+	// bootstrapPollTimeout limits the wait for a store's reply. An unresponsive store delays
+	// startup by this long.
 	foundingsPatience = 300 * time.Millisecond
 )
 
-// foundings are what the stores named that have answered, each with their addresses.
+// bootstrapIDs maps each reported bootstrap ID to the addresses of the stores that reported it.
 type foundings map[string][]string
 
-// nameOf a founding; of a Set that has none, the cluster's id.
+// nameOf returns the bootstrap ID, or the cluster ID for a Set that has none.
 func nameOf(clusterID, founding string) string { return cmp.Or(founding, clusterID) }
 
 func (f foundings) String() string {
@@ -38,7 +40,7 @@ func (f foundings) String() string {
 	return strings.Join(out, "; ")
 }
 
-// watchFoundings asks again and again until ctx ends.
+// watchBootstrapIDs polls the stores' bootstrap IDs until ctx ends.
 func (s *Session) watchFoundings(ctx context.Context) {
 	for ctx.Err() == nil {
 		f, all := s.askFoundings(ctx)
@@ -62,7 +64,7 @@ func (s *Session) watchFoundings(ctx context.Context) {
 	}
 }
 
-// askFoundings asks all stores at once. all: none was silent.
+// pollBootstrapIDs queries all stores concurrently. all is true if every store replied.
 func (s *Session) askFoundings(ctx context.Context) (f foundings, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, foundingsPatience)
 	defer cancel()
@@ -87,7 +89,7 @@ func (s *Session) askFoundings(ctx context.Context) (f foundings, all bool) {
 	}
 	for name, at := range f {
 		slices.Sort(at)
-		// A store that missed a recovery has no say.
+		// Ignore stores whose bootstrap ID was superseded by a recovery that they missed.
 		maps.DeleteFunc(f, func(other string, _ []string) bool { return status.Supersedes(name, other) })
 	}
 	return f, all
@@ -102,10 +104,10 @@ func (s *Session) askFounding(ctx context.Context, addr string) (*seqpb.Founding
 	return conn.Founding(ctx, &seqpb.FoundingRequest{})
 }
 
-// asked: the stores that answer are of these foundings. Only then does the machine look
-// for a leader. A process that is of no founding yet needs all of them to be of one. Else
-// it is enough if more than half of all stores are of its own: a single store that went
-// astray does not stop a Set.
+// handleBootstrapIDs processes the bootstrap IDs that the stores reported. The machine connects to
+// a leader only after this check passes. A process without a bootstrap ID requires all replies to
+// agree. For any other process, a majority of stores with its own ID is also enough, so that one
+// misconfigured store does not stop the Set.
 func (m *machine) asked(now time.Duration, f foundings) []action {
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil
@@ -113,7 +115,7 @@ func (m *machine) asked(now time.Duration, f foundings) []action {
 	case m.phase == over:
 		return nil
 	case len(f) == 0:
-		// Nobody says anything: what was known holds.
+		// No store replied, so the previous result stands.
 	case own == "" && one, own != "" && (one && f[own] != nil || 2*len(f[own]) > len(m.stores)):
 		if m.barred {
 			m.barred, m.phase = false, unasked
@@ -134,7 +136,7 @@ func (m *machine) asked(now time.Duration, f foundings) []action {
 	return out
 }
 
-// bar has nothing served until the stores say something else.
+// bar revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
 func (m *machine) bar(now time.Duration, why string) []action {
 	m.revoke()
 	m.barred = true
@@ -142,7 +144,8 @@ func (m *machine) bar(now time.Duration, why string) []action {
 	return append([]action{refused{err: err}}, m.leaveStream(now)...)
 }
 
-// forget drops a session of a founding that is gone, of which nothing is left to remember.
+// forget discards a session from an earlier bootstrap that has no state worth keeping, and
+// registers again.
 func (m *machine) forget(now time.Duration, why string) []action {
 	out := m.lose(why)
 	m.id, m.barred = Identity{}, false

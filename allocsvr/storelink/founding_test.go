@@ -10,7 +10,7 @@ func TestNobodyRegistersWhereStoresAreOfSeveralFoundings(t *testing.T) {
 	p := newPlay(t, Identity{})
 	p.expect(p.asked("one", "two", ""), "refused, disconnect")
 	at, _ := p.m.wake()
-	p.expect(p.tick(at-p.now), "") // it rests on
+	p.expect(p.tick(at-p.now), "") // The machine keeps backing off.
 	p.expect(p.asked("one", "two", "two"), "refused, disconnect")
 	p.expect(p.asked("one", "one", ""), "connect s1")
 	p.expect(p.asked("one", "one", "one"), "")
@@ -44,7 +44,7 @@ func TestASessionOfAFoundingThatIsGoneIsForgottenOrStopsTheProcess(t *testing.T)
 	p := newPlay(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
 	p.expect(p.asked("gone", "gone", "gone"), "connect s1")
 	p.expect(p.opened(), "hello 7/3")
-	// One store says so: all are asked.
+	// One store's rejection triggers a poll of all stores.
 	p.expect(p.refuse(wrong, ""), "disconnect, connect s2, doubtful")
 	p.expect(p.asked("one", "gone", "gone"), "refused")
 	p.expect(p.asked("one", "gone", "gone"), "")

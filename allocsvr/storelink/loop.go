@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// stream is one attempt at a session stream.
+// stream is one attempt to open and use a session stream.
 type stream struct {
 	gen    uint64
 	addr   string
@@ -22,25 +22,25 @@ type stream struct {
 	out    chan *seqpb.SessionUp
 	ctx    context.Context
 	cancel context.CancelFunc
-	// routed: routes have been told on it.
+	// routed is true once routes received on this stream have been applied.
 	routed bool
 }
 
-// event is something for the machine; exactly one of its fields is used.
+// event is an input to the state machine. Apart from gen, exactly one field is set.
 type event struct {
 	gen    uint64
 	opened StoreConn
 	broken error
 	down   *seqpb.SessionDown
 	leave  string
-	// abandon is why.
+	// abandon is the reason for abandoning the session.
 	abandon string
-	// foundings is never nil in an event that tells them.
+	// foundings is non-nil, though possibly empty, in an event that reports bootstrap IDs.
 	foundings foundings
 }
 
-// outMax bounds the messages waiting to be sent on a stream. A peer that lets
-// them pile up is as good as gone.
+// outMax limits the messages waiting to be sent on a stream. If the limit is reached, the stream is
+// treated as broken.
 const outMax = 8
 
 func (s *Session) post(ctx context.Context, e event) {
@@ -50,7 +50,7 @@ func (s *Session) post(ctx context.Context, e event) {
 	}
 }
 
-// run is the loop: events into the machine, its actions out.
+// run feeds events to the state machine and executes the resulting actions.
 func (s *Session) run(ctx context.Context) {
 	defer close(s.done)
 	m := newMachine(s.cfg.Peer, s.cfg.Stores, s.cfg.Resume, s.cfg.Bugs, s.cfg.Jitter)
@@ -62,7 +62,7 @@ func (s *Session) run(ctx context.Context) {
 	defer timer.Stop()
 	for {
 		if at, ok := m.wake(); ok {
-			// At least a millisecond: the timer's clock and ours may disagree.
+			// Wait at least a millisecond, because the timer's clock and Config.Clock may disagree.
 			timer.Reset(max(at-s.cfg.Clock.Now(), time.Millisecond))
 		} else {
 			timer.Stop()
@@ -80,7 +80,7 @@ func (s *Session) run(ctx context.Context) {
 	}
 }
 
-// loop is the state of run that is not the machine's.
+// loop holds the I/O state of run, which is kept outside the state machine.
 type loop struct {
 	s   *Session
 	m   *machine
@@ -109,7 +109,7 @@ func (l *loop) take(e event) []action {
 		return l.m.broken(now, e.gen)
 	case e.opened != nil:
 		if l.cur == nil || l.cur.gen != e.gen {
-			return nil // given up meanwhile; its goroutine closes it
+			return nil // The stream was abandoned meanwhile, and its goroutine closes the connection.
 		}
 		l.cur.conn = e.opened
 		return l.m.opened(e.gen)
@@ -141,7 +141,7 @@ func (l *loop) carryOut(acts []action) {
 			l.send(a.gen, &seqpb.SessionUp{Heartbeat: hb})
 		case welcomed:
 			if !l.welcomed(a) {
-				return // the rest speaks of a stream that is given up
+				return // The remaining actions refer to the abandoned stream.
 			}
 		case leased:
 			l.s.lease.Store(a.holder)
@@ -213,7 +213,7 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	}
 }
 
-// welcomed has the identity persisted, and only then lets it be used.
+// welcomed lets the Handler persist the identity, and only then makes the link available.
 func (l *loop) welcomed(a welcomed) bool {
 	if l.cur == nil || l.cur.gen != a.gen {
 		return false
@@ -227,8 +227,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.log.Info("session attached", zap.Uint64("session", w.Session), zap.Uint32("incarnation", w.Incarnation),
 		zap.Bool("resumed", w.Resumed), zap.String("store", a.addr))
 	l.s.mu.Lock()
-	// One number is left out, so that also a session that sends nothing has noted
-	// something: in a greeting, 0 says nothing.
+	// Skip one sequence number, so that even a session that sends no batch records a nonzero value.
+	// In a Hello, 0 means unknown.
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
@@ -236,9 +236,9 @@ func (l *loop) welcomed(a welcomed) bool {
 	return true
 }
 
-// routed passes routes on. A stream that has told of routes before and now tells
-// what does not follow from them is given up: the next one begins with all of
-// them. If it is that which makes no sense, a further stream would not help.
+// routed passes a route update to the Handler. If a delta cannot be applied, it abandons the
+// stream, because a new stream starts with the full table. If the full table is rejected, a new
+// stream would not help, so it only logs the error.
 func (l *loop) routed(a routed) bool {
 	err := l.s.cfg.Handler.Routed(a.routes)
 	switch {
@@ -264,7 +264,7 @@ func (l *loop) finish() {
 
 var errStreamEnded = errors.New("the store ended the stream")
 
-// serve opens a stream and reads from it until it is given up or breaks.
+// serve opens a stream and reads from it until the stream breaks or is abandoned.
 func (s *Session) serve(st *stream) {
 	defer st.cancel()
 	conn, err := s.cfg.Dial(st.addr)
@@ -272,8 +272,7 @@ func (s *Session) serve(st *stream) {
 		s.post(st.ctx, event{gen: st.gen, broken: fmt.Errorf("dial: %w", err)})
 		return
 	}
-	// The connection is closed with the stream, not kept for another try: a
-	// stuck one would be stuck then too.
+	// Close the connection with the stream instead of reusing it, because it may be stuck.
 	defer conn.Close()
 	rpc, err := conn.Session(st.ctx)
 	if err != nil {
@@ -286,8 +285,7 @@ func (s *Session) serve(st *stream) {
 		defer close(sent)
 		s.sendLoop(st, rpc)
 	}()
-	// Recv must end when the stream is given up, also where the transport does
-	// not look at the context.
+	// Unblock Recv when the stream is abandoned, even if the transport ignores the context.
 	stop := context.AfterFunc(st.ctx, func() { _ = conn.Close() })
 	for {
 		d, err := rpc.Recv()

@@ -15,69 +15,71 @@ import (
 // Protocol is the version of the session protocol that Hello announces.
 const Protocol = 1
 
-// Identity is who speaks: a session, and which of the processes that held it. Its ClusterID is
-// empty until a store told it.
+// Identity identifies a session and the incarnation that holds it. Its ClusterID is empty until a
+// store has reported one.
 type Identity = arena.Identity
 
-// Peer is what the process says of itself in a Hello.
+// Peer describes this process in a Hello.
 type Peer struct {
 	Node, Cluster, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// An action is what the machine wants done, in order.
+// action is a side effect that the machine requests. Actions must be executed in order.
 type action any
 
 type (
-	// connect to addr and open a stream, known as gen from now on.
+	// connect opens a stream to addr, identified by gen.
 	connect struct {
 		gen  uint64
 		addr string
 	}
-	// disconnect gives a stream up.
+	// disconnect abandons a stream.
 	disconnect struct{ gen uint64 }
-	// send a message.
+	// send sends a message on a stream.
 	send struct {
 		gen uint64
 		up  *seqpb.SessionUp
 	}
-	// beat sends heartbeat `number` with the present load.
+	// beat sends a heartbeat with the given number and the current load.
 	beat struct {
 		gen    uint64
 		number uint64
 	}
-	// welcomed: persist the identity, then use it with this stream.
+	// welcomed persists the identity and then uses it on this stream.
 	welcomed struct {
 		gen     uint64
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// leased: this is the lease from now on; the machine renews and revokes it.
+	// leased publishes the lease holder, which the machine renews and revokes from then on.
 	leased struct{ holder *lease.Holder }
-	// lost: stop serving at once and drop everything.
+	// lost stops serving immediately and drops all sections.
 	lost struct{ reason string }
-	// outdated: set aside what is remembered of the session that was lost.
+	// outdated sets aside the stale arena of the session that was lost.
 	outdated struct{ reason string }
-	// renewed: the lease holds, by the stream's first acknowledged heartbeat.
+	// renewed reports that the stream's first heartbeat was acknowledged, so the lease is valid.
 	renewed  struct{}
 	directed struct{ directive *seqpb.Directive }
 	routed   struct{ routes *seqpb.RouteTable }
-	// held are keys that the last owner of sections had.
+	// held delivers the keys that the previous owner of some sections held.
 	held struct{ keys []*seqpb.KeyRef }
-	// admitted: who may do what has changed.
+	// admitted delivers an updated user list.
 	admitted struct{ users []byte }
-	// ended: everything is handed back and the session is over.
+	// ended reports that all sections are released and the session is over.
 	ended struct{}
-	// refused: a store says that this process must not run as it is configured.
+	// refused reports that a store rejected this process's configuration.
 	refused struct{ err *RefusedError }
-	// doubtful: a store says that the session is of another cluster or founding: ask all.
+	// doubtful triggers a poll of all stores' bootstrap IDs, after one store reported a cluster or
+	// bootstrap ID mismatch.
 	doubtful struct{}
-	// outlived: all stores are of another founding than the session.
+	// outlived reports that all responding stores have a different bootstrap ID than the session.
 	outlived struct{ foundings foundings }
 )
 
-// RefusedError is a store's refusal that no retry will change: another cluster or protocol.
+// RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
+// version.
 type RefusedError struct {
-	// Addr of the store; empty: it follows from what all stores say.
+	// Addr is the address of the store. It is empty if the error comes from comparing all stores.
 	Addr    string
 	Code    seqpb.RefusalCode
 	Message string
@@ -93,43 +95,45 @@ func (e *RefusedError) Error() string {
 type phase uint8
 
 const (
-	unasked  phase = iota // until the stores have said of which founding they are
-	resting               // until the back-off is over
+	unasked  phase = iota // waiting for the stores' bootstrap IDs
+	resting               // backing off before the next attempt
 	opening               // a stream is being opened
-	greeting              // Hello sent, waiting for its answer
-	attached              // welcomed
-	over                  // ended, or closed
+	greeting              // Hello sent, waiting for the reply
+	attached              // Welcome received
+	over                  // ended or closed
 )
 
-// backOffMin is the first pause after every store was tried in vain.
-// It doubles after backOffRepeats pauses, so it is still short when an election ends.
+// backOffMin is the first pause after all stores have been tried without success. The pause doubles
+// only every backOffRepeats pauses, so that it is still short when an election ends.
 const (
 	backOffMin     = 20 * time.Millisecond
 	backOffRepeats = 16
 )
 
-// machine decides. It is not safe for concurrent use, and does no I/O.
+// machine is the session's state machine. It does no I/O and is not safe for concurrent use.
 type machine struct {
 	peer   Peer
 	stores []string
 	jitter func(time.Duration) time.Duration
 
-	id      Identity // Session 0: register
-	leaving string   // why; empty while not leaving
-	// barred: the stores do not agree of which founding they are, or are of another one.
+	id      Identity // a zero Session means that the next Hello registers
+	leaving string   // reason for leaving, or empty
+	// barred is true while the stores' bootstrap IDs differ from each other or from the session's.
 	barred bool
-	// contested is a store's word against the session's cluster or founding, until all are asked.
+	// contested holds one store's rejection of the session's cluster or bootstrap ID until all
+	// stores have been polled.
 	contested *RefusedError
 
 	phase phase
-	// gen numbers the streams; events of any other than the present one are late and ignored.
+	// gen identifies the current stream. Events from earlier streams are ignored.
 	gen  uint64
 	addr string
-	// until: when resting, opening or greeting ends by itself.
+	// until is when the current backoff, connection attempt or handshake times out.
 	until time.Duration
 
-	// Whom to try next: hint if it is set, else stores[next]. tries counts
-	// since the last Welcome or rest, timeouts since the last Welcome.
+	// The next store to try is hint if it is set, and otherwise stores[next]. tries counts the
+	// attempts since the last Welcome or backoff. rests and timeouts count the backoffs and
+	// timeouts since the last Welcome.
 	hint     string
 	next     int
 	tries    int
@@ -139,16 +143,16 @@ type machine struct {
 	bugs       lease.Bugs
 	ttl, every time.Duration
 	lease      *lease.Holder // nil until the first Welcome
-	number     uint64        // of the last heartbeat sent, over all streams
+	number     uint64        // number of the last heartbeat sent on any stream
 	nextBeat   time.Duration
-	// unacked has the send times of this stream's heartbeats above the last
-	// acknowledged one; number is that of the last.
+	// unacked holds the send times of this stream's unacknowledged heartbeats. The last entry
+	// belongs to heartbeat number.
 	unacked []time.Duration
-	// renewed: a heartbeat of this stream was acknowledged.
+	// renewed is true once a heartbeat on this stream has been acknowledged.
 	renewed bool
-	// answered is how long the last acknowledged heartbeat took.
+	// answered is the round-trip time of the last acknowledged heartbeat.
 	answered time.Duration
-	// directive is the version of the last one seen on this stream.
+	// directive is the version of the last directive received on this stream.
 	directive uint64
 }
 
@@ -159,7 +163,7 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 	return &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
 }
 
-// wake is when tick wants to be called next, at the latest.
+// wake returns the latest time at which tick must be called next.
 func (m *machine) wake() (at time.Duration, ok bool) {
 	switch m.phase {
 	case resting, opening, greeting:
@@ -174,10 +178,10 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 	return 0, false
 }
 
-// patience is how long a peer may be silent before another is tried.
+// replyTimeout is how long to wait for a store's reply before trying another store.
 func (m *machine) patience() time.Duration { return m.ttl / 4 }
 
-// tick lets time pass.
+// tick handles the timeouts and heartbeats that are due.
 func (m *machine) tick(now time.Duration) []action {
 	switch {
 	case m.phase == resting && now >= m.until:
@@ -193,7 +197,7 @@ func (m *machine) tick(now time.Duration) []action {
 	return nil
 }
 
-// try opens a stream to the next candidate, or rests when all were tried.
+// try opens a stream to the next store, or backs off after all have been tried.
 func (m *machine) try(now time.Duration) []action {
 	if m.barred || m.tries > len(m.stores) {
 		m.tries = 0
@@ -212,19 +216,19 @@ func (m *machine) try(now time.Duration) []action {
 	m.gen++
 	m.addr = addr
 	m.phase = opening
-	// A leader on a slow disk takes long to commit a resume; asking again and
-	// again would only lengthen its queue, hence the patience grows.
+	// A leader on a slow disk takes long to commit a resume, and rapid retries would only lengthen
+	// its queue. The timeout therefore doubles each time.
 	m.until = now + m.patience()<<min(m.timeouts, 4)
 	return []action{connect{gen: m.gen, addr: addr}}
 }
 
-// leaveStream gives the present stream up for another store's.
+// leaveStream abandons the current stream and tries the next store.
 func (m *machine) leaveStream(now time.Duration) []action {
-	left := disconnect{gen: m.gen} // read here: try numbers the next one
+	left := disconnect{gen: m.gen} // Read gen before try increments it.
 	return append([]action{left}, m.try(now)...)
 }
 
-// opened: the stream is there.
+// opened sends the Hello on a newly opened stream.
 func (m *machine) opened(gen uint64) []action {
 	if gen != m.gen || m.phase != opening {
 		return nil
@@ -249,7 +253,7 @@ func (m *machine) opened(gen uint64) []action {
 	}}}}
 }
 
-// broken: the stream ended, or could not be opened, or is of no use.
+// broken handles a stream that ended, failed to open or became unusable.
 func (m *machine) broken(now time.Duration, gen uint64) []action {
 	if gen != m.gen || m.phase != opening && m.phase != greeting && m.phase != attached {
 		return nil
@@ -257,7 +261,7 @@ func (m *machine) broken(now time.Duration, gen uint64) []action {
 	return m.leaveStream(now)
 }
 
-// leave asks to be relieved of all sections.
+// leave requests that the leader move all sections off this node.
 func (m *machine) leave(reason string) []action {
 	if m.leaving != "" {
 		return nil
@@ -269,9 +273,8 @@ func (m *machine) leave(reason string) []action {
 	return []action{m.sendLeaving()}
 }
 
-// abandon gives the session up without a word: its lease runs out, and what it
-// held goes to others as after the loss of a machine. Another session follows,
-// unless this one was leaving.
+// abandon drops the session without notifying the leader. Its lease expires and its sections fail
+// over as after a machine loss. A new session follows unless the node was leaving.
 func (m *machine) abandon(now time.Duration, reason string) []action {
 	if m.id.Session == 0 || m.phase == over {
 		return nil
@@ -287,7 +290,7 @@ func (m *machine) sendLeaving() action {
 	return send{gen: m.gen, up: &seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: m.leaving}}}
 }
 
-// close gives up whatever there is, silently.
+// close disconnects without notifying the leader.
 func (m *machine) close() []action {
 	if m.phase == over {
 		return nil
@@ -296,7 +299,7 @@ func (m *machine) close() []action {
 	return []action{disconnect{gen: m.gen}}
 }
 
-// down: the store said something on a stream.
+// down handles a message from a store.
 func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []action {
 	if gen != m.gen || m.phase != greeting && m.phase != attached {
 		return nil
@@ -334,7 +337,7 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 	return out
 }
 
-// end: nothing is owned any more, and nothing will be.
+// end finishes the session permanently. No new session follows.
 func (m *machine) end() []action {
 	gen := m.gen
 	m.phase = over
@@ -381,7 +384,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 	return out
 }
 
-// heartbeat: now was read before anything is sent.
+// heartbeat records the next heartbeat. now must have been read before the heartbeat is sent.
 func (m *machine) heartbeat(now time.Duration) action {
 	m.number++
 	m.unacked = append(m.unacked, now)
@@ -390,8 +393,8 @@ func (m *machine) heartbeat(now time.Duration) action {
 	return beat{gen: m.gen, number: m.number}
 }
 
-// ack renews the lease from when that heartbeat was sent; false for one that was
-// not sent on this stream, or acknowledged before.
+// ack renews the lease from the send time of the given heartbeat. It returns false if that
+// heartbeat was not sent on this stream or was already acknowledged.
 func (m *machine) ack(now time.Duration, number uint64) bool {
 	first := m.number - uint64(len(m.unacked)) + 1
 	if number < first || number > m.number {
@@ -409,7 +412,7 @@ func (m *machine) revoke() {
 	}
 }
 
-// lose forgets the session: what it owned is no longer ours.
+// lose discards the session and revokes its lease.
 func (m *machine) lose(reason string) []action {
 	m.id = Identity{ClusterID: m.id.ClusterID, Founding: m.id.Founding}
 	m.revoke()
@@ -428,10 +431,10 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 			out = m.lose(r.Message)
 		}
 		if m.leaving != "" {
-			// There is nothing left to hand back.
+			// The session has no sections left to release.
 			return append(out, m.end()...)
 		}
-		m.hint = m.addr // it leads; register there
+		m.hint = m.addr // This store is the leader, so register with it.
 		return append(out, m.leaveStream(now)...)
 	case seqpb.RefusalCode_REFUSAL_OLD_ARENA:
 		if m.id.Session == 0 {
@@ -441,13 +444,13 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 		if m.leaving != "" {
 			return append(out, m.end()...)
 		}
-		m.hint = m.addr // it leads; register there
+		m.hint = m.addr // This store is the leader, so register with it.
 		return append(out, m.leaveStream(now)...)
 	case seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING,
 		seqpb.RefusalCode_REFUSAL_WRONG_VERSION, seqpb.RefusalCode_REFUSAL_INVALID:
 		err := &RefusedError{Addr: m.addr, Code: r.Code, Message: r.Message}
 		if m.id.ClusterID != "" && (r.Code == seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER || r.Code == seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING) {
-			// One store that went astray, or all: what they say together decides.
+			// Poll all stores to learn whether only this one has a different ID.
 			m.contested = err
 			return append(m.leaveStream(now), doubtful{})
 		}

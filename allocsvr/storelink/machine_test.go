@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// play is a machine with a clock, and what it did last.
+// harness drives a machine with a manual clock.
 type play struct {
 	t   *testing.T
 	m   *machine
@@ -56,10 +56,10 @@ func (p *play) expect(acts []action, want string) {
 	}
 }
 
-// start: all stores are of the founding that the play's Welcomes have.
+// start has all stores report the bootstrap ID that the harness's Welcomes use.
 func (p *play) start() []action { return p.asked("one", "one", "one") }
 
-// asked has each store name a founding; "": it is silent.
+// asked has each store report the given bootstrap ID. An empty ID means no reply.
 func (p *play) asked(names ...string) []action {
 	f := foundings{}
 	for i, name := range names {
@@ -118,7 +118,7 @@ func TestTheLeaseRunsFromTheSendingOfTheAcknowledgedHeartbeat(t *testing.T) {
 		t.Error("a welcome is no lease")
 	}
 	sent := p.now
-	p.now += 300 * time.Millisecond // the acknowledgement was slow
+	p.now += 300 * time.Millisecond // The acknowledgment arrives late.
 	p.ack(1)
 	if got := p.m.lease.Deadline(); got != sent+1800*time.Millisecond {
 		t.Errorf("deadline %v after the sending, want TTL − margin", got-sent)
@@ -181,7 +181,7 @@ func TestItRestsOnlyAfterEveryStoreWasTried(t *testing.T) {
 		t.Errorf("rests %v, want %v", at-p.now, backOffMin)
 	}
 	p.expect(p.tick(backOffMin), "connect s3")
-	// Rests grow, but stay below what costs a lease.
+	// The backoff grows, but stays short enough to keep the lease.
 	for range 200 {
 		if p.m.phase == resting {
 			at, _ := p.m.wake()
@@ -281,7 +281,7 @@ func TestAnOlderDirectiveIsIgnored(t *testing.T) {
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 5}}), "directed")
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 4}}), "")
-	// Another leader counts anew.
+	// A new leader restarts the directive versions.
 	p.broken()
 	p.opened()
 	p.welcome(7, 2)
@@ -307,7 +307,7 @@ func TestALeaseThatHoldsAgainIsToldOncePerStream(t *testing.T) {
 	p := newPlay(t, Identity{})
 	p.attach(5, 1)
 	ack := func(n uint64) []action { return p.down(&seqpb.SessionDown{Ack: &seqpb.HeartbeatAck{Number: n}}) }
-	p.expect(ack(9), "") // never sent
+	p.expect(ack(9), "") // This heartbeat was never sent.
 	p.expect(ack(1), "renewed")
 	p.expect(ack(1), "")
 	p.expect(p.tick(400*time.Millisecond), "beat 2")

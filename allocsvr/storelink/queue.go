@@ -15,68 +15,65 @@ import (
 )
 
 var (
-	// ErrFull refuses an item: the queue holds as much as it may. The StoreSvr
-	// group is slower than the demand for cold keys; back off and retry.
+	// ErrFull means that the queue is at capacity, because the stores cannot keep up with the
+	// demand for cold keys. The caller should back off and retry.
 	ErrFull = errors.New("reservation queue is full")
-	// ErrClosed settles the items of a queue that was closed.
+	// ErrClosed is the result of every unfinished item when the queue closes.
 	ErrClosed = errors.New("reservation queue is closed")
 )
 
-// Lane says who is waiting for an item.
+// Lane is the priority class of an item.
 type Lane uint8
 
 const (
-	// Urgent: a caller waits.
+	// Urgent is for items that a caller is waiting for.
 	Urgent Lane = iota
-	// HandBack: a section waits to change its owner. Never refused as full.
+	// HandBack is for releases. This lane never rejects items with ErrFull.
 	HandBack
-	// Prefetch: nobody waits yet.
+	// Prefetch is for items that no caller is waiting for yet.
 	Prefetch
 	lanes
 )
 
-// Item is one operation to be carried out.
+// Item is one queued operation.
 type Item interface {
-	// Fill writes the operation as it is wanted now. False: it is no longer
-	// wanted; the item is settled with ErrMoot and not sent. It is called from
-	// the queue's goroutine and must not block.
+	// Fill writes the operation from the current state. If it returns false, the item is not sent
+	// and completes with ErrMoot. Fill runs on the queue's goroutine and must not block.
 	Fill(op *state.Op) bool
-	// Done settles the item. With err nil, res is what the state machine
-	// answered. It is called from the queue's goroutine (from Submit's caller
-	// never) and must not block; it may submit.
+	// Done completes the item. If err is nil, res is the state machine's result. Done runs on the
+	// queue's goroutine, never inside Submit. It must not block, but may call Submit.
 	Done(res state.OpResult, err error)
 }
 
-// ErrMoot settles an item that was no longer wanted when its batch was formed.
+// ErrMoot is the result of an item that was no longer needed when its batch was formed.
 var ErrMoot = errors.New("no longer wanted")
 
-// Executor commits one batch. It adds the session's identity and a fresh
-// sequence number to each call. An error means that the outcome is unknown or
-// that nothing happened; the items are then asked again.
+// Executor commits one batch, adding the session's identity and a fresh sequence number. After an
+// error the batch may or may not have been applied, and the queue retries its items.
 type Executor interface {
 	Execute(ctx context.Context, ops []state.Op) ([]state.OpResult, error)
 }
 
-// QueueConfig of a Queue. The zero value of a bound means its default.
+// QueueConfig configures a Queue. A limit left at zero takes its default.
 type QueueConfig struct {
 	Executor Executor
 	Logger   *zap.Logger
-	// BatchOps is the most operations in one batch.
+	// BatchOps is the maximum number of operations in one batch.
 	BatchOps int
-	// QueueMax bounds the urgent and the prefetch lane, each.
+	// QueueMax is the capacity of the Urgent lane, and of the Prefetch lane.
 	QueueMax int
-	// PrefetchDelay and PrefetchKeys: a prefetch waits for company that long, or for that many.
+	// Prefetches are sent after PrefetchDelay, or as soon as PrefetchKeys of them are queued.
 	PrefetchDelay time.Duration
 	PrefetchKeys  int
 	// RetryMin and RetryMax bound the back-off between failed batches.
 	RetryMin, RetryMax time.Duration
-	// Jitter spreads a back-off; nil leaves it as it is.
+	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
 	// Settled, if set, is called after each group of items has been settled. It must not block.
 	Settled func()
 }
 
-// The defaults of QueueConfig.
+// Default values for QueueConfig.
 const (
 	DefaultBatchOps      = 4096
 	DefaultQueueMax      = 1 << 16
@@ -86,16 +83,17 @@ const (
 	DefaultRetryMax      = 250 * time.Millisecond
 )
 
-// Stats counts since the start.
+// Stats holds a Queue's cumulative statistics.
 type Stats struct {
 	Batches, Ops, Retries, Refused uint64
 	// Queued is how many items wait or are in flight now.
 	Queued int
-	// Took is how long a batch takes until it is carried out, smoothed; 0 before the first.
+	// Took is the smoothed time to commit a batch, including retries. It is 0 before the first
+	// batch.
 	Took time.Duration
 }
 
-// tookWeight: of Took, the last batch makes up one part in so many.
+// The latest batch has a weight of 1/tookWeight in the moving average Stats.Took.
 const tookWeight = 8
 
 // Queue collects items into batches; see the package comment. It owns one
@@ -105,14 +103,14 @@ type Queue struct {
 
 	mu     sync.Mutex
 	lane   [lanes][]Item
-	oldest time.Time // when the first of the prefetch lane came
+	oldest time.Time // when the oldest queued prefetch was submitted
 	closed bool
 	flying int
 	stats  Stats
-	// answered are the batches whose outcome the queue's goroutine has yet to look at.
+	// answered holds the batches whose outcome the queue's goroutine has not processed yet.
 	answered []*batch
 
-	wake   chan struct{} // holds one token: something was submitted or answered
+	wake   chan struct{} // capacity 1; signaled on a submission or a reply
 	cancel context.CancelFunc
 	done   chan struct{}
 }
@@ -138,7 +136,7 @@ func NewQueue(cfg QueueConfig) *Queue {
 	return q
 }
 
-// Submit queues items in order, all or none. It never blocks.
+// Submit queues either all the items, in order, or none of them. It never blocks.
 func (q *Queue) Submit(l Lane, items ...Item) error {
 	if len(items) == 0 {
 		return nil
@@ -158,8 +156,8 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 		q.oldest = time.Now()
 	}
 	q.lane[l] = append(q.lane[l], items...)
-	// The goroutine knows of a lane that has items, so a later one needs to
-	// wake it only when it completes a batch of prefetches.
+	// The goroutine already knows about a non-empty lane, so wake it again only when a batch of
+	// prefetches is full.
 	wake := first || len(q.lane[l]) >= q.cfg.PrefetchKeys
 	q.mu.Unlock()
 	if wake {
@@ -168,7 +166,7 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 	return nil
 }
 
-// Hurry has the prefetches that wait for company go at once.
+// Hurry sends the queued prefetches without waiting for PrefetchDelay.
 func (q *Queue) Hurry() {
 	q.mu.Lock()
 	q.oldest = time.Time{}
@@ -176,7 +174,7 @@ func (q *Queue) Hurry() {
 	notify.Ring(q.wake)
 }
 
-// Stats reports what the queue did.
+// Stats returns the queue's statistics.
 func (q *Queue) Stats() Stats {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -198,8 +196,8 @@ func (q *Queue) Close() {
 	<-q.done
 }
 
-// due reports whether there is work for a batch now, and else after how long (0: when woken).
-// releases is whether the HandBack lane has items.
+// due reports whether a batch should be sent now, and otherwise how long to wait (0 means until
+// woken). releases is true if the HandBack lane has items.
 func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -214,7 +212,7 @@ func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	return wait <= 0, false, wait
 }
 
-// settle reports the outcome of items that have left their lanes. results is nil with an error.
+// settle completes items that have left their lanes. results is nil if err is not.
 func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	if len(items) == 0 {
 		return
@@ -231,8 +229,8 @@ func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	}
 }
 
-// take adds up to n items to a batch: callers' first, but each other lane that has items is
-// sure of an eighth of the batch, so that none starves. Releases are taken only if allowed.
+// take adds up to n items to a batch. Urgent items have priority, but every lane is guaranteed an
+// eighth of the batch so that none starves. Releases are taken only if releases is true.
 func (q *Queue) take(b *batch, n int, releases bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -259,16 +257,16 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 		q.flying += k
 		q.lane[l] = q.lane[l][k:]
 		if len(q.lane[l]) == 0 {
-			q.lane[l] = nil // lets go of the backing array
+			q.lane[l] = nil // Free the backing array.
 		} else if Lane(l) == Prefetch {
-			q.oldest = time.Time{} // the rest has waited long enough
+			q.oldest = time.Time{} // Send the remaining prefetches without further delay.
 		}
 	}
 	// A full batch may end between two items of one key, which must keep their order.
 	b.alone = b.alone || left == 0
 }
 
-// abandon settles what is left when the queue closes.
+// abandon completes the remaining items with ErrClosed.
 func (q *Queue) abandon() {
 	for {
 		q.mu.Lock()

@@ -12,7 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// store records batches and answers after `takes`; the first `fails` calls fail.
+// store is a fake Executor that records batches and replies after a delay. The fails field is the
+// number of initial calls that fail.
 type store struct {
 	mu      sync.Mutex
 	batches [][]state.Op
@@ -146,7 +147,7 @@ func TestPrefetchesWaitForCompany(t *testing.T) {
 func TestAPrefetchInAHurryWaitsForNobody(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
-		q.Hurry() // of no effect on those that come later
+		q.Hurry() // This has no effect on items submitted later.
 		start := time.Now()
 		submit(t, q, Prefetch, &item{}, &item{})
 		time.Sleep(time.Millisecond)

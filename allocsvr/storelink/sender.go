@@ -13,16 +13,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// pipeline is an Executor that can have several batches in flight. A Session is one.
+// pipeline is an Executor that can have several batches in flight. Session implements it.
 type pipeline interface {
-	// depth is how many batches may be in flight now, 0 without a leader. changed is closed when that may differ.
+	// depth returns how many batches may be in flight now, or 0 without a leader. changed is closed
+	// when the depth may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch, of whose operations the given number have waiting callers. It
-	// calls done once, from any goroutine. The receiver then calls outcome, which may block briefly.
+	// start sends a batch; callers is the number of its operations that a caller is waiting for. It
+	// calls done once, from any goroutine. The queue then calls outcome, which may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
-// serial is the pipeline of a plain Executor.
+// serial adapts a plain Executor to a pipeline of depth 1.
 type serial struct {
 	ctx context.Context
 	Executor
@@ -39,10 +40,12 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 type batch struct {
 	items   []Item
 	callers int
-	// alone: no batch is sent while this one is in flight. A batch with releases, which lower
-	// bounds and rely on earlier operations, also waits until no other is in flight.
+	// alone is true if no other batch may be sent while this one is in flight. A batch with
+	// releases, which lower bounds and depend on earlier operations, also waits until no other
+	// batch is in flight.
 	alone bool
-	// begun is when the first attempt was sent, and order counts first attempts.
+	// begun is when the first attempt was sent, and order is the batch's position among first
+	// attempts.
 	begun time.Time
 	order uint64
 	// outcome is set before the batch enters Queue.answered.
@@ -53,8 +56,8 @@ type batch struct {
 type sender struct {
 	*Queue
 	leader pipeline
-	// inFlight and failed are in the order in which they were first sent. While a batch
-	// has failed, only the oldest one is sent, alone, and not before retryAt.
+	// inFlight and failed are ordered by first attempt. While failed is not empty, only its oldest
+	// batch is sent, with no other in flight and not before retryAt.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	backoff          time.Duration
@@ -129,7 +132,7 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	return b, 0
 }
 
-// send asks the items what they want now, and starts the batch unless nothing is left.
+// send builds the items' operations and starts the batch, unless none of them is still needed.
 func (s *sender) send(b *batch) {
 	ops, kept := make([]state.Op, len(b.items)), b.items[:0]
 	var moot []Item
@@ -187,7 +190,7 @@ func (s *sender) retryLater(b *batch, err error) {
 	s.mu.Lock()
 	s.stats.Retries++
 	s.mu.Unlock()
-	if now := time.Now(); !now.Before(s.retryAt) { // batches that fail together back off once
+	if now := time.Now(); !now.Before(s.retryAt) { // Batches that fail together share one backoff.
 		s.retryAt = now.Add(s.cfg.Jitter(s.backoff))
 		s.backoff = min(2*s.backoff, s.cfg.RetryMax)
 	}

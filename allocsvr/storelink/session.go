@@ -19,7 +19,7 @@ import (
 
 // StoreConn is a connection to one StoreSvr.
 type StoreConn interface {
-	// Session opens the session's stream; ctx is that of the whole stream.
+	// Session opens the session stream, which lasts until ctx ends.
 	Session(ctx context.Context) (SessionStream, error)
 	Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error)
 	Read(ctx context.Context, req *seqpb.ReadRequest) (*seqpb.ReadReply, error)
@@ -39,59 +39,59 @@ type SessionStream interface {
 // DialStore connects to the StoreSvr at addr. It must not block for long.
 type DialStore func(addr string) (StoreConn, error)
 
-// Config of a Session.
+// Config configures a Session.
 type Config struct {
 	Peer   Peer
 	Stores []string
 	Dial   DialStore
-	// Resume is the identity to resume; its Session is 0 to register anew.
+	// Resume is the identity to resume. If its Session is 0, a new session is registered.
 	Resume  Identity
 	Memory  Memory
 	Handler Handler
 	Clock   clock.Clock
 	Logger  *zap.Logger
-	// Jitter spreads back-offs; nil leaves them as they are.
+	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
 	// Bugs is for fault-injection tests.
 	Bugs lease.Bugs
 }
 
-// Memory outlives the process: it is the arena.
+// Memory stores the session's progress across process restarts. The arena implements it.
 type Memory interface {
 	Note(terms.SessionID, arena.Progress)
 	Progress() arena.Progress
 }
 
-// Handler carries out what the session learns. Its methods are called from one
-// goroutine, in order; none may block for longer than a few milliseconds, since
-// heartbeats wait meanwhile.
+// Handler reacts to session events. Its methods are called in order from one goroutine. They must
+// not block for more than a few milliseconds, because they delay heartbeats.
 type Handler interface {
-	// Welcomed persists the identity before anything is done in its name. With
-	// an error the stream is given up and another tried.
+	// Welcomed persists the identity before it is used. If it returns an error, the stream is
+	// abandoned and another is tried.
 	Welcomed(w *seqpb.Welcome) error
-	// Directed is told the whole truth of what the session owns.
+	// Directed receives the complete list of the sections that the session owns.
 	Directed(d *seqpb.Directive)
-	// Routed is told what has changed of the routes since it was told last on the
-	// stream, at first all. An error says that it could make nothing of it.
+	// Routed receives the full route table at the start of a stream, and deltas afterwards. It
+	// returns an error if it cannot apply the update.
 	Routed(t *seqpb.RouteTable) error
-	// Held tells keys that the last owner of some of the session's sections had when it was lost.
+	// Held receives the keys that a failed previous owner held in some of the session's sections.
 	Held(keys []*seqpb.KeyRef)
-	// Admitted is told who may do what, when it has changed since the Welcome.
+	// Admitted receives the user list whenever it changes after the Welcome.
 	Admitted(users []byte)
-	// Renewed: the lease holds again after a stream was opened; not told each time it is renewed.
+	// Renewed is called once per stream, when its first heartbeat renews the lease.
 	Renewed()
-	// Lost: the session is over; nothing is owned any more. Serving stops
-	// before it returns. A new session will follow.
+	// Lost is called when the session has ended and owns nothing. It must stop serving before it
+	// returns. A new session follows.
 	Lost(reason string)
-	// Outdated: the store group was told more by the session than this process remembers,
-	// so its memory is an old copy. It is to be set aside; Lost comes first, and another session follows.
+	// Outdated is called after Lost if the arena is a stale copy, which means that the stores have
+	// seen more of the session than the arena records. It must set the arena aside. A new session
+	// follows.
 	Outdated(reason string)
-	// Ended: the leader said goodbye after Leave, or there was nothing to leave.
+	// Ended is called after Leave, once the leader has confirmed or the session was already lost.
 	Ended()
-	// Outlived: the Set was founded anew since the session began. It answers nil if nothing
-	// is kept of the session, which is then forgotten, and else why this process may not serve.
+	// Outlived is called if the Set was bootstrapped again after the session began. It returns nil
+	// if the session can be discarded, and otherwise the reason why this process must not serve.
 	Outlived(foundings string) error
-	// Refused: this process must not run as it is configured.
+	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
 	// Load fills in what a heartbeat reports.
 	Load(hb *seqpb.Heartbeat)
@@ -104,9 +104,9 @@ type Session struct {
 
 	// lease is nil until the first Welcome. The machine renews it, callers read it.
 	lease atomic.Pointer[lease.Holder]
-	// heartbeat is how long the last one that was answered took.
+	// heartbeat is the round-trip time of the last acknowledged heartbeat.
 	heartbeat atomic.Int64
-	// clusterVersion is the Set's, as the leader reported it; 0 means 1.
+	// clusterVersion is the Set's cluster version, as the leader reported it; 0 means 1.
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
 	// requestsSince is the last state.Reply.RequestsSinceMS.
@@ -115,34 +115,34 @@ type Session struct {
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
 	changed chan struct{}  // closed when link changes, and replaced
-	seq     terms.BatchSeq // of the last batch sent
+	seq     terms.BatchSeq // sequence number of the last batch sent
 
 	events chan event
-	// doubt has room for one: ask the stores for their foundings now.
+	// recheckBootstrap has capacity 1 and triggers an early poll of the stores' bootstrap IDs.
 	doubt  chan struct{}
 	cancel context.CancelFunc
 	done   chan struct{}
 	wg     sync.WaitGroup // stream goroutines
 }
 
-// link is the attached stream's connection, with the identity that it was welcomed under.
+// link is the connection to the current leader, with the identity from its Welcome.
 type link struct {
 	id   Identity
 	addr string
-	// store is the leader's node name; released leaders do not report it.
+	// store is the leader's node name. Leaders of older versions do not report it.
 	store string
 	conn  StoreConn
 	gen   uint64
-	// patience bounds one call: an answer may be lost without the stream noticing.
+	// timeout limits each call, because a reply can be lost while the stream stays healthy.
 	patience time.Duration
-	// ctx ends when the stream is given up, and with it every call on the link.
+	// ctx is canceled when the stream is abandoned, which ends every call on the link.
 	ctx context.Context
 
 	// stream carries the link's batches; nil if none is open. Session.mu guards it.
 	stream *batchStream
 }
 
-// NewSession makes a session that does nothing yet. cfg.Stores must not be empty.
+// NewSession returns a session that is idle until Start. cfg.Stores must not be empty.
 func NewSession(cfg Config) *Session {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
@@ -157,20 +157,21 @@ func NewSession(cfg Config) *Session {
 	}
 }
 
-// Start begins to look for the leader.
+// Start starts connecting to the leader.
 func (s *Session) Start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
 	go s.run(ctx)
 }
 
-// Close drops the stream without a word and waits for the goroutines. Call it once Start was.
+// Close drops the stream without notifying the leader, and waits for the goroutines. It must be
+// called only after Start.
 func (s *Session) Close() {
 	s.cancel()
 	<-s.done
 }
 
-// Leave asks the leader to move everything away; Handler.Ended follows.
+// Leave requests that the leader move all sections off this node. Handler.Ended follows.
 func (s *Session) Leave(reason string) {
 	select {
 	case s.events <- event{leave: reason}:
@@ -178,9 +179,9 @@ func (s *Session) Leave(reason string) {
 	}
 }
 
-// Abandon gives the session up, as if its memory were lost: Handler.Lost follows,
-// and another session, or Handler.Ended if it was leaving. It does not wait: false
-// if the session is too busy to hear it now.
+// Abandon drops the session as if its arena were lost. Handler.Lost follows, and then a new
+// session, or Handler.Ended if the node was leaving. Abandon does not block, and returns false if
+// the session's event queue is full.
 func (s *Session) Abandon(reason string) bool {
 	select {
 	case s.events <- event{abandon: reason}:
@@ -190,13 +191,13 @@ func (s *Session) Abandon(reason string) bool {
 	}
 }
 
-// Alive tells whether the lease holds now. It is the one lease check there is.
+// Alive reports whether the lease is valid now. All lease checks go through it.
 func (s *Session) Alive() bool {
 	h := s.lease.Load()
 	return h != nil && h.Valid(s.cfg.Clock.Now())
 }
 
-// Remaining is for how long the lease still holds; 0 when it does not.
+// Remaining returns the time left on the lease, or 0 if it has expired.
 func (s *Session) Remaining() time.Duration {
 	h, now := s.lease.Load(), s.cfg.Clock.Now()
 	if h == nil || h.Deadline() <= now {
@@ -205,7 +206,7 @@ func (s *Session) Remaining() time.Duration {
 	return h.Deadline() - now
 }
 
-// Heartbeat is how long the last one took that was answered.
+// Heartbeat returns the round-trip time of the last acknowledged heartbeat.
 func (s *Session) Heartbeat() time.Duration { return time.Duration(s.heartbeat.Load()) }
 
 // Leader is the address of the leader that the session is attached to; "" for none.
@@ -218,7 +219,7 @@ func (s *Session) Leader() string {
 	return s.link.addr
 }
 
-// LeaderNode is that leader's node name, if it is known.
+// LeaderNode returns the current leader's node name, or "" if it is unknown.
 func (s *Session) LeaderNode() string {
 	if l, _ := s.linkNow(); l != nil {
 		return l.store
@@ -241,7 +242,7 @@ func (s *Session) setLink(k *link) {
 	s.changed = make(chan struct{})
 }
 
-// ErrNoLeader: no leader of the StoreSvr group is known at the moment.
+// ErrNoLeader means that no store leader is currently known.
 var ErrNoLeader = errors.New("no leader of the store group is reachable")
 
 func (s *Session) linkNow() (*link, <-chan struct{}) {
@@ -265,15 +266,15 @@ func (s *Session) await(ctx context.Context) (*link, error) {
 	}
 }
 
-// call bounds ctx by the life of the link, and by its patience.
+// call derives a context that ends with the link or after the link's timeout.
 func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, l.patience)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
-// Read asks what the durable tier knows of keys. away are the indices of those
-// that the Set may not speak for now. It does not wait for a leader.
+// Read returns the keys' values from the stores. away lists the indexes of the keys that the Set
+// cannot answer for now. Read does not wait for a leader.
 func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
 	vals, _, away, err = s.Lookup(ctx, keys)
 	return vals, away, err
@@ -324,10 +325,10 @@ func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (v
 	return vals, rep.Presence, away, nil
 }
 
-// ErrElsewhere: the Set may not speak for the key now.
+// ErrElsewhere means that the key belongs to another Set or is migrating to one.
 var ErrElsewhere = errors.New("the key's range belongs to another set, or is migrating to one")
 
-// ReadGaps asks for the declared holes of keys. It does not wait for a leader.
+// ReadGaps returns the recorded gaps of the keys. It does not wait for a leader.
 func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error) {
 	l, _ := s.linkNow()
 	if l == nil {
@@ -356,8 +357,8 @@ func keyRef(k terms.Key) *seqpb.KeyRef {
 	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
 }
 
-// checkRefusal turns a refusal into an error, and gives the link up when it
-// says that this store is not, or no longer, the one to talk to.
+// checkRefusal converts a refusal to an error. It abandons the link if the refusal shows that the
+// session must reconnect.
 func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {
 	if r == nil || r.Code == seqpb.RefusalCode_REFUSAL_NONE {
 		return nil
@@ -371,7 +372,7 @@ func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {
 	return err
 }
 
-// giveUp has the stream of a link replaced, unless that happened already.
+// giveUp abandons the link's stream, unless it has already been replaced.
 func (s *Session) giveUp(l *link, err error) {
 	s.post(l.ctx, event{gen: l.gen, broken: err})
 }

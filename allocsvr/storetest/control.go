@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// SessionOf is the newest session of a node; 0 for none.
+// SessionOf returns a node's latest session, or 0 if it has none.
 func (s *Store) SessionOf(node string) terms.SessionID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +40,8 @@ func (s *Store) Assign(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Move asks the owners of sections to hand them back, for node ("": nobody).
+// Move revokes the sections from their owners, with node as the next owner. An empty node leaves
+// them unassigned.
 func (s *Store) Move(node string, secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +55,7 @@ func (s *Store) Move(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Keep takes a Move back, as a leader must not.
+// Keep cancels a Move, which a real leader must never do.
 func (s *Store) Keep(secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +65,7 @@ func (s *Store) Keep(secs ...terms.Section) {
 	s.changed()
 }
 
-// Owner of a section by node name ("" for none), and its epoch.
+// Owner returns the name of a section's owner, or "" if it has none, and the section's epoch.
 func (s *Store) Owner(sec terms.Section) (node string, e terms.Epoch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,7 +76,7 @@ func (s *Store) Owner(sec terms.Section) (node string, e terms.Epoch) {
 	return node, st.Epoch
 }
 
-// Record is what is durably known of a key.
+// Record returns the stored record of a key.
 func (s *Store) Record(k terms.Key) state.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -83,7 +84,7 @@ func (s *Store) Record(k terms.Key) state.Record {
 	return r
 }
 
-// Apply puts any command into the log.
+// Apply applies an arbitrary command to the state machine.
 func (s *Store) Apply(c state.Command) state.Reply {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,14 +100,14 @@ func (s *Store) Check() error {
 	return state.Check(s.state)
 }
 
-// Executed are the batches applied or refused so far.
+// Executed returns all batches applied or rejected so far.
 func (s *Store) Executed() []state.Batch {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]state.Batch(nil), s.executed...)
 }
 
-// Expire ends a node's session as if its lease had run out, without telling it.
+// Expire ends a node's session immediately, as if its lease had expired.
 func (s *Store) Expire(node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +121,7 @@ func (s *Store) Expire(node string) {
 	}
 }
 
-// Held tells a node which keys the last owner of its sections had.
+// Held sends a node the list of keys that the previous owner of its sections held.
 func (s *Store) Held(node string, keys ...terms.Key) {
 	var refs []*seqpb.KeyRef
 	for _, k := range keys {
@@ -131,11 +132,12 @@ func (s *Store) Held(node string, keys ...terms.Key) {
 	s.streams[s.sessionOf(node)].push(&seqpb.SessionDown{Held: refs})
 }
 
-// Refuse makes the store refuse every Hello as of another cluster; "" undoes it.
+// Refuse makes the store reject every Hello as coming from the wrong cluster, with the given text.
+// An empty text ends this.
 func (s *Store) Refuse(text string) { s.mu.Lock(); s.refused = text; s.mu.Unlock() }
 
-// SetReady makes the store answer NOT_READY to everything, or undoes it.
+// SetReady(false) makes the store answer Hellos and batches with NOT_READY, until SetReady(true).
 func (s *Store) SetReady(ready bool) { s.mu.Lock(); s.unready = !ready; s.mu.Unlock() }
 
-// Put replaces what the store has of a key, as no command could.
+// Put overwrites a key's record directly, bypassing the state machine.
 func (s *Store) Put(k terms.Key, r state.Record) { s.mu.Lock(); s.state.Keys.Put(k, r); s.mu.Unlock() }

@@ -5,21 +5,21 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Data is the stores' data as it was at some time.
+// Data is a snapshot of the store's state.
 type Data struct {
 	meta  state.Meta
 	keys  *state.MapKeys
 	index uint64
 }
 
-// Data copies it. The Store must have its Keys in a map.
+// Data takes a snapshot. The Store must use the default map-based Keys.
 func (s *Store) Data() *Data {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &Data{s.state.Meta.Clone(), s.state.Keys.(*state.MapKeys).Clone(), s.index}
 }
 
-// PutBack stops the stores and starts them with an old copy of their data.
+// PutBack restarts the store from a snapshot, which simulates a stale replica.
 func (s *Store) PutBack(c *Data) {
 	s.restart(func() {
 		s.state, s.index = state.New(c.keys.Clone()), c.index
@@ -27,7 +27,7 @@ func (s *Store) PutBack(c *Data) {
 	})
 }
 
-// Refound empties the Set and founds it anew.
+// Refound wipes the Set and bootstraps it again with the given bootstrap ID.
 func (s *Store) Refound(founding string) {
 	s.restart(func() {
 		s.state, s.index = state.New(state.NewMapKeys()), 0
@@ -35,7 +35,7 @@ func (s *Store) Refound(founding string) {
 	})
 }
 
-// restart forgets what the leader had in memory. Every stream breaks.
+// restart applies change, clears the leader's in-memory state and breaks every stream.
 func (s *Store) restart(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +52,7 @@ func (s *Store) restart(change func()) {
 	}
 }
 
-// endAll tells every session that it is over.
+// endAll notifies every session that it has expired.
 func (l *leader) endAll() {
 	for id, st := range l.streams {
 		st.push(&seqpb.SessionDown{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, Message: l.state.Meta.Closed}})
@@ -61,14 +61,14 @@ func (l *leader) endAll() {
 	}
 }
 
-// Closed is why the Set is closed.
+// Closed returns the reason why the Set is closed, or "" if it is open.
 func (s *Store) Closed() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state.Meta.Closed
 }
 
-// Found has the store at an address be of a founding of its own; "" undoes it.
+// Found makes the store at addr report a different bootstrap ID. An empty ID restores the default.
 func (s *Store) Found(addr, founding string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,7 +1,7 @@
-// Package storetest is a StoreSvr group of one, in memory, for tests of the
-// serving tier: the real state machine (storesvr/state) behind a leader that
-// never changes, leases on a clock, and a network that delays, drops, copies
-// and cuts as a test says. It runs inside a synctest bubble.
+// Package storetest provides an in-memory, single-member store group for testing the serving tier.
+// It runs the real state machine (storesvr/state) behind a fixed leader, expires leases on a clock,
+// and simulates a network that can delay, drop and duplicate messages or be partitioned. It works
+// inside a synctest bubble.
 //
-// It places sections only as a test tells it, or evenly if Config.Auto is set.
+// Sections are placed only on the test's request, or evenly if Config.Auto is set.
 package storetest

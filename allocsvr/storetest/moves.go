@@ -9,13 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// OtherSet is where Freeze moves ranges to; its stores are at OtherStores.
+// OtherSet is the target Set of the migrations that Freeze starts.
 const OtherSet = "s2"
 
-// OtherStores of OtherSet.
+// OtherStores holds the store addresses of OtherSet.
 var OtherStores = []string{"other-store:1"}
 
-// Part is one frozen part of a move, as the test goes on with it.
+// Part is a frozen migration chunk, whose later steps the test controls.
 type Part struct {
 	s    *Store
 	move sets.MoveID
@@ -25,14 +25,14 @@ type Part struct {
 
 func (p Part) String() string { return fmt.Sprintf("part %d of move %d", p.part, p.move) }
 
-// must applies a command that cannot be refused.
+// must applies a command and panics if it is rejected.
 func (l *leader) must(c state.Command) {
 	if rep := l.apply(c); rep.Refusal != state.OK {
 		panic(fmt.Sprintf("storetest: %T refused: %v %s", c, rep.Refusal, rep.Detail))
 	}
 }
 
-// Freeze begins to move a range to OtherSet, and freezes it as one part.
+// Freeze starts migrating a range to OtherSet, and freezes it as a single chunk.
 func (s *Store) Freeze(r sets.Range) Part {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -49,7 +49,7 @@ func (p Part) freeze() {
 	p.s.changed()
 }
 
-// Again freezes the range as the next part of its move, after Thaw.
+// Again freezes the range again, as the migration's next chunk. Call it after Thaw.
 func (p Part) Again() Part {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -60,7 +60,7 @@ func (p Part) Again() Part {
 	return p
 }
 
-// Thaw is what a leader does whose patience has ended.
+// Thaw unfreezes the chunk, as the leader does when a freeze times out.
 func (p Part) Thaw() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -69,15 +69,15 @@ func (p Part) Thaw() state.Refusal {
 	return rep.Refusal
 }
 
-// Waiting counts the sessions that have not vacated.
+// Waiting returns the number of sessions that have not released the range yet.
 func (p Part) Waiting() int {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate is what an owner of an older version sent, in place of the batch of the node that was
-// lost: a key goes back at cur, and with it the session says that it holds nothing of the part.
+// Vacate applies, on a node's behalf, one batch that releases key k at cur and then the whole
+// chunk, as older AllocSvrs do. The node gets no reply.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()
@@ -95,7 +95,7 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	return rep.Results[1].Refusal
 }
 
-// Seal gives up the right to thaw.
+// Seal seals the chunk, after which it can no longer be unfrozen by a timeout.
 func (p Part) Seal() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -104,8 +104,8 @@ func (p Part) Seal() state.Refusal {
 	return rep.Refusal
 }
 
-// Commit gives the range to OtherSet in the map, and then drops it. quiet: nobody
-// is told by a directive or of the routes until something else changes.
+// Commit assigns the range to OtherSet in the directory and then drops it. If quiet is true, nodes
+// are not notified until the next change.
 func (p Part) Commit(quiet bool) {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -117,8 +117,8 @@ func (p Part) Commit(quiet bool) {
 	}
 }
 
-// Back moves a range from OtherSet here; early: the map says so before the range
-// is active, until activate is called.
+// Back migrates a range from OtherSet to this Set. If early is true, the directory is updated but
+// the range stays inactive until the caller calls activate.
 func (s *Store) Back(r sets.Range, early bool, records ...state.KeyedRecord) (activate func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +146,7 @@ func (l *leader) activate(m sets.MoveID) {
 	l.changed()
 }
 
-// frozen is what every directive says of parts that are leaving.
+// frozen returns the frozen chunks, which every directive lists.
 func (l *leader) frozen() (all []*seqpb.FrozenRange) {
 	for id := sets.MoveID(1); l.state.Meta.Directory != nil && id <= l.state.Meta.Directory.LastMove; id++ {
 		o := l.state.Meta.Out[id]
@@ -162,7 +162,8 @@ func rangePB(r sets.Range) *seqpb.Range {
 	return &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)}
 }
 
-// otherSets are the routes of the Sets of the map, with the owners of this one.
+// otherSets returns the routes of all Sets in the directory. Only this Set's entry, own, lists
+// section owners.
 func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.SetRoutes {
 	all := make([]*seqpb.SetRoutes, 0, len(p.Sets))
 	for _, info := range p.Sets {
@@ -178,7 +179,7 @@ func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.Set
 	return all
 }
 
-// Export is what the target of a move would import of a key.
+// Export returns the record that a migration's target would import for a key.
 func (s *Store) Export(k terms.Key) state.KeyedRecord {
 	s.mu.Lock()
 	defer s.mu.Unlock()

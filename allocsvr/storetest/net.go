@@ -13,28 +13,28 @@ import (
 // Net is the network between one node and the store. The zero value delivers at once.
 type Net struct {
 	mu sync.Mutex
-	// delay of each message, one way.
+	// delay is the one-way latency of each message.
 	delay time.Duration
 	cut   bool
-	// fates of the Execute calls to come, in order.
+	// fates holds the outcomes of the next Execute calls, in order.
 	fates []Fate
 	conns map[*conn]bool
 	late  []*seqpb.ExecuteRequest
 }
 
-// Fate is what becomes of one Execute call.
+// Fate is the simulated network outcome of one Execute call.
 type Fate uint8
 
 const (
-	// Deliver as usual.
+	// Deliver delivers the request and its reply normally.
 	Deliver Fate = iota
-	// LoseReply: the batch is applied, the caller gets an error.
+	// LoseReply applies the batch but returns an error to the caller.
 	LoseReply
-	// LoseRequest: the caller gets an error, nothing was applied.
+	// LoseRequest returns an error to the caller without applying the batch.
 	LoseRequest
-	// Hold: as LoseRequest, but the request is kept for Redeliver.
+	// Hold is like LoseRequest, but keeps the request for Redeliver.
 	Hold
-	// Copy: as Deliver, and the request is kept for Redeliver.
+	// Copy is like Deliver, but also keeps the request for Redeliver.
 	Copy
 )
 
@@ -46,10 +46,10 @@ var (
 // SetDelay delays every message by d from now on.
 func (n *Net) SetDelay(d time.Duration) { n.mu.Lock(); n.delay = d; n.mu.Unlock() }
 
-// Cut makes the network swallow everything without a sign, or heals it.
+// Cut(true) makes the network drop all messages silently, and Cut(false) restores it.
 func (n *Net) Cut(cut bool) { n.mu.Lock(); n.cut = cut; n.mu.Unlock() }
 
-// Fates sets what becomes of the next Execute calls.
+// Fates queues the outcomes of the next Execute calls.
 func (n *Net) Fates(f ...Fate) { n.mu.Lock(); n.fates = append(n.fates, f...); n.mu.Unlock() }
 
 // Break breaks every open connection.
@@ -80,7 +80,7 @@ func (n *Net) fate() Fate {
 	return f
 }
 
-// Dial is a storelink.DialStore over this network.
+// Dial returns a storelink.DialStore that connects over the given network.
 func (s *Store) Dial(n *Net) storelink.DialStore {
 	return func(addr string) (storelink.StoreConn, error) {
 		c := &conn{s: s, n: n, addr: addr, closed: make(chan struct{})}
@@ -112,7 +112,8 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// travel is one message's way: it takes the delay, and for ever when cut.
+// travel blocks for one message's latency. If the network is cut, it blocks until the call or the
+// connection ends.
 func (c *conn) travel(ctx context.Context) error {
 	delay, cut := c.n.now()
 	var arrived <-chan time.Time
@@ -163,7 +164,7 @@ func (c *conn) Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.E
 	return rep, err
 }
 
-// Redeliver lets the kept requests arrive now, and answers what came of each.
+// Redeliver delivers the kept requests now and returns their replies.
 func (s *Store) Redeliver(n *Net) []*seqpb.ExecuteReply {
 	n.mu.Lock()
 	late := n.late
@@ -184,7 +185,7 @@ func (c *conn) ReadGaps(ctx context.Context, req *seqpb.ReadGapsRequest) (*seqpb
 	return call(ctx, c, req, c.s.readGaps)
 }
 
-// Founding is answered by every store.
+// Founding returns the bootstrap ID of the store at the connection's address.
 func (c *conn) Founding(ctx context.Context, req *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	return call(ctx, c, req, func(*seqpb.FoundingRequest) *seqpb.FoundingReply { return c.s.founding(c.addr) })
 }
@@ -229,7 +230,7 @@ func (st *clientStream) CloseSend() error {
 	return nil
 }
 
-// push is the store's Send.
+// push sends a message from the store to the client.
 func (st *clientStream) push(m *seqpb.SessionDown) {
 	delay, cut := st.c.n.now()
 	if cut {

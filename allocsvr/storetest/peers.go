@@ -20,7 +20,7 @@ type Peers struct {
 	calls int
 }
 
-// Listen makes p reachable at addr; nil: nobody is.
+// Listen makes p reachable at addr. A nil p makes addr refuse connections.
 func (ps *Peers) Listen(addr string, p seqpb.Peer) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -33,14 +33,14 @@ func (ps *Peers) Listen(addr string, p seqpb.Peer) {
 // SetDelay delays every message by d.
 func (ps *Peers) SetDelay(d time.Duration) { ps.mu.Lock(); ps.delay = d; ps.mu.Unlock() }
 
-// Hook sees every request, may change it, and says whether it is delivered.
+// Hook installs a function that can modify each request, and drops the request by returning false.
 func (ps *Peers) Hook(f func(*seqpb.TakeWindowRequest) bool) {
 	ps.mu.Lock()
 	ps.hook = f
 	ps.mu.Unlock()
 }
 
-// Calls that were made so far.
+// Calls returns the number of calls made so far.
 func (ps *Peers) Calls() int { ps.mu.Lock(); defer ps.mu.Unlock(); return ps.calls }
 
 // Dial is a requestid.DialPeer.

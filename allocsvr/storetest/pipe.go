@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// pipe is one direction of a stream: in order, each message at its own time.
+// pipe is one direction of a stream. It delivers messages in order, each after its own delay.
 type pipe[T any] struct {
 	mu     sync.Mutex
 	queue  []timed[T]
-	err    error // after the queue is drained
+	err    error // returned once the queue is drained
 	change chan struct{}
 }
 

@@ -13,22 +13,23 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Config of a Store. The zero value is usable.
+// Config configures a Store. The zero value is usable.
 type Config struct {
 	Sections uint32
 	Spaces   []terms.Space
 	TTL      time.Duration
 	// Auto gives unowned sections to the session that owns the fewest.
 	Auto bool
-	// Keys is where the per-key state lives; nil: in a map.
+	// Keys stores the per-key state. If it is nil, a map is used.
 	Keys state.Keys
 	Bugs state.Bugs
 }
 
-// Store is a leader that does what a test says. Its methods are safe for concurrent use.
+// Store is a store leader that a test controls. Its methods are safe for concurrent use.
 type Store struct{ leader }
 
-// leader answers the sessions. Its methods need mu, but for those that answer a message.
+// leader serves the sessions. Its message handlers lock mu; its other methods require the caller to
+// hold it.
 type leader struct {
 	cfg   Config
 	clock clock.Clock
@@ -41,21 +42,21 @@ type leader struct {
 	index    uint64
 	heard    map[terms.SessionID]time.Duration
 	streams  map[terms.SessionID]*clientStream
-	revoking map[terms.Section]terms.SessionID // → next owner, 0 for none
-	version  uint64                            // of directives
+	revoking map[terms.Section]terms.SessionID // next owner, or 0 for none
+	version  uint64                            // version of the latest directive
 	executed []state.Batch
-	refused  string // Hello is refused as of another cluster, with this text
+	refused  string // if set, every Hello is rejected as WRONG_CLUSTER with this text
 	unready  bool
-	// beats has the last heartbeat heard of each session.
+	// beats holds the number of each session's last heartbeat.
 	beats map[terms.SessionID]uint64
-	// strangers are stores of other foundings, by their addresses.
+	// bootstrapOverrides maps store addresses to the different bootstrap IDs that they report.
 	strangers map[string]string
 }
 
-// ClusterID of every Store.
+// ClusterID is the cluster ID of every Store.
 const ClusterID = "test-cluster-id"
 
-// New starts a store. Close it.
+// New starts a store, which the caller must Close.
 func New(cfg Config) *Store {
 	if cfg.Sections == 0 {
 		cfg.Sections = 8
@@ -80,19 +81,19 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// found makes the state of a Set that has just begun.
+// bootstrap initializes the state of a new Set with the given bootstrap ID.
 func (l *leader) found(founding string) {
 	l.state.Bugs = l.cfg.Bugs
 	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", Founding: founding, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
 }
 
-// Close ends every stream and waits.
+// Close ends every stream and waits for the store's goroutines.
 func (s *Store) Close() {
 	s.stop()
 	s.wg.Wait()
 }
 
-// apply under mu, or before the store is shared.
+// apply applies a command. The caller must hold mu, unless the store is not shared yet.
 func (l *leader) apply(c state.Command) state.Reply {
 	l.index++
 	return l.state.Apply(l.index, c)
@@ -208,7 +209,8 @@ func (l *leader) expire(id terms.SessionID) {
 	}
 }
 
-// changed places what is unowned, and tells everyone of the sections and routes as they are.
+// changed assigns unowned sections if Config.Auto is set, and sends every session its directive and
+// the routes.
 func (l *leader) changed() {
 	if l.cfg.Auto {
 		l.place()
