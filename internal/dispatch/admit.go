@@ -10,7 +10,7 @@ import (
 )
 
 // Admit validates and authorizes the request, charges its quota and applies the cutover policy.
-// It does so once. Every method that runs a request calls it.
+// Repeated calls return the first result. Every method that runs a request calls Admit.
 func (r *Request) Admit() error {
 	if r.admitted {
 		return r.err
@@ -60,7 +60,8 @@ func (r *Request) checkSize(keys int) error {
 	return nil
 }
 
-// authorize checks what depends on the items: a stricter rule, and a user's space or prefix.
+// authorize makes the checks that depend on the items: the stricter rule for an unconditional
+// advance, and a user's restriction to a space or key prefix.
 func (r *Request) authorize(items []Item) error {
 	login := r.caller.Login
 	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone }) {
@@ -83,8 +84,9 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy handles keys that the old Redis server may still count. Only Config.Cutover
-// coordinates with that server, so only it, through the nodes it calls, may serve them.
+// cutoverPolicy handles keys that the old Redis server may still increment. Only Config.Cutover
+// coordinates with that server, so these keys may be served only through it and the nodes that it
+// calls.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {
@@ -110,8 +112,8 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 
 var errOvertaken = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
 
-// dropOvertaken withholds numbers whose keys came under a cutover while they were being
-// allocated. Redis may already have continued from the counter as it was before them.
+// failCutoverRaces withholds the numbers of keys for which a cutover started during the allocation.
+// Redis may already have continued from the counter's earlier value.
 func (r *Request) dropOvertaken(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {

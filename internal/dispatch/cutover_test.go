@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// overtakenLocal learns of a cutover in the middle of an allocation.
+// racingCutoverLocal is a Local that starts a cutover in the middle of an allocation.
 type overtakenLocal struct {
 	Local
 	guard *access.Guard

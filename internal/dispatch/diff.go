@@ -11,8 +11,8 @@ import (
 // diffGapsTimeout limits Diff's wait for the stores; its main result does not need them.
 const diffGapsTimeout = time.Second
 
-// Diff compares each key with a reader's last number. As after Run, failures of single keys are
-// in Item.Err; their differences are empty.
+// Diff compares each key's counter with the last number that a reader has seen. As with Run,
+// per-key failures are in Item.Err, and the differences of failed keys are empty.
 func (r *Request) Diff(last []uint64) ([]*seqpb.Difference, error) {
 	if len(last) != len(r.Items) {
 		return nil, invalid("%d values of last for %d keys: give one each", len(last), len(r.Items))
@@ -70,7 +70,7 @@ func (r *Request) gapsOf(positions []int) []Item {
 	return some
 }
 
-// Sync returns the gRPC service that has Diff.
+// Sync returns the gRPC service that provides Diff.
 func (p *Pipeline) Sync() seqpb.Sync { return &syncService{p} }
 
 type syncService struct{ p *Pipeline }
@@ -86,7 +86,7 @@ func (s *syncService) Diff(ctx context.Context, q *seqpb.DiffRequest) (*seqpb.Di
 			return err
 		}
 		for i := range r.Items {
-			if err := r.Items[i].Err; err != nil && len(r.Items) == 1 { // as in runBatch
+			if err := r.Items[i].Err; err != nil && len(r.Items) == 1 { // A single failed key fails the call, as in runBatch.
 				return failureOf(err)
 			} else if err != nil {
 				rep.Failures = append(rep.Failures, failureOf(err).At(i))

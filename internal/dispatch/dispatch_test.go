@@ -131,7 +131,7 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 		p := pipeline(func(r *Request) {
 			working.Add(1)
 			<-work
-			r.Context() // to wait for the stores, say
+			r.Context() // Simulate a wait for the stores, which releases the slot.
 			working.Add(-1)
 			waiting.Add(1)
 			<-arrive

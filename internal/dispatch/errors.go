@@ -12,7 +12,7 @@ func invalid(format string, args ...any) error {
 	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, format, args...)
 }
 
-// badKey is the error for key i of n.
+// badKey returns the error for an invalid key at index i, in a request with n keys.
 func badKey(i, n int, err error) error {
 	if n == 1 {
 		return invalid("%v", err)
@@ -46,8 +46,8 @@ func Retryable(err error) bool {
 	return code == seqpb.Code_CODE_BUSY || misrouted(code)
 }
 
-// forwardedError is a Remote's error. To a client that knows no owners, every routing failure
-// means the same: the key is unavailable for now.
+// forwardedError wraps a Remote's error. It reports every routing failure as UNAVAILABLE, because
+// clients that rely on forwarding do not track owners.
 type forwardedError struct{ error }
 
 func (e forwardedError) Unwrap() error { return e.error }
@@ -59,11 +59,11 @@ func (e forwardedError) SeqCode() seqpb.Code {
 	return seqpb.Code_CODE_UNAVAILABLE
 }
 
-// ForwardedFailure converts a Remote's error into what the client is told.
+// ForwardedFailure converts a Remote's error to the failure returned to the client.
 func ForwardedFailure(err error) *status.Failure { return failureOf(forwardedError{err}) }
 
-// failureOf does not unwrap: an unknown result may wrap the refusal of a later attempt, which
-// would wrongly say that nothing was allocated.
+// failureOf converts err to a Failure without unwrapping it. An unknown result may wrap the
+// rejection of a later attempt, which would wrongly imply that nothing was allocated.
 func failureOf(err error) *status.Failure {
 	if f, ok := err.(*status.Failure); ok { //nolint:errorlint // see above
 		return f

@@ -9,10 +9,10 @@ import (
 
 // Deferred is the part of an incremental request that a Local answers after Alloc has returned.
 type Deferred interface {
-	// Park must be called once. From then on the items belong to the goroutine that calls
-	// report, with the positions of those that it has finished. report must not block.
+	// Park must be called exactly once. From then on the items belong to the goroutine that calls
+	// report with the indexes of finished items. report must not block.
 	Park(report func(answered []int, done bool))
-	// Cancel fails the items that still wait, soon.
+	// Cancel asynchronously fails the items that are still waiting.
 	Cancel()
 }
 
@@ -67,7 +67,8 @@ func (s *Seq) CurrentIncremental(l *access.Login, q *seqpb.CurrentRequest, rep *
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, early)
 }
 
-// positions lists the items that are done, or those that are not.
+// positions returns the indexes of the finished items if done is true, and of the pending items
+// otherwise.
 func (r *Request) positions(done bool) (list []uint32) {
 	for i := range r.Items {
 		if r.Items[i].done == done {
@@ -77,7 +78,7 @@ func (r *Request) positions(done bool) (list []uint32) {
 	return list
 }
 
-// answers is how many items a reply answers, and answered returns the i-th of them.
+// answers returns how many items a reply covers. answered returns the i-th of them.
 func answers(items []Item, index []uint32, more bool) int {
 	if more || len(index) > 0 {
 		return len(index)

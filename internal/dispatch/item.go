@@ -10,7 +10,8 @@ import (
 // RequestID makes an allocation idempotent.
 type RequestID = [16]byte
 
-// RedisKey is a key that is not a valid name, or the key of a hash.
+// RedisKey is the original Redis key of an item, if that key is not a valid name or refers to a
+// Redis hash.
 type RedisKey struct {
 	Key  string
 	Hash bool
@@ -20,9 +21,10 @@ type RedisKey struct {
 type Item struct {
 	Space *terms.Space
 	Key   terms.Key
-	// Name is empty for a uid and for a key given by its hash. It is reused after the request.
+	// Name is empty for a uid and for a key given by its hash. Its memory is reused after the
+	// request.
 	Name []byte
-	// Derived is set by the Redis port where Name is not the Redis key itself.
+	// Derived is set by the Redis protocol if Name is not the Redis key itself.
 	Derived *RedisKey
 
 	// ID and N are the arguments of Alloc.
@@ -32,7 +34,7 @@ type Item struct {
 	IfNone, Issued bool
 	To             terms.Seq
 
-	// Err is why the item failed. The results below are valid only without it.
+	// Err is the item's error. The results below are valid only if it is nil.
 	Err error
 	// Value is the counter after the operation; for Alloc, the last number allocated.
 	Value terms.Seq
@@ -42,9 +44,9 @@ type Item struct {
 	Gaps []status.Gap
 	// WindowSinceMs is the Unix time since which request IDs are remembered.
 	WindowSinceMs uint64
-	// Replayed: the numbers are those of an earlier request with the same ID.
+	// Replayed is true if the numbers come from an earlier request with the same ID.
 	Replayed bool
-	// Presence goes with Value after Current, and with Before after Advance.
+	// Presence qualifies Value after Current, and Before after Advance.
 	Presence terms.Presence
 
 	done bool

@@ -19,7 +19,7 @@ var LatencyBounds = [...]time.Duration{
 
 const (
 	codeCount = seqpb.Code_CODE_UNAVAILABLE + 1
-	// shardCount copies of the counters keep processors off each other's cache lines.
+	// The counters are split into shardCount shards to avoid cache-line contention between CPUs.
 	shardCount = 8
 )
 
@@ -27,7 +27,7 @@ const (
 // additions per batch of requests. A nil Metrics records nothing.
 type Metrics struct {
 	epoch  time.Time
-	shards [shardCount][len(protocols)][]counters // by Operation.index
+	shards [shardCount][len(protocols)][]counters // indexed by shard, protocol and Operation.index
 	// connections has a function per protocol that counts the open connections.
 	connections [len(protocols)]atomic.Pointer[func() int]
 }

@@ -42,7 +42,8 @@ var (
 
 var operations []*Operation
 
-// register panics if the operation has no access rule, or takes keys and has no cost.
+// register adds an operation. It panics if the operation has no access rule, or takes keys but has
+// no check function.
 func register(op Operation) *Operation {
 	var ok bool
 	if op.rule, ok = access.OperationRule(op.name); !ok {
@@ -56,8 +57,8 @@ func register(op Operation) *Operation {
 	return &op
 }
 
-// OperationOf returns the operation behind an RPC, command or route, named as for
-// access.RuleOf; nil if there is none.
+// OperationOf returns the operation of an RPC, command or HTTP route, or nil if there is none. Its
+// arguments are those of access.RuleOf.
 func OperationOf(prefix, endpoint string) *Operation {
 	name := access.OperationOf(prefix, endpoint)
 	for _, op := range operations {
@@ -75,7 +76,8 @@ func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 		if it.N == 0 || it.N > cfg.MaxCount {
 			return 0, invalid("count %d is outside the allowed range: want 1 to %d", it.N, cfg.MaxCount)
 		}
-		// With a UUID that was never set, every message would get the number of the first.
+		// A zero ID is probably an unset UUID, which would give every message the first message's
+		// number.
 		if it.ID != nil && *it.ID == (RequestID{}) {
 			return 0, invalid("request id %d is zero: use the UUID of the message", i)
 		}

@@ -25,11 +25,12 @@ const (
 // protocols lists every way in which the pipeline treats protocols differently.
 var protocols = [...]struct {
 	name string
-	// forwards: clients do not know which node owns a key.
+	// forwards is true if clients do not know which node owns a key, so the node forwards for them.
 	forwards bool
-	// servesCutover: keys under cutover go to Config.Cutover instead of being refused.
+	// servesCutover is true if keys under cutover go to Config.Cutover instead of being rejected.
 	servesCutover bool
-	// sizeLimited: the size of the request limits its keys, and Config.MaxKeys does not.
+	// sizeLimited is true if the request's size in bytes limits its keys, instead of
+	// Config.MaxKeys.
 	sizeLimited bool
 }{
 	Frames: {name: "frames"},
@@ -64,7 +65,7 @@ type Remote interface {
 	Watch(ctx context.Context, items []Item, report func(*seqpb.KeyValues)) error
 }
 
-// Config of a Pipeline.
+// Config configures a Pipeline.
 type Config struct {
 	// Local is nil if every key is forwarded.
 	Local Local
@@ -72,11 +73,12 @@ type Config struct {
 	Routes Routes
 	// Remote is needed for gRPC and HTTP.
 	Remote Remote
-	// Cutover takes the place of Remote for Redis, and also gets local keys under cutover.
+	// Cutover replaces Remote for Redis requests, and also receives local keys that are under
+	// cutover.
 	Cutover Remote
-	// Guard knows the cutover in progress; nil for none.
+	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
-	// Metrics is nil to record nothing.
+	// Metrics may be nil, in which case nothing is recorded.
 	Metrics *Metrics
 	// MaxKeys limits the keys of a request, and MaxCount the numbers for one key.
 	MaxKeys  int
@@ -88,8 +90,8 @@ type Config struct {
 // Pipeline serves the requests of one node.
 type Pipeline struct {
 	cfg Config
-	// slots has one place per processor for large requests. If all of them ran at once,
-	// heartbeats would wait for a processor until the lease expired.
+	// slots is a semaphore that limits running large requests to one per CPU. Without it, they
+	// could starve heartbeats of CPU time until the lease expired.
 	slots chan struct{}
 	// watched counts the keys of all forwarded watches.
 	watched atomic.Int64

@@ -39,7 +39,7 @@ type Request struct {
 	// items run together, but are admitted and recorded separately.
 	Independent bool
 	// Partial lets Alloc fail the items that still wait for a reservation once others are done.
-	// Only the SDK of release 06685e6 asks for it.
+	// Only the SDK of version 0.3.0 requests it.
 	Partial bool
 	// Incremental lets Alloc return with pending items, and set Deferred to answer them later.
 	Incremental bool
@@ -59,15 +59,15 @@ type Request struct {
 
 // progress is the state of a request in the pipeline.
 type progress struct {
-	// err fails the whole request.
+	// err is an error that fails the whole request.
 	err error
 	// deadline is set when the request first blocks.
 	deadline time.Time
-	// strict: the caller will not wait beyond the deadline.
+	// strict is true if the caller will not wait beyond the deadline.
 	strict bool
-	// diverted: all items go to Config.Cutover.
+	// diverted is true if all items go to Config.Cutover.
 	diverted bool
-	// cutover is the one that was running before the first item was admitted.
+	// cutover is the cutover that was in progress before the first item was admitted.
 	cutover *access.Cutover
 	// unknownSpace is the space that prepare did not find.
 	unknownSpace string
@@ -76,7 +76,8 @@ type progress struct {
 }
 
 const (
-	// largeKeys is the most keys that a request may have without taking one of Pipeline.slots.
+	// largeKeys is the maximum number of keys that a request may have without taking one of
+	// Pipeline.slots.
 	largeKeys = 512
 	// pooledKeys is the capacity above which a request's memory is not reused.
 	pooledKeys = 16 << 10
@@ -227,7 +228,7 @@ func (r *Request) SetKeys(space string, keys []string) error {
 	return nil
 }
 
-// prepare finds a space by name and gets ready for n keys of it. It may block.
+// prepare finds a space by name and reserves capacity for n keys. It may block.
 func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 	if r.err != nil {
 		return nil, r.err
@@ -253,7 +254,7 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 		r.p.slots <- struct{}{}
 		r.hasSlot = true
 		if r.caller.BeforeWait != nil {
-			r.caller.BeforeWait() // later requests on the connection need not wait for this one
+			r.caller.BeforeWait() // Let later requests on the connection proceed without waiting for this one.
 		}
 	}
 	r.Items = slices.Grow(r.Items, n)

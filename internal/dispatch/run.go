@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// forwardGrace is the least time for forwarding, unless the caller set a deadline. Without it
-	// a local key that timed out would also fail the keys of healthy Sets in the same request.
+	// forwardGrace is the minimum time allowed for forwarding, unless the caller set a deadline.
+	// Without it, a local key that timed out would also fail the keys of healthy Sets in the same
+	// request.
 	forwardGrace = time.Second
 )
 

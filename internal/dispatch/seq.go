@@ -13,7 +13,7 @@ import (
 type Routes interface {
 	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
 	WatchRoutes(*seqpb.RoutesRequest, seqpb.Seq_WatchRoutesServer) error
-	// Versions returns the table's versions, and the changes since the caller's.
+	// Versions returns the route table's versions, and the changes since the caller's versions.
 	Versions(callerMap, callerSet uint64) (mapVersion, setVersion uint64, changes *seqpb.RouteTable)
 }
 
@@ -92,7 +92,8 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-// current passes the keys that need no wait to early, if that is set and some key does need one.
+// current serves a Current request. If early is set and some keys must wait, it first passes early
+// a reply for the other keys.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
@@ -115,7 +116,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 	})
 }
 
-// encodeCurrent is like encodeAlloc.
+// encodeCurrent fills in a Current reply, selecting the items as encodeAlloc does.
 func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
 	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
 	for i := range rep.Current {
@@ -157,7 +158,8 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 	}))
 }
 
-// Gaps implements seqpb.Seq. Its reply cannot list failures, so one key fails the whole call.
+// Gaps implements seqpb.Seq. Its reply cannot list failures, so one failed key fails the whole
+// call.
 func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	rep := &seqpb.GapsReply{}
 	return reply(rep, s.p.Serve(Gaps, CallerOf(ctx, s.protocol), func(r *Request) error {

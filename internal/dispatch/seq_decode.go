@@ -35,7 +35,7 @@ func (r *Request) decodeKeys(space string, uids []uint64, names []string) error 
 	for i, uid := range uids {
 		it := &items[i]
 		it.Space, it.N = sp, 1
-		if sp.Kind == terms.KindUID && uid <= min(sp.MaxUID, terms.DenseUIDMax) { // the common case of UID, inlined
+		if sp.Kind == terms.KindUID && uid <= min(sp.MaxUID, terms.DenseUIDMax) { // Inline the common case of Space.UID.
 			it.Key.Space, it.Key.Hi = sp.ID, uid
 		} else if it.Key, err = sp.UID(uid); err != nil {
 			return badKey(i, len(uids), err)

@@ -14,7 +14,7 @@ import (
 const (
 	// watchedMax limits the keys of all forwarded watches of a node.
 	watchedMax = 1 << 20
-	// watchHeartbeat is the longest silence on a watch.
+	// watchHeartbeat is the keepalive interval of an idle watch.
 	watchHeartbeat = time.Second
 	// watchIntervalMax caps the interval that a caller asks for.
 	watchIntervalMax = 10 * time.Second
@@ -40,14 +40,15 @@ type stream[M any] struct {
 
 func (s stream[M]) Context() context.Context { return s.ctx }
 
-// Send records the request at the first message: the lifetime of a stream is not a latency.
+// Send records the request's metrics at the first message, so that the stream's lifetime does not
+// count as latency.
 func (s stream[M]) Send(m M) error {
 	s.r.Record(nil)
 	s.r.tally.flush(s.r.p.cfg.Metrics, s.r.caller.Protocol)
 	return s.send(m)
 }
 
-// serveStream admits the request and runs serve for as long as it stays allowed.
+// serveStream admits the request and runs serve for as long as the caller stays authorized.
 func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) error) (err error) {
 	if err := r.Admit(); err != nil {
 		return err
@@ -66,12 +67,13 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 		return denied
 	}
 	if ctx.Err() != nil {
-		r.Record(nil) // leaving is the normal end of a stream
+		r.Record(nil) // A client disconnect is the normal end of a stream.
 	}
 	return err
 }
 
-// watchRemote watches local keys through the Remote too, because it follows keys that move.
+// watchRemote watches all keys through the Remote, including local ones, because the Remote follows
+// keys that change owners.
 func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)
