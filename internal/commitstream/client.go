@@ -12,15 +12,15 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// replyBytesMax is far above the outcome of the largest batch.
+// replyBytesMax limits a reply's size. It is far above the reply to the largest batch.
 const replyBytesMax = 4 << 20
 
 type doneFunc = func(*seqpb.ExecuteReply, error)
 
-// client is a Stream over one connection. It never reconnects: once the connection has
-// failed, so does every batch, and the caller opens another stream.
+// client is a Stream over one connection. It never reconnects. Once the connection has failed,
+// every batch fails and the caller must open another stream.
 type client struct {
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	// connected is closed once conn is set, or err is.
 	connected chan struct{}
@@ -129,7 +129,7 @@ func (c *client) StartExecute(q *seqpb.ExecuteRequest, done doneFunc) {
 		_, err = c.conn.Write(c.out)
 	}
 	if err != nil {
-		c.cancel() // the reader fails all pending batches
+		c.cancel() // The reader then fails all pending batches.
 	}
 }
 

@@ -18,18 +18,19 @@ const writeTimeout = 10 * time.Second
 // server is the leader's end of a stream. One goroutine reads and one writes.
 type server struct {
 	conn net.Conn
-	// slots has a token for each batch whose reply is not written yet.
+	// slots is a semaphore with one token for each batch whose reply has not been written yet.
 	slots chan struct{}
-	// ready has one token, sent when out is no longer empty.
+	// ready has capacity 1 and is signaled when a reply is added to out.
 	ready chan struct{}
 
 	mu      sync.Mutex
 	out     []byte
-	replies int // in out
+	replies int // number of replies in out
 }
 
-// Serve serves a connection whose Preface has been read, until the connection fails or
-// stop is closed. in must read from conn, and has the limits on requests. Serve closes conn.
+// Serve serves a connection whose Preface has been read, until the connection fails or stop is
+// closed. The reader in must read from conn, and enforces the request size limits. Serve closes
+// conn.
 func Serve(conn net.Conn, in *frames.Reader, leader Executor, stop <-chan struct{}) {
 	s := &server{conn: conn, slots: make(chan struct{}, InFlightMax), ready: make(chan struct{}, 1)}
 	readerDone, writerDone := make(chan struct{}), make(chan struct{})
@@ -87,7 +88,7 @@ func (s *server) write(readerDone, stop <-chan struct{}) {
 		case <-stop:
 			return
 		}
-		runtime.Gosched() // lets the other replies of the round join this write
+		runtime.Gosched() // Yield, so that the other replies of this commit share one write.
 		s.mu.Lock()
 		replies := s.replies
 		out, s.out, s.replies = s.out, out[:0], 0

@@ -12,23 +12,24 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Preface opens a connection. It is as long as frames.Preface.
+// Preface is the first message on a connection. It has the same length as frames.Preface.
 const Preface = "seqcomm\x01"
 
-// InFlightMax is the most unanswered batches of one stream.
+// InFlightMax is the maximum number of unanswered batches on one stream.
 const InFlightMax = 16
 
-// Executor starts batches. The leader is one, and so is the client's end of a stream.
+// Executor starts batches. Both the leader and the client's end of a stream implement it.
 type Executor interface {
 	// StartExecute does not wait for the commit. It calls done once, perhaps before it
 	// returns; done must not block. After an error the outcome is unknown.
 	StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error))
 }
 
-// Stream is the AllocSvr's end. One goroutine at a time may call StartExecute.
+// Stream is the AllocSvr's end of a commit stream. Only one goroutine at a time may call
+// StartExecute.
 type Stream interface {
 	Executor
-	// Close abandons the unanswered batches. Their outcome may still be reported, or never.
+	// Close abandons the unanswered batches. Their done functions may or may not still be called.
 	Close() error
 }
 

@@ -17,7 +17,7 @@ type call struct {
 	done doneFunc
 }
 
-// leader lets the test answer.
+// leader is an Executor that passes each batch to the test, which replies to it.
 type leader chan call
 
 func (l leader) StartExecute(q *seqpb.ExecuteRequest, done doneFunc) { l <- call{q, done} }
