@@ -12,8 +12,8 @@ type Session struct {
 	Incarnation terms.Incarnation
 }
 
-// Book is the leader's list of leases. It lives in memory and lasts for one
-// leadership. It is not safe for concurrent use.
+// Book is the leader's in-memory table of leases, valid for one term of leadership. It is not safe
+// for concurrent use.
 type Book struct {
 	// Bugs is for fault-injection tests.
 	Bugs Bugs
@@ -25,27 +25,26 @@ type Book struct {
 
 type deadline struct {
 	incarnation terms.Incarnation
-	// at never goes back while the incarnation stays.
+	// at never decreases within an incarnation.
 	at time.Duration
 }
 
-// NewBook makes a book for leases of ttl; call Lead before anything else.
+// NewBook returns a Book for leases of length ttl. Call Lead before any other method.
 func NewBook(ttl, margin time.Duration) *Book {
 	return &Book{ttl: ttl, margin: margin, deadlines: map[terms.SessionID]deadline{}}
 }
 
-// SetLength counts with leases of ttl from now on. What was counted before stays.
+// SetLength sets the length of future leases. Existing deadlines are unchanged.
 func (b *Book) SetLength(ttl, margin time.Duration) { b.ttl, b.margin = ttl, margin }
 
-// Lead starts a leadership: what an earlier one knew is forgotten.
+// Lead starts a term of leadership, discarding the deadlines of earlier terms.
 func (b *Book) Lead(now time.Duration) {
 	b.led = now
 	clear(b.deadlines)
 }
 
-// Heard notes a sign of life (a registration, a resume or a heartbeat) received
-// at now. That of an older incarnation than the last one heard renews nothing:
-// then it answers false, and the heartbeat must not be acknowledged.
+// Heard renews a lease for a registration, resume or heartbeat received at now. It returns false
+// for an incarnation older than the latest one seen, whose heartbeat must not be acknowledged.
 func (b *Book) Heard(id terms.SessionID, incarnation terms.Incarnation, now time.Duration) bool {
 	d, ok := b.deadlines[id]
 	if ok && incarnation < d.incarnation {
@@ -66,8 +65,8 @@ func (b *Book) Deadline(id terms.SessionID) time.Duration {
 	return b.unheard()
 }
 
-// unheard is the deadline of those that this leader has not heard from: any
-// lease that an earlier leader granted is over by then.
+// initialDeadline is the deadline of sessions that this leader has not heard from. Any lease
+// granted by an earlier leader has expired by then.
 func (b *Book) unheard() time.Duration {
 	if b.Bugs.SkipLeaderWait {
 		return b.led
@@ -75,10 +74,10 @@ func (b *Book) unheard() time.Duration {
 	return b.led + b.ttl + b.margin
 }
 
-// Expired answers which of the live sessions have run out. It must see all of
-// them, first right after Lead: a session that it meets there for the first time
-// counts as heard from, so one that was registered without Heard is not expired
-// at once, but one that was there before gets no more than its wait.
+// Expired returns the live sessions whose leases have expired. The caller must pass all live
+// sessions, and make the first call right after Lead. A session seen here for the first time counts
+// as just heard from. A newly registered session is thus not expired immediately, and one from an
+// earlier term gets only the new leader's initial wait.
 func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {
@@ -100,7 +99,7 @@ func (b *Book) meet(s Session, now time.Duration) {
 	b.Heard(s.ID, s.Incarnation, now)
 }
 
-// Next is the earliest deadline of the live sessions, for a timer; false if there is none.
+// Next returns the earliest deadline among the live sessions, or false if there are none.
 func (b *Book) Next(live []Session) (time.Duration, bool) {
 	var next time.Duration
 	for i, s := range live {

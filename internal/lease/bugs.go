@@ -1,10 +1,10 @@
 package lease
 
-// Bugs switches rules off, so that fault-injection tests can show that they
-// would notice. Never set outside tests.
+// Bugs disables individual safety rules, so that fault-injection tests can prove that they detect
+// the resulting violations. It must be set only in tests.
 type Bugs struct {
-	// IgnoreLease makes a Holder valid for ever.
+	// IgnoreLease makes a Holder's lease valid forever.
 	IgnoreLease bool
-	// SkipLeaderWait makes a new leader expire whom it has not heard from at once.
+	// SkipLeaderWait makes a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
 }

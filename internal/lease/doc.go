@@ -1,17 +1,15 @@
-// Package lease is the arithmetic of both sides of a session's lease: Book for
-// the leader, Holder for the AllocSvr. It is pure: "now" is passed in, on a
-// clock that is monotonic and counts suspend, and the two sides never compare
-// their clocks.
+// Package lease computes the deadlines on both sides of a session's lease: Book for the leader and
+// Holder for the AllocSvr. It is pure logic. Callers pass in the time from a monotonic clock that
+// includes system suspend, and the two sides never compare clocks.
 //
-// The holder's lease runs from the moment it sent a heartbeat that was
-// acknowledged, and is one margin short; the leader's runs from the moment it
-// received that heartbeat. So the holder always stops first, as long as the
-// clocks' rates differ by less than margin/ttl. A new leader that knows nothing
-// gives every session ttl + margin from the start of its leadership: nothing
-// that its predecessor acknowledged lasts longer.
+// The holder's lease starts when it sent an acknowledged heartbeat, and is shortened by a margin.
+// The leader's starts when it received that heartbeat. The holder therefore always stops first,
+// provided that the clock rates differ by less than margin/ttl. A new leader gives every session
+// ttl + margin from the start of its leadership, which outlasts any lease that its predecessor
+// acknowledged.
 //
-// Leases order numbers (G2); that no number is issued twice (G1) never rests on them.
+// Leases guarantee the order of numbers. Uniqueness never depends on them.
 //
-// What it does not do: verify leadership (the leader must, after receiving a
-// heartbeat and before acknowledging it), or wait.
+// The package neither waits nor verifies leadership. The leader must verify it between receiving a
+// heartbeat and acknowledging it.
 package lease

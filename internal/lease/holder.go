@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// sentMax bounds the heartbeats that await an acknowledgement. Past it the
-// oldest is forgotten: an acknowledgement that late would renew nothing.
+// sentMax limits the heartbeats awaiting acknowledgment. Beyond it the oldest is dropped, because
+// such a late acknowledgment would not extend the lease.
 const sentMax = 64
 
-// Holder is the AllocSvr's side of one lease. Valid may be called by anyone at
-// any time; everything else by one goroutine.
+// Holder is the AllocSvr's side of one lease. Valid is safe for concurrent use; the other methods
+// must be called from one goroutine.
 type Holder struct {
 	// Bugs is for fault-injection tests; set before use.
 	Bugs Bugs
 
 	ttl, margin time.Duration
-	// until is the deadline in nanoseconds; it only grows, but for Revoke.
+	// until is the deadline in nanoseconds. Only Revoke and SetLength can lower it.
 	until atomic.Int64
-	// sent has the heartbeats not acknowledged, by ascending number.
+	// sent holds the unacknowledged heartbeats in ascending order.
 	sent []sending
 	last uint64
 }
@@ -36,17 +36,16 @@ func NewHolder(ttl, margin time.Duration) *Holder {
 	return h
 }
 
-// SetLength has leases of ttl from now on. What is left of the present one is cut to that:
-// once a heartbeat sent after it has arrived, nobody counts with the former length.
+// SetLength sets the length of future leases and caps the current lease at that length. Once a
+// later heartbeat reaches the leader, neither side relies on the old length.
 func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 	h.ttl, h.margin = ttl, margin
 	h.until.Store(min(h.until.Load(), int64(now+ttl-margin)))
 }
 
-// Sent notes that heartbeat number is about to be sent; call it before the
-// sending, never after. Numbers grow through the life of the Holder, also from
-// one stream to the next; one that does not is ignored, since its
-// acknowledgement could belong to an earlier sending.
+// Sent records that a heartbeat is about to be sent, and must be called before sending it. Numbers
+// must increase over the Holder's lifetime, across streams. A number that does not is ignored,
+// because its acknowledgment could belong to an earlier heartbeat.
 func (h *Holder) Sent(number uint64, now time.Duration) {
 	if number <= h.last {
 		return
@@ -58,8 +57,8 @@ func (h *Holder) Sent(number uint64, now time.Duration) {
 	h.sent = append(h.sent, sending{number, now})
 }
 
-// Acked renews the lease from the time at which heartbeat number was sent. An
-// unknown number changes nothing. It answers the deadline.
+// Acked renews the lease from the send time of the given heartbeat, and returns the deadline. An
+// unknown number changes nothing.
 func (h *Holder) Acked(number uint64) time.Duration {
 	for i, s := range h.sent {
 		if s.number == number {
@@ -71,12 +70,12 @@ func (h *Holder) Acked(number uint64) time.Duration {
 	return h.Deadline()
 }
 
-// Valid: the session may serve at now.
+// Valid reports whether the session may serve at now.
 func (h *Holder) Valid(now time.Duration) bool {
 	return int64(now) < h.until.Load() || h.Bugs.IgnoreLease
 }
 
-// Deadline is when the lease ends; far in the past when there is none.
+// Deadline returns when the lease ends, or a time far in the past if there is no lease.
 func (h *Holder) Deadline() time.Duration { return time.Duration(h.until.Load()) }
 
 // Revoke ends the lease at once; heartbeats sent before it renew nothing.

@@ -12,12 +12,11 @@ const (
 	margin = ttl / 10
 )
 
-// A history of heartbeats in real time, seen through two clocks whose rates
-// differ by up to the margin: the holder must have stopped before the leader
-// takes the lease to be over.
+// The test observes a random heartbeat history through two clocks whose rates differ by up to the
+// margin. The holder must stop before the leader considers the lease expired.
 func TestHolderStopsBeforeTheLeaderTakesOver(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		// The holder's clock runs slow relative to the leader's: the dangerous way.
+		// The dangerous case is a holder clock that runs slower than the leader's.
 		skew := rapid.Float64Range(1-float64(margin)/float64(ttl)+0.001, 1.1).Draw(t, "holder rate / leader rate")
 		leaderRate := rapid.Float64Range(0.9, 1.1).Draw(t, "leader rate")
 		offset := time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "holder clock offset"))
@@ -54,8 +53,8 @@ func TestHolderStopsBeforeTheLeaderTakesOver(t *testing.T) {
 	})
 }
 
-// A heartbeat acknowledged by the old leader at the last moment before the new
-// one started must have run out when the new one expires the session.
+// A lease that the old leader renewed just before the election must have ended by the time the new
+// leader expires the session.
 func TestNewLeaderWaitsForLeasesOfItsPredecessor(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		skew := rapid.Float64Range(0.95, 1.05).Draw(t, "holder rate / leader rate")

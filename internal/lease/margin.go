@@ -3,22 +3,21 @@ package lease
 import "time"
 
 const (
-	// DefaultTTL is how long leases last unless somebody says otherwise.
+	// DefaultTTL is the default lease length.
 	DefaultTTL = 2 * time.Second
-	// TTLMin leaves a heartbeat interval that timers can keep.
+	// TTLMin is the shortest lease whose heartbeat interval timers can still meet.
 	TTLMin = 100 * time.Millisecond
 )
 
-// Margin is by how much a holder's lease ends before the leader's.
+// Margin returns how much earlier a lease ends for its holder than for the leader.
 func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// RaftTimeoutMax is the longest election time-out that a lease of ttl allows.
+// RaftTimeoutMax returns the longest election timeout that is safe with a lease of ttl.
 //
-// A leader verifies its leadership after it received a heartbeat, but Raft counts
-// for that also the answers of followers that were under way when it was asked. A
-// leader gives up when a majority is silent for the election time-out, so such an
-// answer is not older than that; but the follower may have helped to elect
-// another leader since. What is acknowledged then runs until TTL − margin after
-// the heartbeat was sent, and the other leader gives nothing away before
-// TTL + margin after its election: two margins are what the answer may be late.
+// A leader verifies its leadership after receiving a heartbeat, but Raft also counts follower
+// replies that were already in flight. Such a reply is at most one election timeout old, because a
+// leader steps down when a majority is silent for that long. The follower may have helped elect
+// another leader since. The acknowledged lease then lasts until TTL − margin after the heartbeat
+// was sent, while the new leader reassigns nothing before TTL + margin after its election. The
+// reply may therefore be up to two margins old.
 func RaftTimeoutMax(ttl time.Duration) time.Duration { return 2 * Margin(ttl) }
