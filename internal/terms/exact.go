@@ -28,8 +28,8 @@ func (s *Space) RequestsSinceMS() uint64 {
 // generatedMark starts each generated request ID. These also have 0 where a UUID has its version.
 const generatedMark = 0xe5
 
-// IDSource makes request IDs for calls to exact spaces that have none. Each is a mark and
-// 116 random bits, the last 64 of which count up.
+// IDSource generates request IDs for calls to exact spaces that have none. Each ID consists of a
+// marker and 116 random bits, of which the last 64 are incremented per ID.
 type IDSource struct {
 	prefix [16]byte
 	count  atomic.Uint64

@@ -1,13 +1,14 @@
 package terms
 
-// Presence tells whether a key exists, together with its counter. The zero
-// value is the usual case: a key exists exactly if its counter is above 0.
+// Presence, combined with a key's counter, indicates whether the key exists. The zero value is the
+// usual case, in which a key exists if and only if its counter is above 0.
 type Presence uint8
 
 const (
-	// presentAtZero: the key was seeded with 0.
+	// presentAtZero marks a key that was seeded with 0.
 	presentAtZero Presence = iota + 1
-	// absentAboveZero: the key is not known, and stands at the floor that a restore gave all such keys.
+	// absentAboveZero marks an unknown key whose counter is the floor that a restore gave all
+	// unknown keys.
 	absentAboveZero
 )
 
@@ -25,7 +26,8 @@ func PresenceOf(exists bool, counter Seq) Presence {
 // Exists reports whether the key with this counter exists.
 func (p Presence) Exists(counter Seq) bool { return p == presentAtZero || p == 0 && counter > 0 }
 
-// Record notes the presence of key i of n in a reply's list, which stays empty while all are usual.
+// Record stores the presence of key i in a reply's list for n keys. The list stays nil as long as
+// every presence is zero.
 func (p Presence) Record(list *[]uint32, i, n int) {
 	if p == 0 {
 		return

@@ -1,5 +1,5 @@
-// Package terms has the terms of the system as types, so that a section cannot
-// be passed where an epoch is meant. It does no I/O and imports nothing of ours.
+// Package terms defines the system's core concepts as distinct types, so that, for example, a
+// section cannot be passed as an epoch. It does no I/O and imports no other package of this module.
 package terms
 
 import (
@@ -13,11 +13,12 @@ import (
 )
 
 type (
-	// Seq is a number of a stream. Streams count 1, 2, 3 … MaxSeq; 0 means none yet.
+	// Seq is a sequence number. Each key counts from 1 to MaxSeq, and 0 means that none has been
+	// issued.
 	Seq uint64
 	// Epoch is a section's fencing token: it grows by one with each assignment. 0 means never assigned.
 	Epoch uint64
-	// SessionID names one registered incarnation chain of an AllocSvr. 0 means none.
+	// SessionID identifies an AllocSvr's registration, across all its incarnations. 0 means none.
 	SessionID uint64
 	// Incarnation counts the processes that have held a session: 1 at registration, plus one with each resume.
 	Incarnation uint32
@@ -25,16 +26,18 @@ type (
 	BatchSeq uint64
 	// SpaceID identifies a namespace of keys.
 	SpaceID uint16
-	// Position is where a key lies in its space: the uid itself up to DenseUIDMax, or a hash of what the key is.
+	// Position is where a key lies in its space: the uid itself up to DenseUIDMax, and otherwise a
+	// hash of the key.
 	Position uint64
 	// Section is the unit of placement inside a Set.
 	Section uint32
 )
 
-// MaxSeq is the last number a stream can issue: int64's largest, so that any client language can hold it.
+// MaxSeq is the last number that a key can issue. It is the largest int64, so that every client
+// language can represent it.
 const MaxSeq Seq = 1<<63 - 1
 
-// BlockShift sets how many neighbouring positions share a section: 1<<BlockShift.
+// BlockShift is the base-2 logarithm of the number of adjacent positions that share a section.
 const BlockShift = 8
 
 // BlockSize is the number of neighbouring uids in one block, and in one arena page.
@@ -43,14 +46,15 @@ const BlockSize = 1 << BlockShift
 // NameBytesMax is the longest name accepted, in bytes.
 const NameBytesMax = 128
 
-// SectionOf places a position: blocks of BlockSize neighbours striped over the sections.
+// SectionOf returns the section of a position. Blocks of BlockSize positions are assigned to the
+// sections round-robin.
 func SectionOf(p Position, sections uint32) Section {
 	return Section((uint64(p) >> BlockShift) % uint64(sections))
 }
 
-// Key is the identity of a stream. For a dense uid, Hi is the uid and Lo is 0; for a
-// sparse one, Hi is a hash of it and Lo is not 0; for a name, Hi and Lo are the first
-// 128 bits of SHA-256(space ‖ 0 ‖ name). Hi is the key's Position in all cases.
+// Key identifies one counter. For a dense uid, Hi is the uid and Lo is 0. For a sparse uid, Hi is
+// its hash and Lo is nonzero. For a name, Hi and Lo are the first 128 bits of SHA-256(space ‖ 0
+// ‖ name). Hi is the key's Position in all cases.
 type Key struct {
 	Space  SpaceID
 	Hi, Lo uint64
@@ -59,10 +63,10 @@ type Key struct {
 // Position is where the key lies in its space.
 func (k Key) Position() Position { return Position(k.Hi) }
 
-// Section places the key among `sections` sections.
+// Section returns the key's section, given the number of sections.
 func (k Key) Section(sections uint32) Section { return SectionOf(k.Position(), sections) }
 
-// UID is that of a key of a uid space.
+// UID returns the uid of a key in a uid space.
 func (k Key) UID() uint64 { return k.Hi ^ k.Lo }
 
 func (k Key) String() string {
@@ -94,13 +98,13 @@ func (k Key) Compare(o Key) int {
 	return 0
 }
 
-// Kind is what a space's keys are.
+// Kind is the type of a space's keys.
 type Kind uint8
 
 const (
-	// KindUID: keys are integers in [0, MaxUID].
+	// KindUID keys are integers in [0, MaxUID].
 	KindUID Kind = 1
-	// KindName: keys are UTF-8 strings of 1 to NameBytesMax bytes.
+	// KindName keys are UTF-8 strings of 1 to NameBytesMax bytes.
 	KindName Kind = 2
 )
 
@@ -135,13 +139,14 @@ type Space struct {
 	// Unhashed keeps uids above DenseUIDMax at their own position. It is set for
 	// spaces created in store format 1, whose sections and ranges depend on that.
 	Unhashed bool `since:"2"`
-	// Exact: each allocation is committed before it is answered, instead of being served from a reserved range.
+	// Exact is true if each allocation is committed before it is answered, instead of being served
+	// from a reserved range.
 	Exact bool `since:"4"`
 	// SwitchedMS is when Exact was last changed, in Unix ms; 0 for never. It only grows.
 	SwitchedMS int64 `since:"4"`
 }
 
-// String is NAME:uid:MAX_UID or NAME:name, as configurations have it.
+// String formats the space as in configuration files: NAME:uid:MAX_UID or NAME:name.
 func (s Space) String() string {
 	if s.Kind == KindUID {
 		return fmt.Sprintf("%s:uid:%d", s.Name, s.MaxUID)
@@ -149,7 +154,7 @@ func (s Space) String() string {
 	return s.Name + ":" + s.Kind.String()
 }
 
-// ParseSpace reads NAME:uid[:MAX_UID] or NAME:name. Its ID is 0.
+// ParseSpace parses NAME:uid[:MAX_UID] or NAME:name. The returned space has ID 0.
 func ParseSpace(text string) (s Space, err error) {
 	parts := strings.Split(text, ":")
 	if len(parts) < 2 {
@@ -172,30 +177,30 @@ func ParseSpace(text string) (s Space, err error) {
 	return s, nil
 }
 
-// Declared is the space as a configuration or a command states it.
+// Declared returns the space with only the fields that a configuration or command declares.
 func (s Space) Declared() Space {
 	s.Unhashed = false
 	return s.Layout()
 }
 
-// Layout is the part of the space that never changes.
+// Layout returns the space with only its immutable fields.
 func (s Space) Layout() Space {
 	s.Exact, s.SwitchedMS = false, 0
 	return s
 }
 
-// DenseUIDMax is the largest dense uid: up to it they are taken to be given out one after
-// the other, and neighbours share a section and memory. Above it are snowflakes and the like,
-// which have no neighbours: sparse uids are placed and kept as names are.
+// DenseUIDMax is the largest dense uid. Dense uids are assumed to be assigned consecutively, so
+// adjacent ones share a section and an arena page. Larger uids, such as Snowflake IDs, are sparse,
+// and are placed and stored like names.
 const DenseUIDMax = 1<<32 - 1
 
-// DefaultMaxUID is the largest uid of a space that does not say otherwise.
+// DefaultMaxUID is the largest uid of a space that does not configure one.
 const DefaultMaxUID = DenseUIDMax
 
-// DefaultSpace is that of requests that name none.
+// DefaultSpace is the space of requests that do not name one.
 const DefaultSpace = "uid"
 
-// DefaultSpaces is what a cluster has when its configuration names none.
+// DefaultSpaces returns the spaces of a cluster whose configuration lists none.
 func DefaultSpaces() []Space {
 	return []Space{
 		{ID: 1, Name: DefaultSpace, Kind: KindUID, MaxUID: DefaultMaxUID},
@@ -203,10 +208,10 @@ func DefaultSpaces() []Space {
 	}
 }
 
-// ErrBadKey is wrapped by every refusal of a key; the wrapping says why.
+// ErrBadKey is wrapped by every error for an invalid key.
 var ErrBadKey = errors.New("invalid key")
 
-// UID makes a key of a uid space, refusing what is outside it.
+// UID returns the key for a uid, or an error if the uid does not belong to the space.
 func (s Space) UID(uid uint64) (Key, error) {
 	if s.Kind != KindUID {
 		return Key{}, fmt.Errorf("%w: space %q has names, not uids", ErrBadKey, s.Name)
@@ -217,19 +222,19 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
-	// Beyond the positions of dense uids, and not the uid, so that Lo is not 0.
+	// The hash lies above all dense positions, and differs from the uid so that Lo is nonzero.
 	hi := mix(uid)&^1 | ^uid&1 | (DenseUIDMax + 1)
 	return Key{Space: s.ID, Hi: hi, Lo: hi ^ uid}, nil
 }
 
-// mix is the end of SplitMix64: each bit of the argument changes half of the result's.
+// mix is the SplitMix64 finalizer, in which each input bit flips about half of the output bits.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31
 }
 
-// Has tells whether a key can be one of the space.
+// Has reports whether the key is valid in this space.
 func (s Space) Has(k Key) bool {
 	if k.Space != s.ID || s.Kind != KindUID {
 		return k.Space == s.ID
@@ -238,10 +243,10 @@ func (s Space) Has(k Key) bool {
 	return err == nil && own == k
 }
 
-// NameKey makes a key of a name space, refusing empty, over-long and non-UTF-8 names.
+// NameKey returns the key for a name. It rejects names that are empty, too long or not UTF-8.
 func (s Space) NameKey(name string) (Key, error) { return nameKey(s, name) }
 
-// NameKeyOf is NameKey for a name in a buffer, which it does not keep.
+// NameKeyOf is NameKey for a byte slice, which it does not retain.
 func (s Space) NameKeyOf(name []byte) (Key, error) { return nameKey(s, name) }
 
 func nameKey[T string | []byte](s Space, name T) (Key, error) {
@@ -269,19 +274,19 @@ func nameKey[T string | []byte](s Space, name T) (Key, error) {
 	}, nil
 }
 
-// KeyOfHash is the key of a name by its hash, as a backup has it.
+// KeyOfHash returns the key of a name from the name's hash, which is what backups store.
 func (s Space) KeyOfHash(h [16]byte) Key {
 	return Key{Space: s.ID, Hi: binary.BigEndian.Uint64(h[:8]), Lo: binary.BigEndian.Uint64(h[8:])}
 }
 
-// Hash of a name's key; see KeyOfHash.
+// Hash returns the hash of a name's key. It is the inverse of KeyOfHash.
 func (k Key) Hash() (h [16]byte) {
 	binary.BigEndian.PutUint64(h[:8], k.Hi)
 	binary.BigEndian.PutUint64(h[8:], k.Lo)
 	return h
 }
 
-// Parse makes a key from its text: a decimal uid, or the name itself, by the kind of the space.
+// Parse returns the key for a decimal uid or a name, depending on the space's kind.
 func (s Space) Parse(text string) (Key, error) {
 	if s.Kind == KindName {
 		return s.NameKey(text)

@@ -32,7 +32,7 @@ func TestASparseUIDIsFoundAgainInItsKey(t *testing.T) {
 	}
 }
 
-// A snowflake's low bits are a worker's and a counter's, which are mostly the same.
+// The low bits of Snowflake IDs hold a worker ID and a counter, and so rarely vary.
 func TestSnowflakesAreSpreadOverAllSections(t *testing.T) {
 	const sections, each = 1024, 100
 	all := Space{ID: 1, Name: "uid", Kind: KindUID, MaxUID: math.MaxUint64}
