@@ -31,15 +31,15 @@ const (
 	blockBytes = 800
 )
 
-// KeyRecord is a key with what is known of it.
+// KeyRecord is a key with its record and its gaps.
 type KeyRecord struct {
 	Key    terms.Key
 	Record state.Record
-	// Gaps is its ledger. It must not be changed.
+	// Gaps lists the key's recorded gaps. The caller must not modify the slice.
 	Gaps []state.Gap
 }
 
-// blockID names a block. Its order is that of its keys.
+// blockID identifies a block. Block IDs sort in the same order as the keys in the blocks.
 type blockID struct {
 	space terms.SpaceID
 	no    uint64
@@ -69,7 +69,8 @@ type blockReader struct {
 	rest  []byte
 }
 
-// openBlock reads a chain entry. It is empty unless the entry belongs to the space.
+// openBlock returns a reader for the block in a chain entry. The reader is empty if the entry
+// belongs to another space.
 func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
 	if len(entry.Key) != files.BlockKeyBytes || readBlockID(entry.Key).space != space {
 		return blockReader{}
@@ -203,8 +204,9 @@ func (p *packer) insert(c *keyed) {
 	}
 }
 
-// pack passes the collected keys to put in blocks. The first is under id, and may be
-// empty. Each group of unhashed uids starts a block. put must not retain a block.
+// pack groups the collected keys into blocks and passes them to put. The first block is stored
+// under id, and may be empty. Each group of unhashed uids starts a new block. put must not retain a
+// block.
 func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	items := p.items
 	p.items, p.values = p.items[:0], p.values[:0]
@@ -214,7 +216,7 @@ func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 			return p.split(id, items, put)
 		}
 		for n > 0 && blockOf(items[n-1].key) == blockOf(items[n].key) {
-			n-- // hashed keys of the same group go with it
+			n-- // keep a group's hashed keys in the same block
 		}
 		if err := p.split(id, items[:n], put); err != nil {
 			return err

@@ -83,7 +83,7 @@ func TestABlockIsWhatItsChangesMakeOfIt(t *testing.T) {
 	})
 }
 
-// FuzzBlock: whatever carries the right checksum is refused or is records.
+// FuzzBlock checks that arbitrary block contents are either rejected or decoded into valid records.
 func FuzzBlock(f *testing.F) {
 	id := blockID{space: 1, no: 3}
 	encode := func(all ...KeyRecord) []byte {
@@ -113,7 +113,7 @@ func FuzzBlock(f *testing.F) {
 	})
 }
 
-// Uids and names lie between each other, should a space have both.
+// The order must also hold in a space where uids and hashed names are interleaved.
 func TestRecordsComeInTheOrderOfTheirKeys(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -193,7 +193,7 @@ func TestAStateFileOfAnotherFormatIsRefused(t *testing.T) {
 	}
 }
 
-// Keys at random over a dense file: what a flush writes must not grow back to a page a key.
+// Flushing keys scattered over a dense file must write much less than one page per key.
 func TestAFlushOfScatteredKeysWritesLittleOfTheFile(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 1 << 20})
 	const keys = 100_000
@@ -240,7 +240,7 @@ func TestKeysAreFoundInAnyOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 20 * keys {
 		u := rng.Uint64N(keys)
-		for range rng.IntN(5) { // and some that follow it
+		for range rng.IntN(5) { // look up a short run of nearby keys
 			if r, known := s.Get(uid(u)); known != (u < keys && u%3 == 0) || known && r != rec(terms.Seq(u)) {
 				t.Fatalf("uid %d: %+v, %v", u, r, known)
 			}

@@ -15,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Replicas flush at different times; what they have after the same entry is the same.
 func TestReplicasOfOneStateHaveOneDigest(t *testing.T) {
 	digest := func(s *Store, f Filter) (sum uint64, keys int) {
 		all := readAll(s, f, 100)
@@ -49,7 +48,6 @@ func TestReplicasOfOneStateHaveOneDigest(t *testing.T) {
 	}
 }
 
-// Whatever is kept of a key, a replica that keeps it wrongly has another digest.
 func TestADigestCoversAllOfARecord(t *testing.T) {
 	r := KeyRecord{Key: uid(7), Record: state.Record{Floor: 5, Bound: 9, Epoch: 2}}
 	was := Digest([]KeyRecord{r})
@@ -67,7 +65,7 @@ func TestADigestCoversAllOfARecord(t *testing.T) {
 	}
 }
 
-// Runs of neighbours come and go in one flush, so that whole pages become empty under it.
+// Runs of adjacent keys are added and deleted, so that a single flush empties whole pages.
 func TestEveryFlushLeavesTheChainsWhole(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {

@@ -29,7 +29,7 @@ func (d *Dir) convert(id *Identity) error {
 
 func (d *Dir) stage(id *Identity) error {
 	if !id.Formatted || id.Discard != "" {
-		// The files were never used, or are known to be wrong.
+		// The files were never used or are marked to be discarded, so they need no conversion.
 		return errors.Join(upgrade.Abandon(d.Path), putAside(d.Path))
 	}
 	if err := d.mustBeWhole(); err != nil {

@@ -109,8 +109,8 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 	return list[0].Index, stream
 }
 
-// Replicas convert at different applied indexes. They agree only if today's state
-// machine computes from the converted log what the release computed from its own.
+// Replicas convert at different applied indexes. They agree only if the current state machine
+// computes the same state from the converted log as the earlier release did from the original log.
 func TestConvertedLogReproducesConvertedState(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*") {
@@ -149,7 +149,7 @@ func TestConversionResumesAfterEveryStep(t *testing.T) {
 	}
 	stage := func(dir string, id Identity) error { return upgrade.Stage(dir, id.Format, buildConverted) }
 	steps := []func(dir string, id Identity) error{
-		func(dir string, id Identity) error { // killed while writing
+		func(dir string, id Identity) error { // simulates a crash while staging the new files
 			return errors.Join(stage(dir, id), os.Truncate(filepath.Join(dir, "upgrade", files.RaftFile), 100))
 		},
 		stage,

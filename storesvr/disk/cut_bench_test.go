@@ -28,7 +28,7 @@ func BenchmarkCut(b *testing.B) {
 			var cutting time.Duration
 			b.ResetTimer()
 			for i := range b.N {
-				// What comes in between two pages.
+				// Simulate the writes that arrive between two pages.
 				for j := range uint64(1000) {
 					s.Put(uid((uint64(i)*1000+j)%(keys/4)), rec(3))
 				}

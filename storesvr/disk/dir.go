@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Dir is a node's opened directory.
+// Dir is a store's open data directory.
 type Dir struct {
 	Path  string
 	Log   *raftlog.Log
@@ -28,9 +28,9 @@ type Dir struct {
 	identity Identity
 }
 
-// OpenDir opens the directory of the node that want names, creating it if it is
-// empty, and refuses any other one. It never resets anything, but for a state that a
-// majority of the stores found to be wrong.
+// OpenDir opens the data directory of the node that want identifies, and initializes it if it is
+// empty. It rejects the directory of any other node. It discards data only if a majority of the
+// stores found that this replica's state had diverged.
 func OpenDir(path string, want Identity, o Options) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, &files.IOError{Path: path, Op: "create", Err: err}
@@ -88,7 +88,7 @@ func (d *Dir) open(want Identity, o Options) error {
 	if err := sweep(d.Path); err != nil {
 		return err
 	}
-	// raft.db first: it says in which order things were made.
+	// Open raft.db first, so that a new directory's files are always created in the same order.
 	if d.Log, err = raftlog.Open(d.Path, !id.Formatted); err != nil {
 		return err
 	}
@@ -117,10 +117,11 @@ func (d *Dir) open(want Identity, o Options) error {
 	return nil
 }
 
-// asideDir has the files of a store whose state was wrong, for those who want to know why.
+// asideDir is the subdirectory that keeps the files of a diverged replica for diagnosis.
 const asideDir = "put-aside"
 
-// putAside moves all but the identity out of the way. If it is interrupted it goes on with what is left.
+// quarantine moves the state, the log and the snapshots into asideDir. It can be repeated after an
+// interruption.
 func putAside(dir string) error {
 	aside := filepath.Join(dir, asideDir)
 	if err := os.MkdirAll(aside, 0o700); err != nil {
@@ -141,8 +142,8 @@ func putAside(dir string) error {
 	return files.SyncDir(dir)
 }
 
-// sweep removes what a process that dies while it writes a snapshot, or restores
-// one, leaves behind. Each may be as large as the state, and nobody reads it.
+// removeTempFiles removes the partial files that remain after a crash while writing or restoring a
+// snapshot. Each may be as large as the state.
 func sweep(dir string) error {
 	left := []string{filepath.Join(dir, files.StateFile+restoreSuffix)}
 	snaps := filepath.Join(dir, snapshots.SnapshotsDir)
@@ -163,7 +164,7 @@ func sweep(dir string) error {
 	return nil
 }
 
-// mustBeNew: without an identity, nothing of a node may be there.
+// checkNoDataFiles fails if a directory that has no identity file contains a state file or a log.
 func (d *Dir) mustBeNew() error {
 	for _, f := range []string{files.StateFile, files.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err == nil {
@@ -175,8 +176,8 @@ func (d *Dir) mustBeNew() error {
 	return nil
 }
 
-// mustBeWhole: a node that has lived has both files. Starting without one would
-// forget a vote or a bound.
+// checkDataFilesExist fails if the state file or the log is missing. A node that has run before
+// could forget a vote or a bound if it started without either.
 func (d *Dir) mustBeWhole() error {
 	for _, f := range []string{files.StateFile, files.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err != nil {
@@ -189,7 +190,7 @@ func (d *Dir) mustBeWhole() error {
 	return nil
 }
 
-// matches refuses a state file that was put here from elsewhere.
+// checkStateIdentity rejects a state file that belongs to another cluster, Set or bootstrap.
 func (d *Dir) matches(meta *state.Meta) error {
 	if meta == nil || meta.Genesis.Sections == 0 {
 		return nil
@@ -217,14 +218,15 @@ func (d *Dir) Missing() string {
 	return ""
 }
 
-// Identity is the directory's identity as saved.
+// Identity returns the directory's saved identity.
 func (d *Dir) Identity() Identity {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.identity
 }
 
-// SaveIdentity saves what the node has learned of itself: see Identity.Learn.
+// SaveIdentity applies learn to the identity and saves the result if it changed. See
+// Identity.Learn.
 func (d *Dir) SaveIdentity(learn func(*Identity)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -239,7 +241,7 @@ func (d *Dir) SaveIdentity(learn func(*Identity)) error {
 	return nil
 }
 
-// Close closes what is open and gives the directory up. It does not flush.
+// Close closes the open files and unlocks the directory. It does not flush.
 func (d *Dir) Close() error {
 	var errs []error
 	if d.State != nil {

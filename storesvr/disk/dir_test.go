@@ -20,7 +20,7 @@ import (
 
 var me = Identity{Cluster: "c", Set: "s1", Node: "n1"}
 
-// stateOfAnother puts a sound state.db there that another cluster has written.
+// writeForeignState replaces state.db with a valid file from another cluster.
 func stateOfAnother(t *testing.T, dir string) {
 	path := filepath.Join(dir, files.StateFile)
 	if err := os.Remove(path); err != nil {
@@ -35,7 +35,7 @@ func stateOfAnother(t *testing.T, dir string) {
 	}
 }
 
-// lived makes a directory as a node leaves it: a founded state with keys, and a log.
+// populatedDir creates the directory of a stopped node, with a bootstrapped state, keys and a log.
 func lived(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -151,7 +151,7 @@ func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
 	empty := func([]byte) []byte { return nil }
 	half := func(b []byte) []byte { return b[:len(b)/2] }
 	cut := func(b []byte) []byte { return b[:4*os.Getpagesize()] }
-	zeroPages := func(b []byte) []byte { // all but the two header pages
+	zeroPages := func(b []byte) []byte { // zeroes every page except the two header pages
 		clear(b[2*os.Getpagesize():])
 		return b
 	}
@@ -274,7 +274,7 @@ func flip(t *testing.T, path string, pattern []byte) {
 	writeInto(t, path, b)
 }
 
-// writeInto changes a file in place: a process may have it open.
+// writeInto overwrites a file in place, so that a process that has the file open sees the change.
 func writeInto(t *testing.T, path string, b []byte) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// BenchmarkLookup looks keys up that are only in the file: here and there, and neighbours in a row.
+// BenchmarkLookup measures scattered and sequential lookups of keys that are only in the file.
 func BenchmarkLookup(b *testing.B) {
 	s := openTest(b, b.TempDir(), Options{FlushKeys: 1 << 20, HardKeys: 1 << 21})
 	const keys = 500_000

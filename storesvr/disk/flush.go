@@ -14,7 +14,7 @@ import (
 
 var errClosed = errors.New("the store is closed")
 
-// flusher writes what is complete to the file.
+// flusher is the goroutine that writes frozen generations to the file.
 func (s *Store) flusher() {
 	for {
 		select {
@@ -27,9 +27,10 @@ func (s *Store) flusher() {
 	}
 }
 
-// flush answers whether there was something to write.
+// flush writes the flushable generations to the file, and reports whether it wrote any.
 func (s *Store) flush() bool {
-	// A restore drops all generations while it holds dbMu: they must not reach the new file.
+	// A restore drops all generations while it holds dbMu. Holding the lock for the whole flush
+	// keeps dropped generations out of the new file.
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
@@ -44,7 +45,7 @@ func (s *Store) flush() bool {
 	f := newFlush(s, gens)
 	for !f.done {
 		if s.open.Err() != nil {
-			return false // the journal or the Raft log has the rest
+			return false // the unwritten changes are in the journal or the Raft log
 		}
 		if err := f.step(); err != nil {
 			s.fail(err)
@@ -60,15 +61,16 @@ func (s *Store) flush() bool {
 	return true
 }
 
-// bbolt holds every page that a transaction changes in memory, and the Raft log
-// waits for the disk while they are synced. So transactions are small, with a
-// pause after each, unless the flush must catch up or somebody waits for it.
+// bbolt holds every page that a transaction changes in memory, and writes to the Raft log stall
+// while those pages are synced. Transactions are therefore small and followed by a pause, unless
+// the flush is falling behind or a caller is waiting for it.
 const (
 	calmBlocks   = 256
 	urgentBlocks = 4096
-	// keysPerBlock converts these limits to one on changed keys.
+	// keysPerBlock converts a limit on blocks to a limit on changed keys.
 	keysPerBlock = 32
-	// freePerBlock scales a transaction with the free list, which each one rewrites.
+	// freePerBlock is the number of free pages for which a transaction may merge one block. Every
+	// transaction rewrites the free list, so a long list calls for larger transactions.
 	freePerBlock = 32
 	flushRestMax = 20 * time.Millisecond
 )
@@ -78,7 +80,7 @@ type flush struct {
 	s     *Store
 	next  *changes
 	total int
-	// head is nil once it is in the file.
+	// head is the applied index and meta state to write. It is nil after the first transaction.
 	head *head
 	done bool
 
@@ -104,7 +106,7 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// Taking both locks lets a reader that is in begin finish before the next commit.
+	// Taking both s.last and s.mu lets a reader in Store.begin finish before the next commit.
 	s.last.forget(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
@@ -116,8 +118,8 @@ func (f *flush) step() error {
 	return nil
 }
 
-// write is one transaction. The first makes the whole flush durable by
-// journaling what it does not merge, and the last empties the journal.
+// write fills one transaction of the flush. The first transaction makes the whole flush durable by
+// journaling the changes that it does not merge, and the last empties the journal.
 func (f *flush) write(tx *files.Tx, blocks int) error {
 	if err := f.merge(tx, blocks); err != nil {
 		return err
@@ -143,7 +145,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	}
 	defer func() { _ = before.Rollback() }()
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
-	// A block that reaches the key limit ends the transaction, so none is read twice.
+	// A block that reaches the key limit ends the transaction, so no block is read twice.
 	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
 		first, more := f.next.peek()
 		if !more {
@@ -183,7 +185,7 @@ func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, lim
 	return f.keys.pack(id, func(id blockID, block []byte) error { return putBlock(w, id, block) })
 }
 
-// update runs one synced write transaction. dbMu is held for reading.
+// update runs one synced write transaction. The caller holds dbMu for reading.
 func (s *Store) update(write func(*files.Tx) error) error {
 	return files.BoltError(s.path, "flush", files.Guard(s.path, "flush", func() error {
 		err := s.db.Update(func(tx *bbolt.Tx) error {
@@ -191,7 +193,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 			if tx.ID() != free.Tx+1 {
 				return files.ErrHeader(s.path)
 			}
-			if tx.Size() > s.mapped/2 { // no flush adds as much again
+			if tx.Size() > s.mapped/2 { // bbolt may have to remap; below half, no flush can outgrow the mapping
 				s.last.forget(true)
 			}
 			return write(files.NewTx(tx, free))

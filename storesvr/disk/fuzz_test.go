@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// collector is a SnapshotSink in memory.
+// collector is an in-memory snapshots.Sink.
 type collector struct {
 	mapSource
 	finished bool

@@ -17,36 +17,41 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/internal/upgrade"
 )
 
-// FormatVersion is of the directory: identity and the log's framing. See StateFormat, too.
+// FormatVersion is the format of the data directory, which covers the identity file and the log's
+// framing. The state file has its own version, files.StateFormat.
 const FormatVersion = 4
 
-// Identity says whose directory it is.
+// Identity records which cluster, Set and node a data directory belongs to.
 type Identity struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	Set     string `json:"set"`
 	Node    string `json:"node"`
-	// ClusterID is "" until the Genesis was applied here.
+	// ClusterID is empty until this node has applied the Genesis command.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Founding is the id of the Set's life, "" until then too.
+	// Founding is the Set's bootstrap ID. It is empty until this node has applied the Genesis
+	// command.
 	Founding string `json:"founding,omitempty"`
-	// Formatted: state.db and raft.db were made. From then on a missing one is a loss.
+	// Formatted is set once state.db and raft.db have been created. From then on, a missing file
+	// means data loss.
 	Formatted bool `json:"formatted"`
-	// Joined: the node remembers for whom it voted and what it acknowledged, as it has
-	// founded the Set or caught up with a leader. False on a new or a wiped directory.
+	// Joined is set once the node has bootstrapped the Set or caught up with a leader, so that its
+	// votes and acknowledgments can be trusted. It is false in a new or wiped directory.
 	Joined bool `json:"joined"`
-	// Discard says why the next start puts the files aside, to take everything from the other stores.
+	// Discard, if not empty, is the reason why the next start must quarantine the data files and
+	// fetch the state from the other stores.
 	Discard string `json:"discard,omitempty"`
-	// Followed: a leader has given the node something, so that what the directory has may
-	// count, although it has not caught up yet.
+	// Followed is set once the node has received data from a leader. The directory's contents may
+	// then count toward a quorum, even though the node has not caught up yet.
 	Followed bool `json:"followed,omitempty"`
-	// Marks are the directory's own.
+	// Marks are this directory's generation tokens.
 	Marks Marks `json:"marks,omitempty"`
-	// Seen has the last mark of each peer's directory that the node was told.
+	// Seen holds the latest generation token received from each peer.
 	Seen map[string]Mark `json:"seen,omitempty"`
 }
 
-// Learn is the identity with a change. What is known of the cluster is never replaced.
+// Learn returns a copy of the identity with change applied. It fails if the change replaces a name,
+// cluster ID or bootstrap ID that is already known.
 func (id Identity) Learn(change func(*Identity)) (Identity, error) {
 	next := id
 	next.Seen = maps.Clone(id.Seen)
@@ -79,7 +84,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	if err != nil {
 		return Identity{}, false, &files.IOError{Path: path, Op: "read", Err: err}
 	}
-	// The format alone first: a newer one may have fields that we do not know.
+	// Decode only the format first, because a newer format may have unknown fields.
 	var f struct {
 		Format int `json:"format"`
 	}
@@ -93,7 +98,7 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	err = d.Decode(&whole)
-	if f.Format == 1 && whole.Checksum == "" { // that format had no checksum and no bootstrap ID
+	if f.Format == 1 && whole.Checksum == "" { // format 1 had no checksum and no bootstrap ID
 		whole.Founding = upgrade.BootstrapID(whole.ClusterID, whole.Set)
 	} else if err == nil {
 		var sum string
@@ -107,7 +112,8 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	return whole.Identity, true, nil
 }
 
-// Check refuses an identity other than the wanted one. An empty ClusterID or Founding on either side is not compared.
+// Check returns an error if the identity differs from want. ClusterID and Founding are compared
+// only if both sides have them.
 func (id Identity) Check(dir string, want Identity) error {
 	path := filepath.Join(dir, files.IdentityFile)
 	const remedy = "point the node at its own directory, or give it an empty one"
@@ -131,7 +137,7 @@ func (id Identity) Check(dir string, want Identity) error {
 	return nil
 }
 
-// Save writes the identity so that after a crash there is the old one or the new one.
+// Save writes the identity file atomically.
 func (id Identity) Save(dir string) error {
 	sum, err := id.checksum()
 	if err != nil {
@@ -144,22 +150,22 @@ func (id Identity) Save(dir string) error {
 	return files.WriteAtomic(filepath.Join(dir, files.IdentityFile), append(b, '\n'))
 }
 
-// marksMax is how many marks a directory keeps.
+// marksMax is the number of generation tokens that a directory keeps.
 const marksMax = 16
 
-// Mark is a random id that a node gives its directory at each start, and now and then
-// later. The node tells its peers, who remember the last one. A directory that lacks a mark
-// which a peer has seen is an old copy, or was wiped.
+// Mark is a generation token: a random ID that a node saves in its directory at each start and
+// periodically afterwards. The node sends it to its peers, which remember the latest one. A
+// directory that lacks a token that a peer has seen is a stale replica or was wiped.
 type Mark struct {
-	// Number grows by one with each mark; 0: there is none.
+	// Number increases by one with each token. Zero means no token.
 	Number uint64 `json:"number"`
 	ID     string `json:"id"`
 }
 
-// Marks are the newest of one directory, in ascending order without a gap.
+// Marks holds a directory's most recent generation tokens, with consecutive ascending numbers.
 type Marks []Mark
 
-// Last is the newest one.
+// Last returns the newest token, or the zero Mark if there is none.
 func (m Marks) Last() Mark {
 	if len(m) == 0 {
 		return Mark{}
@@ -167,7 +173,7 @@ func (m Marks) Last() Mark {
 	return m[len(m)-1]
 }
 
-// Remember tells whether a mark that a peer has seen is one of the directory's.
+// Remember reports whether a token that a peer has seen belongs to this directory.
 func (m Marks) Remember(seen Mark) bool {
 	if seen.Number > m.Last().Number {
 		return false
@@ -177,16 +183,17 @@ func (m Marks) Remember(seen Mark) bool {
 			return k == seen
 		}
 	}
-	return true // it is older than those that are kept
+	return true // seen is older than every retained token
 }
 
-// Next has one more.
+// Next returns the tokens with a new one appended, keeping at most marksMax.
 func (m Marks) Next() Marks {
 	next := append(m[:len(m):len(m)], Mark{Number: m.Last().Number + 1, ID: rand.Text()})
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After begins anew above a mark that was forgotten, and so above all that came before it.
+// After returns a new list with a single token, numbered above both m and forgotten, a token that a
+// peer has seen but this directory lacks.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

@@ -24,8 +24,8 @@ import (
 // chunks and their checksum, so a lost journal does not pass for an empty one.
 var bucketJournal, keyJournal = []byte("journal"), []byte("journal")
 
-// formatWithoutJournal is the previous state format. Such a file is read as it is,
-// and its first flush makes it the current format.
+// formatWithoutJournal is state format 4, which has no journal. Such a file is read without
+// conversion, and its first flush upgrades it to the current format.
 const formatWithoutJournal = 4
 
 var errJournal = errors.New("incomplete or damaged")

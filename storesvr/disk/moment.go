@@ -12,17 +12,18 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// moment is the state as it was at one moment: the file, and the changes that were in memory.
-// It is read later, while changes go on, and holds nothing up. It must be closed.
+// readView is a point-in-time view of the state: a read transaction on the file, and the changes
+// that were in memory. Reading it does not block writes. It must be closed.
 type moment struct {
 	path string
 	tx   *files.Tx
 	gens []*generation
-	// readers has this one among those of the file.
+	// readers counts the open views of the file, including this one.
 	readers *sync.WaitGroup
 }
 
-// now is this moment. With a head, which is then that of this very moment, its changes are flushed soon.
+// openView returns a view of the current state. If head is not nil, it must describe the current
+// state, and a flush of the changes in memory is scheduled.
 func (s *Store) now(head *head) (m moment, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -34,8 +35,8 @@ func (s *Store) now(head *head) (m moment, err error) {
 	if head != nil || len(s.active.records) > 0 {
 		s.freeze(head)
 	}
-	// A generation leaves memory only with mu held, after it is in the file: whatever is
-	// not in gens is in tx, and tx has nothing newer.
+	// A generation leaves memory only under mu, after it has been flushed. So every change that is
+	// not in gens is in tx, and tx has nothing newer than gens.
 	m.path, m.gens = s.path, slices.Clone(s.frozen)
 	if m.tx, err = s.begin(); err == nil {
 		m.readers = s.readers
@@ -44,26 +45,26 @@ func (s *Store) now(head *head) (m moment, err error) {
 	return m, files.BoltError(s.path, "read", err)
 }
 
-// Close ends it; later calls do nothing.
+// Close releases the view. It is idempotent.
 func (m *moment) Close() {
 	if m.tx != nil {
-		// A read transaction: its rollback cannot fail.
+		// Rolling back a read transaction cannot fail.
 		_ = m.tx.Rollback()
 		m.tx = nil
 		m.readers.Done()
 	}
 }
 
-// cursor goes over the records of a moment, in the order of their keys.
+// cursor iterates over the records of a readView in key order.
 type cursor struct {
 	path    string
 	changes *changes
 	blocks  *files.Chain
-	// records are what is left of the file's last block that was read.
+	// records holds the unread records of the current block, and buffer is its backing array.
 	records, buffer []KeyRecord
 }
 
-// from goes to the first record at or after a key.
+// from returns a cursor positioned at the first record whose key is not below first.
 func (m *moment) from(first terms.Key) (*cursor, error) {
 	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())
@@ -82,7 +83,7 @@ func (m *moment) from(first terms.Key) (*cursor, error) {
 	return c, nil
 }
 
-// fill reads the next block, if there is one and nothing is left of the last.
+// fill reads the next block once the current block is exhausted.
 func (c *cursor) fill() (err error) {
 	at := &c.blocks.At
 	if len(c.records) > 0 || at.Key == nil {
@@ -95,7 +96,7 @@ func (c *cursor) fill() (err error) {
 	return c.blocks.Next()
 }
 
-// next answers the next record; false: there are no more.
+// next returns the next record. more is false at the end.
 func (c *cursor) next() (kr KeyRecord, more bool, err error) {
 	for {
 		if err := c.fill(); err != nil {
@@ -125,20 +126,20 @@ func corruptRecords(path string, err error) error {
 	return &files.CorruptError{Path: path, What: "records", Err: err}
 }
 
-// View is the state as it was after one entry. It must be closed.
+// View is a point-in-time view of the state after one Raft entry. It must be closed.
 type View struct {
 	moment
 	applied uint64
 	meta    state.Meta
 }
 
-// Snapshot is the state now, after an entry.
+// Snapshot returns a view of the current state, which must be the state after the entry at index.
 func (s *Store) Snapshot(index uint64, meta *state.Meta) (*View, error) {
 	m, err := s.now(headOf(index, meta))
 	return &View{moment: m, applied: index, meta: meta.Clone()}, err
 }
 
-// Head is the entry after which the view is, and the meta state then.
+// Head returns the view's applied index and meta state.
 func (v *View) Head() (uint64, *state.Meta) { return v.applied, &v.meta }
 
 // Each visits all keys in order.
@@ -162,24 +163,24 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 	return err
 }
 
-// Filter says which records a page is to have.
+// Filter selects the records of a page.
 type Filter struct {
-	// Within, if set, is the range that they are of; it is walked over alone.
+	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections that the Set has, and those of interest; nil Of: all.
+	// Sections is the number of sections in the Set. Of selects some of them; nil selects all.
 	Sections uint32
 	Of       map[terms.Section]bool
-	// Match, if set, must want the record too.
+	// Match, if set, is a further condition that a record must meet.
 	Match func(terms.Section, state.Record) bool
 }
 
-// Wants tells whether the record is of interest.
+// Wants reports whether the filter selects the record.
 func (f *Filter) Wants(k terms.Key, r state.Record) bool {
 	return (f.Within == nil || f.Within.Contains(k.Space, k.Position())) && (f.Of == nil || f.Of[k.Section(f.Sections)]) &&
 		(f.Match == nil || f.Match(k.Section(f.Sections), r))
 }
 
-// first is where a page that goes on after a key looks first.
+// first returns the key at which to start the scan for the page that follows after.
 func (f *Filter) first(after terms.Key) terms.Key {
 	if f.Within != nil {
 		if lo := (terms.Key{Space: f.Within.Space, Hi: uint64(f.Within.Lo)}); after.Compare(lo) < 0 {
@@ -189,13 +190,13 @@ func (f *Filter) first(after terms.Key) terms.Key {
 	return after
 }
 
-// beyond: neither the key nor any after it is of interest.
+// beyond reports whether k lies past the end of the filter's range.
 func (f *Filter) beyond(k terms.Key) bool {
 	return f.Within != nil && (k.Space > f.Within.Space || k.Space == f.Within.Space && k.Position() > f.Within.Last)
 }
 
-// Cut is a page of the records that a filter wants, in key order after a key, as all of them were
-// at the moment it was made. It is read once, or closed.
+// Cut is a point-in-time page of the records that a filter selects, in key order. The caller must
+// either read it once or close it.
 type Cut struct {
 	moment
 	store  *Store
@@ -204,19 +205,20 @@ type Cut struct {
 	limit  int
 }
 
-// Cut takes a page of at most limit records after a key (the zero Key for the
-// beginning). Between two applied entries it is the state after the first of them.
+// Cut returns a page of at most limit records that follow the key after; the zero Key starts at the
+// beginning. If it is called between two applied entries, the page shows the state after the
+// earlier entry.
 func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
 	m, err := s.now(nil)
 	s.must(err)
 	return &Cut{moment: m, store: s, filter: f, after: after, limit: limit}
 }
 
-// pageStepsMax bounds how many keys one page walks over.
+// pageStepsMax is the maximum number of keys scanned for one page.
 const pageStepsMax = 64 << 10
 
-// Read answers the records and where to go on; done says that there are no more.
-// A page may have few records, or none, before the end.
+// Read returns the records and the key after which the next page starts. done reports that the scan
+// is complete. A page may be short or empty even if done is false.
 func (c *Cut) Read() (page []KeyRecord, next terms.Key, done bool) {
 	defer c.Close()
 	next = c.after
@@ -246,9 +248,9 @@ func (c *Cut) Read() (page []KeyRecord, next terms.Key, done bool) {
 	return page, next, done
 }
 
-// Digest is of a page's records and ledgers. Those of pages add up to that of the whole, and
-// are the same on every replica after the same entry: a replica that answers another one has
-// lost something, or kept it wrongly.
+// Digest returns a checksum of a page's records and gaps. The digests of all pages add up to the
+// digest of the whole state, which is the same on every replica after the same entry. A replica
+// with a different digest has lost or corrupted data.
 func Digest(page []KeyRecord) (sum uint64) {
 	for i := range page {
 		sum += codec.HashRecord(page[i].Key, page[i].Record, page[i].Gaps)

@@ -13,34 +13,36 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// overlay is what has changed since the last flush.
+// overlay holds the changes since the last flush in memory.
 type overlay struct {
 	opts Options
 
 	mu     sync.RWMutex
 	active *generation
-	// flushAt is the number of changed keys with which a flush starts.
+	// flushAt is the number of changed keys at which the next flush starts.
 	flushAt int
-	// flushing is how many of the frozen generations are being flushed, and progress how far, from 0 to 1.
+	// flushing is the number of frozen generations being flushed, and progress is the fraction of
+	// that flush that is done.
 	flushing int
 	progress float64
-	// frozen, oldest first, waits for the flusher. The flusher alone removes from it.
+	// frozen lists the generations that await a flush, oldest first. Only the flusher removes
+	// entries.
 	frozen []*generation
-	// requestIDs is how many the state has in memory.
+	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is where they ended at the last generation with a head.
+	// requestsFrozen is the end of the request log as of the last generation frozen with a head.
 	requestsFrozen uint64
-	// awaited is how many wait for a flush.
+	// awaited is the number of callers that are waiting for a flush.
 	awaited int
 	err     error
-	// moved is closed and replaced whenever a flush progresses or err is set.
+	// progressed is closed and replaced whenever a flush makes progress or err is set.
 	moved chan struct{}
 
-	// wake has room for one: a generation was frozen.
+	// wake signals the flusher that a generation was frozen. Its capacity is one.
 	wake chan struct{}
 }
 
-// written is what the changes in memory say of a record.
+// written returns the latest unflushed change to a key's record.
 func (o *overlay) written(k terms.Key) written {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -51,7 +53,7 @@ func (o *overlay) written(k terms.Key) written {
 	return w
 }
 
-// writtenGaps is the same for a ledger; false: they say nothing of it.
+// writtenGaps returns a key's gaps if they have an unflushed change, and false otherwise.
 func (o *overlay) writtenGaps(k terms.Key) ([]state.Gap, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -62,34 +64,38 @@ func (o *overlay) writtenGaps(k terms.Key) ([]state.Gap, bool) {
 	return gaps, ok
 }
 
-// Put changes a record in memory; Commit says up to which entry.
+// Put changes a record in memory. A later Commit associates the change with a Raft index.
 func (o *overlay) Put(k terms.Key, r state.Record) {
 	o.mu.Lock()
 	o.active.put(k, r)
 	o.mu.Unlock()
 }
 
-// PutGaps changes the ledger of a key in memory, which gets a record before the next Commit if it has none. It keeps g.
+// PutGaps replaces a key's gaps in memory, and retains g. If the key has no record, the caller must
+// add one before the next Commit.
 func (o *overlay) PutGaps(k terms.Key, g []state.Gap) {
 	o.mu.Lock()
 	o.active.putGaps(k, g)
 	o.mu.Unlock()
 }
 
-// Delete forgets a key in memory, with its ledger.
+// Delete removes a key and its gaps in memory.
 func (o *overlay) Delete(k terms.Key) {
 	o.mu.Lock()
 	o.active.delete(k)
 	o.mu.Unlock()
 }
 
-// flushRequests new request IDs start a flush, which bounds the size of its first transaction.
+// flushRequests is the number of new request IDs that starts a flush. It bounds the size of the
+// flush's first transaction.
 const flushRequests = 256 << 10
 
-// frozenMax is how many generations wait at most for enough changes to be worth a flush: each lookup asks all.
+// frozenMax is the number of frozen generations that starts a flush even if they hold few changes,
+// because a lookup may have to check every generation.
 const frozenMax = 32
 
-// complete are the frozen generations that can be flushed together: up to the last with a head. o.mu is held.
+// flushable returns the frozen generations up to the last one that has a head. The caller holds
+// o.mu.
 func (o *overlay) complete() []*generation {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
@@ -107,7 +113,8 @@ func (o *overlay) dirtyLocked() int {
 	return n
 }
 
-// weight measures memory in keys. A changed list of gaps counts as another key.
+// weight estimates the memory of generations as a number of keys. A changed list of gaps counts as
+// one more key.
 func weight(gens ...*generation) (n int) {
 	for _, g := range gens {
 		n += len(g.records) + len(g.gaps)
@@ -115,9 +122,9 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog is how much of their allowance the changes behind the running flush
-// use; at 1, applying waits. The allowance grows to half of HardKeys as the flush
-// progresses, so that a slow disk causes many short waits, not one long one. o.mu is held.
+// backlog returns the fraction of their memory allowance that the changes queued behind the running
+// flush use. At 1, Commit blocks. The allowance grows to half of HardKeys as the flush progresses,
+// so that a slow disk causes many short waits instead of one long one. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.complete())
 	if complete == 0 {
@@ -127,16 +134,17 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share is the part of the memory for changed keys that request IDs leave. o.mu is held.
+// share returns the fraction of the dirty-key budget that is not taken up by request IDs, but at
+// least half. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
 
-// head is the state besides the keys, as of the end of a generation.
+// head is the state other than the keys, as of the end of a generation.
 type head struct {
-	// encoded is from files.EncodeHead.
+	// encoded is the applied index and meta state, in the format of files.EncodeHead.
 	encoded []byte
-	// requests is nil if the file has them already.
+	// requests is the request log, or nil if the file already contains it.
 	requests *requestlog.Log
 }
 
@@ -145,7 +153,8 @@ func headOf(index uint64, meta *state.Meta) *head {
 	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
-// freeze ends the active generation. One with a head goes to the flusher. o.mu is held.
+// freeze ends the active generation and starts a new one. If head is not nil, it also wakes the
+// flusher. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
@@ -156,7 +165,7 @@ func (o *overlay) freeze(head *head) {
 	}
 }
 
-// spread is when to flush next.
+// flushThreshold returns a randomized number of changed keys at which to start the next flush.
 func spread(o Options) int { return o.FlushKeys + int(o.Spread()*float64(o.FlushKeys)) }
 
 // Dirty is the number of changed keys that are not in the file yet.
@@ -166,7 +175,7 @@ func (o *overlay) Dirty() int {
 	return o.dirtyLocked()
 }
 
-// signal wakes whoever waits for moved. o.mu is held.
+// signal wakes all goroutines that wait for flush progress. The caller holds o.mu.
 func (o *overlay) signal() {
 	close(o.moved)
 	o.moved = make(chan struct{})
@@ -178,23 +187,23 @@ func (o *overlay) mustLocked() {
 	}
 }
 
-// generation is a set of changes that are not in the file yet. While it is the active
-// one only the apply goroutine changes it, under overlay.mu; frozen, it never changes.
+// generation is a set of unflushed changes. Only the apply goroutine modifies the active
+// generation, under overlay.mu. A frozen generation is immutable.
 type generation struct {
-	// records has every changed key. It is free of pointers: the garbage collector does not look
-	// into it, however large it is.
+	// records has an entry for every changed key. It contains no pointers, so the garbage collector
+	// does not scan it.
 	records map[terms.Key]written
-	// gaps are the new ledgers, which few keys have.
+	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// head is the rest of the state after all of these changes. It is nil if they may end
-	// within an entry: then they reach the file together with the next generation.
+	// head is the rest of the state after all of these changes. It is nil if the generation may end
+	// in the middle of an entry, in which case it is flushed together with the next generation.
 	head *head
 
 	sorting sync.Once
 	sorted  []keyed
 }
 
-// keyed is a change with its key, so that sorting does not look for either.
+// keyedChange is a change together with its key, so that sorting needs no map lookups.
 type keyed struct {
 	key terms.Key
 	change
@@ -204,24 +213,24 @@ func newGeneration() *generation {
 	return &generation{records: map[terms.Key]written{}, gaps: map[terms.Key][]state.Gap{}}
 }
 
-// written is what has happened to a record.
+// recordChange is an unflushed change to a record.
 type written struct {
 	record state.Record
-	// said is what record says.
+	// kind distinguishes an unchanged, a stored and a deleted record.
 	said said
 }
 
-// change is what has happened to a key.
+// change is an unflushed change to a key's record, its gaps, or both.
 type change struct {
 	written
-	// gaps is the new ledger; nil: it is the old one.
+	// gaps is the key's new gap list, or nil if the gaps are unchanged.
 	gaps *[]state.Gap
 }
 
 type said uint8
 
 const (
-	unknown said = iota // the record is the old one
+	unknown said = iota
 	present
 	absent
 )
@@ -239,7 +248,7 @@ func (g *generation) delete(k terms.Key) {
 	g.records[k], g.gaps[k] = written{said: absent}, nil
 }
 
-// with completes what has happened to a key.
+// with combines a record change with the generation's change to the same key's gaps.
 func (g *generation) with(k terms.Key, w written) change {
 	c := change{written: w}
 	if gaps, ok := g.gaps[k]; ok {
@@ -248,7 +257,8 @@ func (g *generation) with(k terms.Key, w written) change {
 	return c
 }
 
-// inOrder is for a frozen generation: the flush and whoever reads meanwhile share the work.
+// inOrder returns the changes of a frozen generation in key order. It sorts them once for the flush
+// and all readers.
 func (g *generation) inOrder() []keyed {
 	g.sorting.Do(func() {
 		g.sorted = make([]keyed, 0, len(g.records))
@@ -260,7 +270,7 @@ func (g *generation) inOrder() []keyed {
 	return g.sorted
 }
 
-// over is a change after an older one.
+// over returns the combined effect of old followed by c.
 func (c change) over(old change) change {
 	if c.said == unknown {
 		c.written = old.written
@@ -271,7 +281,8 @@ func (c change) over(old change) change {
 	return c
 }
 
-// on changes what an older state has of the key, if it knows it. It answers whether there is a record then.
+// applyTo applies the change to kr. known is whether the key had a record before, and the result is
+// whether it has one afterwards.
 func (c *change) on(kr *KeyRecord, known bool) bool {
 	if c.gaps != nil {
 		kr.Gaps = *c.gaps
@@ -282,10 +293,12 @@ func (c *change) on(kr *KeyRecord, known bool) bool {
 	return known
 }
 
-// changes are those of several frozen generations, the newest first, in the order of keys.
+// changes iterates over the changes of several frozen generations in key order. It holds one list
+// per generation, newest first.
 type changes struct{ lists [][]keyed }
 
-// changesFrom are those of a key and the keys after it. gens are in order of their age, the oldest first.
+// changesFrom returns an iterator over the changes to first and all later keys. gens must be
+// ordered oldest first.
 func changesFrom(gens []*generation, first terms.Key) *changes {
 	c := &changes{}
 	for _, g := range slices.Backward(gens) {
@@ -296,7 +309,8 @@ func changesFrom(gens []*generation, first terms.Key) *changes {
 	return c
 }
 
-// remaining counts a key once for each generation that changes it.
+// remaining returns the number of changes left, counting a key once for each generation that
+// changes it.
 func (c *changes) remaining() (n int) {
 	for _, l := range c.lists {
 		n += len(l)
@@ -304,7 +318,7 @@ func (c *changes) remaining() (n int) {
 	return n
 }
 
-// peek is what has happened to the first key that is left; false: none is.
+// peek returns the combined change to the lowest remaining key. more is false at the end.
 func (c *changes) peek() (first keyed, more bool) {
 	for _, l := range c.lists {
 		switch {
@@ -318,7 +332,7 @@ func (c *changes) peek() (first keyed, more bool) {
 	return first, more
 }
 
-// pop goes on after a key, which is the first.
+// pop advances past first, which must be the lowest remaining key.
 func (c *changes) pop(first terms.Key) {
 	for i, l := range c.lists {
 		if len(l) > 0 && l[0].key == first {

@@ -12,12 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// What is damaged here would make bbolt write over pages in use, serve an old copy of
-// one, follow a page for ever, or forget the last transaction.
+// Undetected, each of these corruptions would make bbolt overwrite live pages, serve a stale page,
+// loop forever, or lose the last transaction.
 func TestPagesThatLeadAstrayAreRefused(t *testing.T) {
 	s := newSound(t)
 	size := os.Getpagesize()
-	good := append(bytes.Clone(s.files[files.StateFile]), make([]byte, size)...) // the last page may end with zeros
+	good := append(bytes.Clone(s.files[files.StateFile]), make([]byte, size)...) // restore trailing zeros that the fixture trimmed from the last page
 	e := binary.NativeEndian
 	pageAt := func(b []byte, id uint64) []byte { return b[int(id)*size:] }
 	f, err := os.Create(filepath.Join(t.TempDir(), "f"))
@@ -37,7 +37,7 @@ func TestPagesThatLeadAstrayAreRefused(t *testing.T) {
 	}
 	free := pageAt(good, h.Free)
 	freed := e.Uint64(free[files.BoltPageHeader:])
-	// The page of records of uids, which is a branch.
+	// Find a branch page that is in use.
 	var branch uint64
 	for id := uint64(2); id < h.Pages && branch == 0; id++ {
 		inUse := true
@@ -51,7 +51,7 @@ func TestPagesThatLeadAstrayAreRefused(t *testing.T) {
 	if branch == 0 || freed == 0 {
 		t.Fatalf("branch %d, free %d", branch, freed)
 	}
-	child := files.BoltPageHeader + 8 // where a branch has its first one
+	child := files.BoltPageHeader + 8 // offset of a branch page's first child pointer
 	for name, c := range map[string]struct {
 		spoil func(b []byte)
 		says  string

@@ -37,9 +37,9 @@ func TestCommittedEntriesAreNotCutOffTheLog(t *testing.T) {
 	log := openLog(t, dir)
 	storeEntries(t, log, 1, 10)
 	log.NoteCommitted(8)
-	log.NoteCommitted(7) // late
+	log.NoteCommitted(7) // a lower commit index is ignored
 	storeEntries(t, log, 11, 12)
-	log.NoteCommitted(11) // and the process dies before the next write
+	log.NoteCommitted(11) // not persisted, because no write follows
 	log.Close()
 	log = openLog(t, dir)
 	if got := log.Committed(); got != 8 {
@@ -50,9 +50,9 @@ func TestCommittedEntriesAreNotCutOffTheLog(t *testing.T) {
 		t.Fatalf("a committed entry was cut off: %v", err)
 	}
 	for _, c := range []struct{ from, to, first, last uint64 }{
-		{9, 12, 1, 8}, // never committed
-		{0, 5, 6, 8},  // in a snapshot by now
-		{6, 8, 0, 0},  // all: a snapshot takes their place
+		{9, 12, 1, 8}, // truncates an uncommitted suffix
+		{0, 5, 6, 8},  // compacts a prefix that a snapshot covers
+		{6, 8, 0, 0},  // deletes the whole log, as installing a snapshot does
 	} {
 		if err := log.DeleteRange(c.from, c.to); err != nil {
 			t.Fatalf("%+v: %v", c, err)
@@ -70,7 +70,7 @@ func TestCommittedEntriesAreNotCutOffTheLog(t *testing.T) {
 func TestAVoteIsKnownAfterARestart(t *testing.T) {
 	dir := t.TempDir()
 	log := openLog(t, dir)
-	// By this text Raft knows that it has never voted.
+	// Raft matches this exact error text to detect that it has never voted.
 	if _, err := log.GetUint64([]byte("LastVoteTerm")); err == nil || err.Error() != "not found" {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestAVoteIsKnownAfterARestart(t *testing.T) {
 	}
 }
 
-// A new leader has replaced entries. The old ones are in the file for a while, with checksums that match.
+// Entries that a new leader has replaced remain in the file's free pages, with valid checksums.
 func TestAReplacedEntryIsNotServed(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, files.RaftFile)
@@ -102,7 +102,7 @@ func TestAReplacedEntryIsNotServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	storeEntries(t, log, 6, 600) // what was written a moment ago is in memory
+	storeEntries(t, log, 6, 600) // evict entry 5 from the cache of recent entries
 	if err := log.DeleteRange(6, 600); err != nil {
 		t.Fatal(err)
 	}

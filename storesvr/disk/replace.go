@@ -11,9 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-// A data directory may be a mount point, so its files are replaced inside it. The new ones
-// are built in stagingDir, whose renaming to committedDir is the commit point. Whoever opens
-// the directory next completes the exchange.
+// A data directory may be a mount point, so its files are replaced inside it. The new files are
+// built in stagingDir, and renaming that to committedDir is the commit point. After a crash, the
+// next process to open the directory completes the replacement.
 const (
 	stagingDir   = "recovery.tmp"
 	committedDir = "recovery"
@@ -22,9 +22,9 @@ const (
 	AsidePrefix = "before-recovery-"
 )
 
-// Replace exchanges the store in dir, which must not run, for the one that build creates in
-// the empty directory that it is given. After a crash dir has either store, complete. The
-// old files move to the subdirectory that is returned.
+// Replace replaces the data of the stopped store in dir with the files that build creates in an
+// empty directory. After a crash, dir holds either the complete old store or the complete new one.
+// Replace returns the subdirectory to which it moved the old files.
 func Replace(dir string, build func(empty string) error) (aside string, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {
@@ -50,7 +50,7 @@ func Replace(dir string, build func(empty string) error) (aside string, err erro
 	return finishReplace(dir)
 }
 
-// FinishReplace completes or discards an interrupted Replace. It fails if the store runs.
+// FinishReplace completes or discards an interrupted Replace. It fails if the store is running.
 func FinishReplace(dir string) error {
 	lock, err := files.LockDir(dir)
 	if err != nil {
@@ -71,7 +71,7 @@ func finishReplace(dir string) (aside string, err error) {
 	for _, name := range []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir, files.IdentityFile} {
 		next := filepath.Join(old, newFilesDir, name)
 		if _, err := os.Lstat(next); errors.Is(err, fs.ErrNotExist) {
-			continue // It is in place already.
+			continue // An earlier attempt already moved this file.
 		}
 		if err := moveIfPresent(filepath.Join(dir, name), filepath.Join(old, name)); err != nil {
 			return "", err
@@ -87,7 +87,7 @@ func finishReplace(dir string) (aside string, err error) {
 	return aside, moveIfPresent(old, aside)
 }
 
-// moveIfPresent renames durably.
+// moveIfPresent renames a file if it exists, and syncs both directories.
 func moveIfPresent(from, to string) error {
 	if err := os.Rename(from, to); errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -10,13 +10,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-// The request IDs of exact spaces are stored as numbered chunks. The meta bucket has their
-// head, which says which chunks must exist. A Set without exact spaces has neither.
+// The request IDs of exact spaces are stored as numbered chunks. A header in the meta bucket
+// records which chunks must exist. A Set without exact spaces has neither chunks nor header.
 var bucketRequests, keyRequests = []byte("requests"), []byte("requests")
 
 func chunkKey(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }
 
-// writeRequests brings the stored request IDs up to l. It writes only the chunks that have changed.
+// writeRequests updates the stored request IDs to match l. It writes only the chunks that have
+// changed.
 func writeRequests(tx *bbolt.Tx, l *requestlog.Log) error {
 	if l == nil || !l.Used() {
 		return nil

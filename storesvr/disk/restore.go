@@ -22,7 +22,7 @@ const (
 	restoreBatch = 32 << 10
 )
 
-// Restore replaces the state by the snapshot: Stage, and then the swap.
+// Restore replaces the state with a snapshot. It calls Stage and then swaps the files.
 func (s *Store) Restore(r io.Reader, check func(applied uint64, meta *state.Meta) error) (snapshots.Summary, error) {
 	sum, swap, err := s.Stage(r, check)
 	if err != nil {
@@ -31,24 +31,23 @@ func (s *Store) Restore(r io.Reader, check func(applied uint64, meta *state.Meta
 	return sum, swap()
 }
 
-// Stage builds the state of a snapshot beside the old one, which stands and can
-// be read until swap is called: all of it was read, verified and synced by then.
-// On any error the old state stands for good.
-// check may refuse what the snapshot's head says before anything is read; it may be nil.
+// Stage builds, verifies and syncs a new state file from a snapshot. The old state remains in use
+// until the caller calls swap, and is unaffected by any error in Stage. check, if not nil, can
+// reject the snapshot by its header before any record is read.
 func (s *Store) Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error) {
 	tmp := s.path + restoreSuffix
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return sum, nil, &files.IOError{Path: tmp, Op: "remove", Err: err}
 	}
 	if sum, err = buildState(tmp, r, check); err != nil {
-		// What is left of it is removed by the next restore at the latest.
+		// If this removal fails, the next restore removes the partial file.
 		_ = os.Remove(tmp)
 		return sum, nil, err
 	}
 	return sum, func() error { return s.swap(tmp) }, nil
 }
 
-// swap puts the verified file in the place of the present one.
+// swap replaces the current state file with the verified file tmp.
 func (s *Store) swap(tmp string) error {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
@@ -56,7 +55,8 @@ func (s *Store) swap(tmp string) error {
 	if err := os.Rename(tmp, s.path); err != nil {
 		return &files.IOError{Path: s.path, Op: "rename", Err: err}
 	}
-	// From here the name belongs to the new state: an error leaves the store failed, not mixed.
+	// The path now refers to the new state, so an error must fail the store to avoid mixing old and
+	// new state.
 	err := files.SyncDir(filepath.Dir(s.path))
 	var db *bbolt.DB
 	var free *files.FreePages
@@ -74,8 +74,8 @@ func (s *Store) swap(tmp string) error {
 	s.frozen, s.active = nil, newGeneration()
 	s.signal()
 	s.mu.Unlock()
-	// The replaced file can only be closed once no moment reads it any more. Who has
-	// one may be waiting for our caller, so this must not wait for them.
+	// The replaced file can be closed only after all its views are closed. A view's holder may be
+	// waiting for swap's caller, so the wait happens in the background.
 	s.wg.Go(func() {
 		readers.Wait()
 		if err := old.Close(); err != nil {
@@ -88,7 +88,7 @@ func (s *Store) swap(tmp string) error {
 // buildState writes a snapshot to a new state file at path.
 func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error) (sum snapshots.Summary, err error) {
 	o := stateOptions()
-	o.NoSync = true // synced once, at the end
+	o.NoSync = true // the file is synced once, at the end
 	db, err := files.OpenBolt(path, o)
 	if err != nil {
 		return sum, err

@@ -25,18 +25,19 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// rotFlips is how many damages each test tries; SEQSVR_ROT_FLIPS sets another number.
+// defaultCorruptionTrials is the number of corruptions that each test tries. SEQSVR_ROT_FLIPS
+// overrides it.
 const rotFlips = 300
 
-// sound is a node's directory, byte by byte, and what is in it.
+// dirFixture holds the files of an undamaged data directory and their expected contents.
 type sound struct {
-	files   map[string][]byte // without the zeros at their ends, which are most of a bbolt file
+	files   map[string][]byte // file contents without trailing zeros, which fill most of a bbolt file
 	sizes   map[string]int64
 	applied uint64
 	records map[terms.Key]state.Record
 	gaps    map[terms.Key][]state.Gap
 	absent  []terms.Key
-	// log has the terms of entries, vote what Raft keeps beside it.
+	// log maps each entry's index to its term, and vote is the term of the last vote.
 	log  map[uint64]uint64
 	vote uint64
 	snap raft.SnapshotMeta
@@ -44,8 +45,8 @@ type sound struct {
 
 var rotMembers = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "a:1"}, {ID: "n2", Address: "a:2"}, {ID: "n3", Address: "a:3"}}}
 
-// newSound makes a directory that has lived: its files have pages of all kinds, and free
-// ones with what was there before.
+// newDirFixture builds a directory whose files have pages of every kind, including free pages with
+// stale data.
 func newSound(t *testing.T) *sound {
 	s := &sound{records: map[terms.Key]state.Record{}, gaps: map[terms.Key][]state.Gap{}, log: map[uint64]uint64{}, files: map[string][]byte{}, sizes: map[string]int64{}}
 	dir := t.TempDir()
@@ -90,7 +91,7 @@ func newSound(t *testing.T) *sound {
 			logs = append(logs, &raft.Log{Index: i, Term: round + 1, Data: bytes.Repeat([]byte("n"), r.IntN(300))})
 		}
 		if round > 0 {
-			must(d.Log.DeleteRange(s.applied-39, s.applied-20)) // a new leader has others
+			must(d.Log.DeleteRange(s.applied-39, s.applied-20)) // simulate a new leader overwriting entries
 		}
 		for part := range slices.Chunk(logs, 7) {
 			must(d.Log.StoreLogs(part))
@@ -136,7 +137,7 @@ func newSound(t *testing.T) *sound {
 	return s
 }
 
-// write puts the files into a directory, one of them with other bytes.
+// write writes the fixture's files to dir, replacing the contents of file with other.
 func (s *sound) write(t *testing.T, dir, file string, other []byte) {
 	t.Helper()
 	for name, b := range s.files {
@@ -157,7 +158,7 @@ func (s *sound) write(t *testing.T, dir, file string, other []byte) {
 	}
 }
 
-// damage flips a bit, or writes over some bytes, where there is something.
+// damage flips one bit or overwrites up to 16 bytes, starting at a random nonzero byte.
 func damage(r *rand.Rand, good []byte) (bad []byte, what string) {
 	at := r.IntN(len(good))
 	for good[at] == 0 {
@@ -176,7 +177,8 @@ func damage(r *rand.Rand, good []byte) (bad []byte, what string) {
 	return bad, fmt.Sprintf("%d bytes from %d", n, at)
 }
 
-// caught runs f and answers its error, or what it panics with, as the state machine does.
+// catchPanic runs f and returns its error or the error that it panics with, as the state machine
+// does.
 func caught(t *testing.T, f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -189,8 +191,8 @@ func caught(t *testing.T, f func() error) (err error) {
 	return f()
 }
 
-// use opens the directory, reads all, and answers the first error. What is read without
-// one must be right.
+// openAndRead opens the directory, reads everything, and returns the first error. Any data that is
+// read without an error must be correct.
 func (s *sound) use(t *testing.T, dir string) error {
 	id, ok, err := LoadIdentity(dir)
 	if err == nil && (!ok || !id.Joined || id.ClusterID != "id-1") {
@@ -286,7 +288,7 @@ func (s *sound) readSnapshot(t *testing.T, dir string) error {
 	return err
 }
 
-// change writes to everything; what was there stays.
+// change writes to the state file and the log, leaving the existing records and entries unchanged.
 func (s *sound) change(t *testing.T, d *Dir) error {
 	_, meta, err := d.State.Load()
 	if err != nil {
@@ -334,8 +336,8 @@ func flipsWanted(t *testing.T) int {
 	return n
 }
 
-// Whatever byte of whatever file changes while a node is stopped, the node refuses to
-// start, or has lost nothing: also after it has written again.
+// After random bytes in a stopped node's files are corrupted, the node must either report an error
+// or have lost nothing, even after further writes.
 func TestRotIsFoundNotServed(t *testing.T) {
 	testenv.Slow(t)
 	s := newSound(t)
@@ -344,7 +346,7 @@ func TestRotIsFoundNotServed(t *testing.T) {
 	refused, harmless := map[string]int{}, map[string]int{}
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range flipsWanted(t) {
-		// Half of the time in the file that has the numbers.
+		// Every other trial corrupts the state file, which holds the counters.
 		name := files.StateFile
 		if i%2 == 0 {
 			name = names[i/2%len(names)]
@@ -384,7 +386,6 @@ func TestRotIsFoundNotServed(t *testing.T) {
 	t.Logf("refused %v, without effect %v", refused, harmless)
 }
 
-// What rots under a running node is found when it is read, at the latest.
 func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
 	testenv.Slow(t)
 	s := newSound(t)
@@ -423,7 +424,7 @@ func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
 	t.Logf("found %v, without effect %v", found, harmless)
 }
 
-// Damage can make a page lead to any other one: to what was there before, or to another bucket's.
+// A corrupt child pointer can lead to any page, including a stale page or a page of another bucket.
 func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
 	testenv.Slow(t)
 	s := newSound(t)
@@ -435,7 +436,7 @@ func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
 	}
 	good := s.files[files.StateFile]
 	size, free := d.State.db.Info().PageSize, d.State.free.Load().Bits
-	var numbers []int // where there are page numbers
+	var numbers []int // file offsets of the child pointers in branch pages
 	var leaves []uint64
 	for id := 2; id < len(good)/size; id++ {
 		switch p := files.ParsePage(good[id*size:]); {
@@ -486,7 +487,7 @@ func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
 	within(t, "closing", func() { _ = d.Close() })
 }
 
-// The page that has the buckets is read with each transaction.
+// The test corrupts the page that lists the buckets, which every transaction reads.
 func TestAStoreWhoseBucketsRotCanBeClosed(t *testing.T) {
 	s := newSound(t)
 	dir := t.TempDir()
@@ -496,7 +497,7 @@ func TestAStoreWhoseBucketsRotCanBeClosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	flip(t, filepath.Join(dir, files.StateFile), files.BucketRecords)
-	d.State.last.forget(false) // as after a flush
+	d.State.last.forget(false) // drop the cached transaction, as a flush does
 	if err := caught(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*files.CorruptError)) {
 		t.Errorf("read: %v", err)
 	}

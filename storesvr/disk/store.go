@@ -23,15 +23,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Options of a Store. Zero fields get their defaults.
+// Options configures a Store. Zero fields get their defaults.
 type Options struct {
-	// FlushKeys: with about so many dirty keys a flush starts; see Spread.
+	// FlushKeys is the approximate number of dirty keys at which a flush starts. See Spread.
 	FlushKeys int
-	// HardKeys: with so many dirty keys applying waits for the flush.
+	// HardKeys is the number of dirty keys at which applying waits for the flush.
 	HardKeys int
-	// Spread answers numbers in [0, 1) by which the replicas of a group, which
-	// count the same dirty keys, flush at different times: at FlushKeys to twice
-	// as many. Default: random.
+	// Spread returns a number in [0, 1) that raises the flush threshold from FlushKeys to at most
+	// twice that. Replicas have the same dirty keys, and would otherwise flush at the same time.
+	// The default is random.
 	Spread func() float64
 	// Failed is called once, from any goroutine, when the disk has failed.
 	Failed func(error)
@@ -40,26 +40,26 @@ type Options struct {
 // defaultHardKeys suits the default memory budget.
 var defaultHardKeys = budget.DirtyKeys(budget.DefaultMB)
 
-// Store is state.Keys over state.db. Put, PutGaps, Delete, Commit, Snapshot and
-// Restore are for the one goroutine that applies; Get, Gaps and Cut for anyone. When the
-// disk fails or lies, these panic with a *CorruptError or *IOError: an apply
-// that went on would fork the replicas.
+// Store implements state.Keys on state.db. Only the apply goroutine may call Put, PutGaps, Delete,
+// Commit, Snapshot and Restore. Any goroutine may call Get, Gaps and Cut. On an I/O error or
+// corruption, lookups and Commit panic with a *CorruptError or *IOError, because continuing to
+// apply would make the replicas diverge.
 type Store struct {
 	overlay
 	path string
 
-	// dbMu is held for reading where db is looked up, and for writing while a restore swaps it.
+	// dbMu guards db. A restore holds it for writing while it swaps the file.
 	dbMu sync.RWMutex
 	db   *bbolt.DB
-	// readers are the moments that are read from db now. It must not be closed under them.
+	// readers counts the open views of db, which must not be closed before they are.
 	readers *sync.WaitGroup
-	// free are db's free pages after the last flush.
+	// free lists db's free pages after the last flush.
 	free atomic.Pointer[files.FreePages]
 	last lastBlock
-	// mapped is how large the file may become without a new mapping, at least.
+	// mapped is a size up to which the file can grow without being remapped.
 	mapped int64
 
-	// open ends when the store is to close.
+	// open is canceled when the store closes.
 	open  context.Context
 	close context.CancelFunc
 	wg    sync.WaitGroup
@@ -71,7 +71,7 @@ type Store struct {
 
 var _ state.Keys = (*Store)(nil)
 
-// Create makes an empty state.db in dir; one that is there already is only completed.
+// Create creates an empty state.db in dir, or finishes initializing an existing one.
 func Create(dir string) error {
 	path := filepath.Join(dir, files.StateFile)
 	db, err := files.OpenBolt(path, stateOptions())
@@ -170,7 +170,7 @@ func Open(dir string, o Options) (*Store, error) {
 	return s, nil
 }
 
-// openState opens a file that was checked.
+// openState opens a state file that has already been verified.
 func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
 	if db, err = files.OpenBolt(path, stateOptions()); err != nil {
 		return nil, nil, err
@@ -182,8 +182,8 @@ func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
 	return db, free, nil
 }
 
-// checkStateFile reads the whole file: a page that leads astray would be noticed when
-// it is used, but a flush may write over what a damaged page does not account for.
+// checkStateFile verifies the whole file. A bad page pointer would also be detected on use, but by
+// then a flush might have overwritten pages that the damaged page no longer references.
 func checkStateFile(path string) error {
 	var last files.Link
 	format := -1
@@ -200,11 +200,11 @@ func checkStateFile(path string) error {
 			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
 				err = before.Follows(key)
 			}
-		case string(bucketJournal), string(bucketRequests): // readJournal and readRequests verify them
+		case string(bucketJournal), string(bucketRequests): // verified by readJournal and readRequests
 		default:
 			err = files.ErrChain
 		}
-		if err != nil && bad == nil { // go on: it may be because of the format
+		if err != nil && bad == nil { // keep reading: the cause may be an unsupported format
 			bad = &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket), Err: err}
 		}
 		return nil
@@ -224,7 +224,7 @@ func checkStateFile(path string) error {
 	return nil
 }
 
-// readHead gives index 0 and no meta when nothing was applied yet.
+// readHead returns the applied index and the meta state, or 0 and nil if no entry has been applied.
 func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	sealed := tx.Bucket(files.BucketMeta).Get(files.KeyState)
 	v, err := files.Unseal(files.KeyState, sealed)
@@ -245,7 +245,8 @@ func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	return applied, m, err
 }
 
-// Load answers what is in the file: the index of the last entry in it (0: none yet) and the meta state.
+// Load returns the applied index and the meta state in the file. The index is 0 if no entry has
+// been flushed.
 func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -258,25 +259,29 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 	return applied, meta, err
 }
 
-// lastBlock is the last one that was looked up: neighbours are mostly asked for in a row. Its
-// mutex is held while the file is read, so that no more than one flush commits meanwhile.
+// lastBlock caches the most recently read block, because lookups of adjacent keys usually come
+// together. Its mutex is held while the file is read, so that at most one flush transaction commits
+// during a read.
 type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// block is a copy of the one that covers id, empty if there is none. start is
-	// at its beginning, and at has skipped what is below key, the last one asked for.
+	// block is a copy of the block that covers id, or empty if there is none. start is positioned
+	// at its beginning, and at is positioned at key, the last key looked up.
 	block     []byte
 	start, at blockReader
 	key       terms.Key
-	// tx stays open from one lookup to the next, as opening one costs as much as a lookup. records are its.
+	// tx stays open between lookups, because opening a transaction costs as much as a lookup.
+	// records reads through tx.
 	tx      *files.Tx
 	records *files.Chain
-	// closes: a flush may have to map the file anew, which waits for every open transaction, so none stays.
+	// closeAfterRead ends tx after each read. It is set when a flush may have to remap the file,
+	// which waits for every open transaction.
 	closes bool
 }
 
-// forget has the next lookup read the file as it is then.
+// invalidate drops the cached block and transaction, so that the next lookup reads the latest
+// commit.
 func (l *lastBlock) forget(closes bool) {
 	l.Lock()
 	defer l.Unlock()
@@ -286,13 +291,13 @@ func (l *lastBlock) forget(closes bool) {
 
 func (l *lastBlock) end() {
 	if l.tx != nil {
-		// A read transaction: its rollback cannot fail.
+		// Rolling back a read transaction cannot fail.
 		_ = l.tx.Rollback()
 		l.tx, l.records = nil, nil
 	}
 }
 
-// read runs f on the file as the last flush left it. dbMu and last are held.
+// read runs f on the last flushed state of the file. The caller holds dbMu and s.last.
 func (s *Store) read(f func(*files.Tx) error) error {
 	l := &s.last
 	err := files.Guard(s.path, "read", func() (err error) {
@@ -309,8 +314,8 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	return files.BoltError(s.path, "read", err)
 }
 
-// begin opens a transaction on the file as the last flush left it. dbMu is held, and mu or
-// last's, so that flushes wait.
+// begin opens a read transaction on the last flushed state of the file. The caller holds dbMu, and
+// either mu or s.last to hold off further flush commits.
 func (s *Store) begin() (*files.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)
@@ -318,7 +323,7 @@ func (s *Store) begin() (*files.Tx, error) {
 		return nil, err
 	}
 	switch {
-	case tx.ID() < free.Tx: // bbolt goes on with the older header if the newer one is damaged
+	case tx.ID() < free.Tx: // bbolt falls back to the older header if the newer one is damaged
 		err = files.ErrHeader(s.path)
 	case tx.ID() > free.Tx: // a flush has just committed
 		free, err = files.ReadFreePages(s.path, tx)
@@ -330,7 +335,7 @@ func (s *Store) begin() (*files.Tx, error) {
 	return files.NewTx(tx, free), nil
 }
 
-// lookup is what the file has of a key.
+// lookup reads a key's record and gaps from the file.
 func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -362,7 +367,7 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	return kr, kept != nil
 }
 
-// corrupt says which key cannot be read; nil if err is.
+// corrupt wraps err in a CorruptError that names the key. It returns nil if err is nil.
 func (s *Store) corrupt(k terms.Key, err error) error {
 	if err == nil {
 		return nil
@@ -370,7 +375,7 @@ func (s *Store) corrupt(k terms.Key, err error) error {
 	return &files.CorruptError{Path: s.path, What: "record of key " + k.String(), Err: err}
 }
 
-// Get looks a record up.
+// Get returns a key's record and whether it exists.
 func (s *Store) Get(k terms.Key) (state.Record, bool) {
 	if w := s.written(k); w.said != unknown {
 		return w.record, w.said == present
@@ -379,7 +384,7 @@ func (s *Store) Get(k terms.Key) (state.Record, bool) {
 	return kr.Record, known
 }
 
-// Gaps looks a key's ledger up. The caller must not change it.
+// Gaps returns a key's recorded gaps. The caller must not modify the slice.
 func (s *Store) Gaps(k terms.Key) []state.Gap {
 	if gaps, ok := s.writtenGaps(k); ok {
 		return gaps
@@ -388,8 +393,8 @@ func (s *Store) Gaps(k terms.Key) []state.Gap {
 	return kr.Gaps
 }
 
-// Commit says that all changes so far are those of the entries up to index. It
-// starts a flush when enough is dirty, and waits for one when too much is.
+// Commit declares that the changes so far are the result of the entries up to index. It starts a
+// flush when enough keys are dirty, and waits for the running flush when too many are.
 func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -436,8 +441,8 @@ func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error
 	return nil
 }
 
-// Close stops the flusher and closes the file. What was not flushed is not in
-// it: the log has it.
+// Close stops the flusher and closes the file. Unflushed changes are dropped, and are recovered
+// from the Raft log at the next start.
 func (s *Store) Close() error {
 	var err error
 	s.once.Do(func() {
@@ -461,12 +466,12 @@ func (s *Store) Close() error {
 	return err
 }
 
-// Flushes is how many generations were written to the file, and how long all took together.
+// Flushes returns the number of completed flushes and their total duration.
 func (s *Store) Flushes() (n uint64, took time.Duration) {
 	return s.flushes.Load(), time.Duration(s.flushNanos.Load())
 }
 
-// fail records the first failure and lets go of everyone who waits.
+// fail records the first failure and wakes all waiting goroutines.
 func (s *Store) fail(err error) {
 	s.mu.Lock()
 	first := s.err == nil

@@ -57,7 +57,7 @@ func mustClose(t testing.TB, s *Store) {
 
 func uid(n uint64) terms.Key { return terms.Key{Space: 1, Hi: n} }
 
-// drawKey is a uid or a name.
+// drawKey generates a random uid or name key.
 func drawKey(rt *rapid.T, what string) terms.Key {
 	n := rapid.Uint64Range(0, 5000).Draw(rt, what)
 	if n%4 == 0 {
@@ -68,7 +68,7 @@ func drawKey(rt *rapid.T, what string) terms.Key {
 
 func rec(n terms.Seq) state.Record { return state.Record{Floor: n, Bound: n + 10, Epoch: 1} }
 
-// recordsOf are the wanted keys in order, with their ledgers.
+// recordsOf returns the selected keys in order, with their records and gaps.
 func recordsOf(m *state.MapKeys, wants func(terms.Key) bool) (out []KeyRecord) {
 	m.Each(func(k terms.Key, r state.Record) bool {
 		if wants(k) {
@@ -79,7 +79,7 @@ func recordsOf(m *state.MapKeys, wants func(terms.Key) bool) (out []KeyRecord) {
 	return out
 }
 
-// readAll goes over the pages of a filter.
+// readAll returns the records of all pages that match a filter.
 func readAll(s *Store, f Filter, limit int) (all []KeyRecord) {
 	for after, done := (terms.Key{}), false; !done; {
 		var page []KeyRecord
@@ -89,7 +89,7 @@ func readAll(s *Store, f Filter, limit int) (all []KeyRecord) {
 	return all
 }
 
-// churn changes some keys and flushes at times.
+// churn changes a few random keys, and sometimes flushes.
 func churn(rt *rapid.T, s *Store, want *state.MapKeys, index *uint64) {
 	for range rapid.IntRange(0, 4).Draw(rt, "churn") {
 		k := drawKey(rt, "churned")
@@ -126,7 +126,6 @@ func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
 		s := openTest(t, dir, o)
 		rt.Cleanup(func() { s.Close() })
 		want := state.NewMapKeys()
-		// What the file holds at the least: the state at the last Flush.
 		index := uint64(0)
 		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
 			k := drawKey(rt, "key")
@@ -135,7 +134,7 @@ func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
 				g := []state.Gap{{From: 1, To: terms.Seq(index + 1), Cause: state.CauseAdvance}}
 				s.PutGaps(k, g)
 				want.PutGaps(k, g)
-				if r, known := want.Get(k); !known { // one with a record keeps it
+				if r, known := want.Get(k); !known { // a key with gaps needs a record
 					s.Put(k, r)
 					want.Put(k, r)
 				}
@@ -166,7 +165,7 @@ func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
 				limit := rapid.IntRange(1, 7).Draw(rt, "limit")
 				for after, done := (terms.Key{}), false; !done; {
 					cut := s.Cut(Filter{Within: &r}, after, limit)
-					// What happens between the cut and its reading is not in it.
+					// Changes made between Cut and Read must not appear in the page.
 					before := want.Clone()
 					rt.Cleanup(cut.Close)
 					churn(rt, s, want, &index)
@@ -214,13 +213,13 @@ func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
 func TestACrashLeavesTheStateOfOneEntry(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir, Options{FlushKeys: 7, HardKeys: 14})
-	// Entry i sets keys i and i+1 to i: any file must show both or neither.
+	// Entry i sets keys i and i+1 to i, so the file must show both changes or neither.
 	for i := uint64(1); i <= 500; i++ {
 		s.Put(uid(i), rec(terms.Seq(i)))
 		s.Put(uid(i+1), rec(terms.Seq(i)))
 		s.Commit(i, testMeta())
 	}
-	mustClose(t, s) // no flush: as after a crash
+	mustClose(t, s) // closing without a flush simulates a crash
 	s = openTest(t, dir, Options{})
 	applied, meta, err := s.Load()
 	if err != nil || applied == 0 || meta == nil {
@@ -280,7 +279,7 @@ func TestSnapshotIsOfOneMoment(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := uint64(1); i <= 1000; i++ { // goes on changing the same keys
+	for i := uint64(1); i <= 1000; i++ { // overwrite the same keys while the view is open
 		s.Put(uid(i*7), rec(9999))
 		s.Commit(1000+i, testMeta())
 	}
@@ -295,7 +294,7 @@ func TestSnapshotIsOfOneMoment(t *testing.T) {
 		t.Fatalf("summary %+v", sum)
 	}
 	o := openTest(t, t.TempDir(), Options{})
-	fill(o, 1, 3) // replaced by the restore
+	fill(o, 1, 3) // the restore must replace these keys
 	o.Put(uid(1), rec(1))
 	got, err := o.Restore(bytes.NewReader(b.Bytes()), nil)
 	if err != nil {
@@ -320,7 +319,7 @@ func TestSnapshotIsOfOneMoment(t *testing.T) {
 	}
 }
 
-// within fails the test if f does not end.
+// within fails the test if f does not return within 10 seconds.
 func within(t *testing.T, what string, f func()) {
 	t.Helper()
 	done := make(chan struct{})
@@ -332,8 +331,8 @@ func within(t *testing.T, what string, f func()) {
 	}
 }
 
-// Raft takes a snapshot in one goroutine and installs one from the leader in
-// another, and the first waits for the second in between: the view stays open.
+// Raft takes snapshots in one goroutine and installs the leader's snapshots in another. The first
+// goroutine can wait for the second while it holds a view open.
 func TestARestoreDoesNotWaitForAViewThatIsOpen(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	fill(s, 1, 100)
@@ -342,7 +341,7 @@ func TestARestoreDoesNotWaitForAViewThatIsOpen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := snapshots.Write(&b, v); err != nil { // the view stays open
+	if _, err := snapshots.Write(&b, v); err != nil {
 		t.Fatal(err)
 	}
 	s.Put(uid(7), rec(9999))
@@ -363,8 +362,8 @@ func TestARestoreDoesNotWaitForAViewThatIsOpen(t *testing.T) {
 	within(t, "closing", func() { mustClose(t, s) })
 }
 
-// The replaced file waits for its last reader as all else waits, and not in a mutex: in simulated
-// time such a wait would never end, since the time stands still for it.
+// The wait for a replaced file's last reader must not block on a mutex. synctest does not advance
+// time while a goroutine waits for a mutex, so that wait would never end.
 func TestAReplacedFileWaitsForAReaderInSimulatedTime(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
@@ -409,7 +408,7 @@ func TestAFlushThatOutgrowsTheMappingDoesNotWaitForAReader(t *testing.T) {
 		t.Fatal(err)
 	}
 	for round := range uint64(4) {
-		s.Get(uid(1 << 30)) // not in memory
+		s.Get(uid(1 << 30)) // reads the file, which leaves a cached transaction open
 		for i := range uint64(5000) {
 			s.Put(uid(round*5000+i), rec(1))
 		}
@@ -497,11 +496,12 @@ func TestAFlushThatFailsIsToldAndEndsApplying(t *testing.T) {
 	t.Fatal("applying goes on")
 }
 
-// Replicas count the same dirty keys; what each draws keeps them from flushing at once.
+// Replicas have the same dirty keys, so only the random Spread keeps them from flushing at the same
+// time.
 func TestReplicasFlushAtDifferentNumbersOfKeys(t *testing.T) {
 	for _, c := range []struct {
 		draw float64
-		at   int // dirty keys with which a flush starts
+		at   int // number of dirty keys at which the flush starts
 	}{{0, 100}, {0.5, 150}, {0.99, 199}} {
 		s := openTest(t, t.TempDir(), Options{FlushKeys: 100, Spread: func() float64 { return c.draw }})
 		meta := &state.Meta{}
@@ -524,7 +524,8 @@ func TestReplicasFlushAtDifferentNumbersOfKeys(t *testing.T) {
 	}
 }
 
-// A flush leaves what it replaces in the file, and bbolt goes back to it if the newer header is damaged.
+// A flush leaves the replaced pages in the file, and bbolt falls back to them if the newer header
+// is damaged.
 func TestAnOlderStateIsNotServed(t *testing.T) {
 	for name, use := range map[string]func(*Store) error{
 		"lookup": func(s *Store) error { s.Get(uid(7)); return nil },

@@ -19,19 +19,19 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Report is what a directory was found to hold.
+// Report summarizes the contents of a verified data directory.
 type Report struct {
 	Identity Identity
 	Applied  uint64
 	Keys     uint64
 	Gaps     uint64
-	// Checksum over all keys, bounds, epochs and ledgers: equal for equal states.
+	// Checksum covers all keys, bounds, epochs and gaps. Equal states have equal checksums.
 	Checksum          string
 	LogFirst, LogLast uint64
 }
 
-// Verify reads every byte of a stopped node's directory that matters and checks
-// it: pages, checksums, encodings, and the state's own invariants. It changes nothing.
+// Verify checks the pages, checksums, encodings and state invariants in a stopped node's directory.
+// It changes nothing.
 func Verify(dir string) (Report, error) {
 	var rep Report
 	id, ok, err := LoadIdentity(dir)
@@ -46,7 +46,7 @@ func Verify(dir string) (Report, error) {
 	return rep, err
 }
 
-// VerifyState is Verify for a directory's state file alone.
+// VerifyState is like Verify, but checks only the state file.
 func VerifyState(dir string) (rep Report, err error) {
 	path := filepath.Join(dir, files.StateFile)
 	err = readOnly(path, func(tx *files.Tx) error { return verifyState(path, tx, &rep) })
@@ -73,7 +73,8 @@ func verifyFiles(dir string, rep *Report) error {
 	return nil
 }
 
-// readOnly is for a state.db that no process has open.
+// readOnly verifies the pages of a state.db that no process has open, and then runs f in a read
+// transaction.
 func readOnly(path string, f func(*files.Tx) error) error {
 	db, err := files.OpenBolt(path, &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout})
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 )
 
-// WriteAtomic replaces a file so that after a crash there is the old one or the new one.
+// WriteAtomic replaces a file so that a crash leaves either the old or the new contents.
 func WriteAtomic(path string, b []byte) error {
 	tmp := path + ".tmp"
 	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -28,7 +28,7 @@ func WriteAtomic(path string, b []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a directory outlive a crash.
+// SyncDir syncs a directory, so that its entries survive a crash.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// BoltMmapBytes reserves address space so that growth of the file seldom
-	// needs a new mapping: that would wait for a running snapshot's read
-	// transaction, and every read with it. It costs no memory.
+	// BoltMmapBytes reserves address space so that a growing file rarely has to be remapped.
+	// Remapping waits for a running snapshot's read transaction, and blocks all other reads
+	// meanwhile. The reservation uses no physical memory.
 	BoltMmapBytes   = 16 << 30
 	boltFilePerm    = 0o600
 	BoltLockTimeout = time.Second
 )
 
-// BoltOptions are the options of every bbolt file that a node writes: fsync on;
-// no freelist on disk (it is rebuilt at opening), since writing it with each
-// commit is what makes large files slow.
+// BoltOptions returns the default options for a store's bbolt files. Commits are synced. The
+// freelist is rebuilt on opening instead of stored, because writing it with each commit makes large
+// files slow.
 func BoltOptions() *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:         BoltLockTimeout,
@@ -35,8 +35,8 @@ func BoltOptions() *bbolt.Options {
 	}
 }
 
-// OpenBolt opens a bbolt file after its header and length were checked. bbolt
-// itself would turn an empty file into a new database and fault on a shortened one.
+// OpenBolt checks a bbolt file's headers and length, and then opens it. Without the check, bbolt
+// would turn an empty file into a new database and crash on a truncated one.
 func OpenBolt(path string, o *bbolt.Options) (db *bbolt.DB, err error) {
 	if err := CheckBolt(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -49,7 +49,7 @@ func OpenBolt(path string, o *bbolt.Options) (db *bbolt.DB, err error) {
 	return db, BoltError(path, "open", err)
 }
 
-// BoltError gives bbolt's errors the types of this package.
+// BoltError converts a bbolt error to one of this package's error types.
 func BoltError(path, op string, err error) error {
 	var ce *CorruptError
 	switch {
@@ -65,8 +65,8 @@ func BoltError(path, op string, err error) error {
 	return &IOError{Path: path, Op: op, Err: err}
 }
 
-// Guard runs f on bbolt's pages and turns what bbolt does on a bad page — a
-// panic or a memory fault — into a CorruptError.
+// Guard runs f and converts a panic or memory fault, which is how bbolt reacts to a corrupt page,
+// into a CorruptError.
 func Guard(path, doing string, f func() error) (err error) {
 	old := debug.SetPanicOnFault(true)
 	defer func() {
@@ -90,7 +90,8 @@ const (
 	boltMetaBytes  = 64
 )
 
-// CheckBolt refuses a file that is not a whole bbolt database. os.ErrNotExist if there is none.
+// CheckBolt returns an error if a file is not a complete bbolt database, and os.ErrNotExist if it
+// does not exist.
 func CheckBolt(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -104,10 +105,10 @@ func CheckBolt(path string) error {
 	return err
 }
 
-// ReadHeaders answers the newer one of the file's two header pages. bbolt would go on
-// with the older one if the newer is damaged, and so forget the last transaction: a vote,
-// or entries that were acknowledged. What counts of a page lies within one sector, which
-// disks write whole or not at all, so that a crash does not leave a damaged one.
+// ReadHeaders returns the newer of the file's two header pages, and fails if either is damaged.
+// bbolt would silently fall back to the older header and so lose the last transaction, which may
+// hold a vote or acknowledged entries. A crash cannot tear a header, because it fits in one disk
+// sector.
 func ReadHeaders(path string, f *os.File) (*boltMeta, error) {
 	fi, err := f.Stat()
 	if err != nil {
@@ -135,7 +136,7 @@ func ReadHeaders(path string, f *os.File) (*boltMeta, error) {
 
 type boltMeta struct {
 	pageSize uint32
-	// Root and free are the pages of the buckets, and of the list of free pages.
+	// Root is the page that lists the buckets, and Free is the page of the freelist.
 	Root, Free uint64
 	Pages      uint64
 	Txid       uint64

@@ -10,16 +10,17 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A key without a record starts at 1, so that "there is none" needs a proof as much as a
-// record does. In the bucket of records, therefore, each entry says which one
-// comes next, and its checksum is over that, too:
+// A key without a record starts at 1, so the absence of a record must be verified as strictly as
+// its contents. The entries of the records bucket therefore form a chain, in which each entry
+// identifies the next:
 //
-//	what it holds · checksum of the next entry's key, 0 if it is the last (4) · checksum of all that and of its own key (4)
+//	value · checksum of the next entry's key, 0 for the last entry (4) · checksum of the preceding fields and the entry's own key (4)
 //
-// A key is not there if the entry before it names one after it. Whatever damage makes a
-// search end in a wrong place, or an entry vanish, breaks the chain there.
+// A key is absent if the entry before it links to an entry after it. Any corruption that misdirects
+// a search or removes an entry breaks the chain.
 
-// ChainStart is the key of the first entry, which holds nothing. It is below all others.
+// ChainStart is the key of the chain's first entry, which has no value. It sorts before all other
+// keys.
 var ChainStart = []byte{0}
 
 const linkBytes = 4
@@ -29,7 +30,7 @@ func LinkTo(next []byte) uint32 { return crc32.Checksum(next, Castagnoli) }
 // Link is one entry of a chain.
 type Link struct {
 	Key, Value []byte
-	// Next is LinkTo the entry after it.
+	// Next is the checksum of the next entry's key, as computed by LinkTo.
 	Next uint32
 }
 
@@ -45,7 +46,7 @@ func OpenLink(key, sealed []byte) (Link, error) {
 	return Link{Key: key, Value: v[:n:n], Next: binary.LittleEndian.Uint32(v[n:])}, nil
 }
 
-// Sealed is what OpenLink reads.
+// Sealed encodes the entry with its checksum, in the form that OpenLink decodes.
 func (l *Link) Sealed() []byte {
 	b := append(make([]byte, 0, len(l.Value)+linkBytes+SumBytes), l.Value...)
 	return Seal(l.Key, binary.LittleEndian.AppendUint32(b, l.Next))
@@ -53,7 +54,7 @@ func (l *Link) Sealed() []byte {
 
 var ErrChain = errors.New("entries are missing, or out of place")
 
-// Follows checks that key (nil: the end) comes right after the entry.
+// Follows checks that key immediately follows the entry. A nil key stands for the end of the chain.
 func (l *Link) Follows(key []byte) error {
 	if l.Next != LinkTo(key) || key != nil && bytes.Compare(l.Key, key) >= 0 {
 		return ErrChain
@@ -61,7 +62,7 @@ func (l *Link) Follows(key []byte) error {
 	return nil
 }
 
-// chainCursor finds entries, and proves that they are of the chain.
+// chainCursor is a bbolt cursor that verifies the entries it reads.
 type chainCursor struct {
 	*bbolt.Cursor
 	tx *Tx
@@ -71,7 +72,8 @@ func (tx *Tx) cursor() *chainCursor {
 	return &chainCursor{Cursor: tx.Bucket(BucketRecords).Cursor(), tx: tx}
 }
 
-// open is OpenLink of an entry that the cursor is on.
+// open decodes the entry under the cursor, and checks that it belongs to the records bucket and
+// lies in a live page.
 func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	l, err := OpenLink(key, sealed)
 	if err == nil && len(key) != BlockKeyBytes && !bytes.Equal(key, ChainStart) {
@@ -86,8 +88,9 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// before answers the entry before the one that a search for key has ended at, which is
-// beyond the key, and so proves that nothing is between them. The cursor stays on it.
+// before steps back from next, the entry at which a search for key ended, and returns the preceding
+// entry. It verifies that the two are linked and that key lies between them. The cursor stays on
+// the returned entry.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()
 	if k == nil {
@@ -106,13 +109,13 @@ func (c *chainCursor) before(key, next []byte) (Link, error) {
 // Chain reads the records in order of their keys.
 type Chain struct {
 	cursor *chainCursor
-	// At is the present entry; nil key: all were passed.
+	// At is the current entry. Its Key is nil at the end of the chain.
 	At Link
 }
 
 func ReadChain(tx *Tx) *Chain { return &Chain{cursor: tx.cursor()} }
 
-// Find looks one entry up. The present one is undefined afterwards.
+// Find looks up one entry. At is undefined afterwards.
 func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
 	next, sealed := c.cursor.Seek(key)
 	if bytes.Equal(next, key) {
@@ -123,7 +126,7 @@ func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
 	return nil, false, err
 }
 
-// Seek goes to the first entry at or after a key.
+// Seek moves to the first entry at or after key.
 func (c *Chain) Seek(key []byte) error {
 	found, sealed := c.cursor.Seek(key)
 	if !bytes.Equal(found, key) {
@@ -135,7 +138,7 @@ func (c *Chain) Seek(key []byte) error {
 	return c.take(found, sealed)
 }
 
-// SeekFloor goes to the last entry at or before a key. That may be ChainStart.
+// SeekFloor moves to the last entry at or before key, which may be ChainStart.
 func (c *Chain) SeekFloor(key []byte) (err error) {
 	found, sealed := c.cursor.Seek(key)
 	if bytes.Equal(found, key) {
@@ -145,7 +148,7 @@ func (c *Chain) SeekFloor(key []byte) (err error) {
 	return err
 }
 
-// Next goes to the entry after the present one.
+// Next moves to the next entry.
 func (c *Chain) Next() error {
 	last := c.At
 	key, sealed := c.cursor.Next()
@@ -163,14 +166,16 @@ func (c *Chain) take(key, sealed []byte) (err error) {
 	return err
 }
 
-// ChainWriter changes them in ascending order of keys: find, then put.
+// ChainWriter modifies a chain in ascending key order. The caller calls Find before each Put, and
+// Settle at the end.
 type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
-	// found is what find has found; nil key: nothing.
+	// found is the result of the last Find. Its Key is nil if the key was absent.
 	found Link
-	// last is an entry before the next change, and after is the key that follows it, nil
-	// for the end. As that may change yet, last is written (if it is dirty) only by settle.
+	// last is an entry that precedes the next change, and after is the key that follows last, or
+	// nil at the end of the chain. Because its link may still change, a dirty last is written only
+	// by Settle.
 	last  Link
 	after []byte
 	dirty bool
@@ -178,26 +183,26 @@ type ChainWriter struct {
 
 func ChangeChain(tx *Tx) *ChainWriter {
 	b := tx.Bucket(BucketRecords)
-	b.FillPercent = 0.9 // else a page has two blocks where three are room for
+	b.FillPercent = 0.9 // bbolt's default would put two blocks in a page that fits three
 	return &ChainWriter{bucket: b, cursor: tx.cursor()}
 }
 
-// StartChain makes a new bucket a chain.
+// StartChain initializes an empty chain in a new bucket.
 func StartChain(b *bbolt.Bucket) error {
 	l := Link{Key: ChainStart, Next: LinkTo(nil)}
 	return b.Put(l.Key, l.Sealed())
 }
 
-// Find looks up what a key, which is not below the last one, has.
+// Find returns the value of key, which must not be below the previous key.
 func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 	w.found = Link{}
 	if bytes.Equal(key, w.last.Key) {
-		if err := w.Settle(); err != nil { // it comes once more
+		if err := w.Settle(); err != nil { // the same key again: write the pending entry first
 			return nil, false, err
 		}
 	}
 	if w.last.Key != nil && (w.after == nil || bytes.Compare(key, w.after) < 0) {
-		return nil, false, nil // last proves it
+		return nil, false, nil // the link from w.last proves that key is absent
 	}
 	if !bytes.Equal(key, w.after) {
 		if err := w.Settle(); err != nil {
@@ -210,14 +215,15 @@ func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 		return w.found.Value, err == nil, err
 	}
 	if w.last.Key != nil {
-		return nil, false, ErrChain // last says that it is there
+		return nil, false, ErrChain // w.last links to key, but key is missing
 	}
 	w.last, err = w.cursor.before(key, at)
 	w.after = at
 	return nil, false, err
 }
 
-// Put gives the key that was looked up a value; an empty one removes it. It keeps the key.
+// Put sets the value of the key that was just passed to Find. An empty value removes the key. Put
+// retains key.
 func (w *ChainWriter) Put(key, value []byte) error {
 	if len(value) == 0 {
 		return w.remove(key)
@@ -235,7 +241,7 @@ func (w *ChainWriter) Put(key, value []byte) error {
 	return nil
 }
 
-// remove deletes the key that was looked up, if it is there.
+// remove deletes the key that was just passed to Find, if it exists.
 func (w *ChainWriter) remove(key []byte) error {
 	if w.found.Key == nil {
 		return nil
@@ -256,7 +262,7 @@ func (w *ChainWriter) remove(key []byte) error {
 	return w.bucket.Delete(key)
 }
 
-// Settle writes what is still open. It comes last.
+// Settle writes the pending entry. It must be called after the last Put.
 func (w *ChainWriter) Settle() error {
 	last, dirty := w.last, w.dirty
 	w.last, w.after, w.dirty = Link{}, nil, false

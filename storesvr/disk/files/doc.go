@@ -1,5 +1,5 @@
-// Package files is how the files in a node's directory are written and read, so that a
-// damaged one is never believed: bbolt without its panics (bolt.go), its pages read without
-// bbolt (pages.go, free.go), a checksum on each value (layout.go), entries that prove which
-// one comes next (chain.go), and errors that name the file and the remedy.
+// Package files reads and writes the files in a store's data directory, and detects corruption in
+// them. It turns bbolt's panics into errors (bolt.go), verifies bbolt's pages independently
+// (pages.go, free.go), adds a checksum to each value (layout.go), and links each entry to the next
+// so that missing entries are detected (chain.go). Its errors name the file and the remedy.
 package files

@@ -5,10 +5,10 @@ import (
 	"strconv"
 )
 
-// RefusedError says that a directory is not what this node may open.
+// RefusedError reports a directory whose identity or format does not match this node.
 type RefusedError struct {
 	Path string
-	// What was compared: "cluster", "set", "node", "format" …
+	// What names the mismatched property, such as "cluster", "set", "node" or "format".
 	What        string
 	Found, Want string
 	Remedy      string
@@ -18,7 +18,7 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: %s is %q, want %q: %s", e.Path, e.What, e.Found, e.Want, e.Remedy)
 }
 
-// MissingError says that a part of a directory that has lived is gone.
+// MissingError reports that a file is missing from a data directory that has been used before.
 type MissingError struct {
 	Path   string
 	Reason string
@@ -29,14 +29,14 @@ func (e *MissingError) Error() string {
 	return fmt.Sprintf("%s: %s: %s", e.Path, e.Reason, e.Remedy)
 }
 
-// InUseError says that another process holds the directory.
+// InUseError reports that another process has locked the directory.
 type InUseError struct{ Path string }
 
 func (e *InUseError) Error() string {
 	return fmt.Sprintf("%s is already in use by another process: stop that one, or give this one a directory of its own", e.Path)
 }
 
-// CorruptError says that stored bytes are not what was written. They are never used.
+// CorruptError reports that stored data differs from what was written. Such data is never used.
 type CorruptError struct {
 	Path string
 	What string
@@ -53,7 +53,7 @@ func (e *CorruptError) Error() string {
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// IOError says that the disk failed under the store.
+// IOError reports a failed disk operation.
 type IOError struct {
 	Path string
 	Op   string
@@ -66,7 +66,7 @@ func (e *IOError) Error() string {
 
 func (e *IOError) Unwrap() error { return e.Err }
 
-// SnapshotError says why a snapshot stream was refused. The state that was there before stands.
+// SnapshotError reports why a snapshot stream was rejected. The previous state is unaffected.
 type SnapshotError struct {
 	What string
 	Err  error
@@ -84,7 +84,7 @@ func (e *SnapshotError) Unwrap() error { return e.Err }
 
 const RemedyWipe = "move the whole directory away (never a part of it) and start the node again, so that it takes the state from its peers"
 
-// WrongFormat refuses a file of another format than this program's.
+// WrongFormat returns the error for a file whose format this binary does not support.
 func WrongFormat(path string, found, want int) error {
 	remedy := "run the version of storesvr that wrote it, or "
 	if found > want {
@@ -95,7 +95,8 @@ func WrongFormat(path string, found, want int) error {
 	return &RefusedError{Path: path, What: "format", Found: strconv.Itoa(found), Want: strconv.Itoa(want), Remedy: remedy}
 }
 
-// CommittedError refuses to cut committed entries off the Raft log: they may be known nowhere else.
+// CommittedError reports an attempt to truncate committed entries from the Raft log. This node may
+// hold their only copy.
 type CommittedError struct {
 	Path            string
 	From, Committed uint64

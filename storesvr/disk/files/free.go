@@ -8,16 +8,16 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A free page of a bbolt file still has what was there before: older records, whose
-// checksums and links are all right. A damaged page number may lead there while the store
-// runs. So an entry counts only if its page is in use: then it is the newest of its key.
+// A free page of a bbolt file still holds stale records with valid checksums and links, and a page
+// number that is corrupted at run time may point to one. An entry is therefore accepted only if its
+// page is in use, which proves that it is the newest for its key.
 
-// Tx is a transaction that knows the free pages of its moment.
+// Tx is a bbolt transaction together with the pages that were free when it began.
 type Tx struct {
 	*bbolt.Tx
-	// free is nil for a file that was just read as a whole, or is being made.
+	// free is nil for a file that has just been verified in full, or is being created.
 	free *FreePages
-	// data is where the file is in memory. That changes only in a commit.
+	// data is the address of the file's memory mapping, which changes only during a commit.
 	data, pageSize uintptr
 }
 
@@ -26,15 +26,15 @@ func NewTx(tx *bbolt.Tx, free *FreePages) *Tx {
 	return &Tx{Tx: tx, free: free, data: file.Data, pageSize: uintptr(file.PageSize)}
 }
 
-// FreePages are those of the file after one transaction. They are not changed.
+// FreePages is the immutable set of free pages after one transaction.
 type FreePages struct {
 	Tx int
-	// Bits has one for each page.
+	// Bits is a bitmap with one bit per page.
 	Bits []uint64
 }
 
-// ReadFreePages reads the list that the transaction before has written. No more than one
-// flush may commit meanwhile, as the next one writes over the header.
+// ReadFreePages reads the freelist of the commit that tx sees. At most one write transaction may
+// commit meanwhile, because a second would overwrite that commit's header.
 func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -64,16 +64,16 @@ func ErrHeader(path string) error {
 	return &CorruptError{Path: path, What: "the header of its last transaction"}
 }
 
-// Page is the one that some bytes are read from. It is none of the file's if the transaction
-// itself has written them.
+// Page returns the number of the page that contains b. The number lies outside the file if the
+// transaction itself wrote b.
 func (tx *Tx) Page(b []byte) uintptr {
 	return (uintptr(unsafe.Pointer(unsafe.SliceData(b))) - tx.data) / tx.pageSize
 }
 
-// has tells whether the page is one of the file.
+// has reports whether the page lies within the file.
 func (tx *Tx) has(page uintptr) bool { return page < uintptr(tx.Size())/tx.pageSize }
 
-// Check refuses a free page.
+// Check returns an error if the page is free.
 func (tx *Tx) Check(page uintptr) error {
 	if tx.free != nil && tx.has(page) && tx.free.Bits[page/64]>>(page%64)&1 != 0 {
 		return fmt.Errorf("it was read from page %d, which is free", page)
@@ -81,7 +81,7 @@ func (tx *Tx) Check(page uintptr) error {
 	return nil
 }
 
-// LastFreePages are those after the last transaction, while nobody writes.
+// LastFreePages returns the free pages after the last commit. No write may run concurrently.
 func LastFreePages(path string, db *bbolt.DB) (free *FreePages, err error) {
 	err = db.View(func(tx *bbolt.Tx) error {
 		free, err = ReadFreePages(path, tx)

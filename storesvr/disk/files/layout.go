@@ -19,23 +19,23 @@ const (
 	LockFile     = "lock"
 )
 
-// StateFormat is of state.db.
+// StateFormat is the format version of state.db.
 const StateFormat = 5
 
 // Buckets of state.db, and the keys of the meta bucket.
 var (
 	BucketMeta = []byte("meta")
-	// BucketRecords has the blocks. Each entry names the next one (chain.go).
+	// BucketRecords holds the blocks. Each entry links to the next (see chain.go).
 	BucketRecords = []byte("records")
 
 	KeyFormat = []byte("format")
 	KeyState  = []byte("state")
 )
 
-// KeyBytes is a key in a snapshot: space, hi, lo, big-endian.
+// KeyBytes is the size of an encoded key: space, hi and lo, all big-endian.
 const KeyBytes = 2 + 8 + 8
 
-// SumBytes is a checksum on disk.
+// SumBytes is the size of a stored checksum.
 const SumBytes = 4
 
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -57,8 +57,8 @@ func DecodeKey(b []byte) (terms.Key, error) {
 	}, nil
 }
 
-// Seal appends the checksum of a key and its value to the value. The key is in
-// it so that a value under the wrong key is noticed too.
+// Seal appends a checksum of key and value to value. Covering the key detects a value that is
+// stored under the wrong key.
 func Seal(key, value []byte) []byte {
 	return binary.LittleEndian.AppendUint32(value, valueSum(key, value))
 }
@@ -69,7 +69,7 @@ func valueSum(key, value []byte) uint32 {
 
 var ErrChecksum = errors.New("checksum does not match")
 
-// Unseal gives the value without its checksum. It shares b's memory.
+// Unseal verifies and strips the checksum that Seal added. The result shares b's memory.
 func Unseal(key, b []byte) ([]byte, error) {
 	n := len(b) - SumBytes
 	if n < 0 {
@@ -81,13 +81,14 @@ func Unseal(key, b []byte) ([]byte, error) {
 	return b[:n:n], nil
 }
 
-// EncodeHead is the value of KeyState: the applied index, then the meta state.
+// EncodeHead encodes the applied index followed by the meta state.
 func EncodeHead(applied uint64, meta *state.Meta) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, applied)
 	return codec.EncodeMeta(b, meta)
 }
 
-// EncodeStoredHead is EncodeHead for the state file.
+// EncodeStoredHead is like EncodeHead, but uses the encoding of the state file, where it is the
+// value of KeyState.
 func EncodeStoredHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeStoredMeta(binary.LittleEndian.AppendUint64(nil, applied), meta)
 }
@@ -103,5 +104,5 @@ func DecodeHead(v []byte) (uint64, *state.Meta, error) {
 	return binary.LittleEndian.Uint64(v), &m, nil
 }
 
-// BlockKeyBytes is a block's key on disk: space and number, big-endian.
+// BlockKeyBytes is the size of a block's key on disk: space and group number, both big-endian.
 const BlockKeyBytes = 2 + 8

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// lockPatience covers a predecessor that was killed and is still being torn down by the kernel.
+// lockTimeout gives the kernel time to release the lock of a previous process that was just killed.
 const lockPatience = time.Second
 
-// Lock is the exclusive hold on a directory; it ends with the process at the latest.
+// Lock is an exclusive lock on a directory. It is released automatically when the process exits.
 type Lock struct{ f *os.File }
 
-// LockDir takes the directory, or says that another process has it.
+// LockDir locks the directory. It returns an *InUseError if another process holds the lock.
 func LockDir(dir string) (*Lock, error) {
 	path := filepath.Join(dir, LockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
@@ -39,5 +39,5 @@ func LockDir(dir string) (*Lock, error) {
 	}
 }
 
-// Release gives the directory up.
+// Release unlocks the directory.
 func (l *Lock) Release() error { return l.f.Close() }

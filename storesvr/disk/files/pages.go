@@ -8,18 +8,19 @@ import (
 	"os"
 )
 
-// The pages of a bbolt file have no checksums, and bbolt trusts them: a flipped bit can
-// make keys vanish, have pages in use written over, or end the process with a panic in a
-// goroutine of bbolt's own. So each file is read here as a whole before bbolt opens it.
+// bbolt's pages have no checksums, and bbolt trusts them. A flipped bit can hide keys, cause live
+// pages to be overwritten, or crash the process with a panic in one of bbolt's goroutines.
+// ReadPages therefore verifies each file in full before bbolt opens it.
 //
-// What is checked is that each page is what leads to it says, that no page is reached
-// twice or is in the list of the free ones, too, and that all keys ascend. That the entries
-// are those that were written is for whoever visits them to know.
+// It checks that each page matches the reference to it, that no page is referenced twice or is both
+// in use and free, and that all keys ascend. Verifying the contents of the entries is left to the
+// visitor.
 
-// visitor is told of each entry of a bucket, in order. What it is given is good until ReadPages ends.
+// visitor is called for each entry of each bucket, in order. Its arguments are valid until
+// ReadPages returns.
 type visitor func(bucket string, key, value []byte) error
 
-// ReadPages visits all entries of a bbolt file that nobody has open for writing.
+// ReadPages visits all entries of a bbolt file, which no process may have open for writing.
 func ReadPages(path string, visit visitor) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -55,20 +56,20 @@ func (e *badPageError) Error() string { return fmt.Sprintf("page %d %s", e.page,
 type pageReader struct {
 	data            []byte
 	pageSize, pages uint64
-	// met has a bit for each page that was reached, or is free.
+	// seen is a bitmap of the pages that have been reached or are free.
 	met   []uint64
 	visit visitor
-	// last is the key visited before, of the same bucket.
+	// last is the previously visited key in the current bucket.
 	last []byte
 }
 
-// newPageReader reads the pages of which a header knows, until release.
+// newPageReader maps the pages that the header covers. The reader is valid until release is called.
 func newPageReader(f *os.File, h *boltMeta) (p *pageReader, release func(), err error) {
 	data, release, err := fileBytes(f, int(h.Pages)*int(h.pageSize))
 	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, met: make([]uint64, h.Pages/64+1)}, release, err
 }
 
-// page is one as it is in the file, with its overflow.
+// page is a bbolt page, including its overflow pages.
 type page struct {
 	Id    uint64
 	Kind  uint16
@@ -76,7 +77,7 @@ type page struct {
 	data  []byte
 }
 
-// Kinds of pages, and the mark of an entry that is a bucket.
+// Page kinds, the flag of a bucket entry, and other constants of bbolt's file format.
 const (
 	BranchPage   = 0x01
 	LeafPage     = 0x02
@@ -131,14 +132,15 @@ func ParsePage(b []byte) *page {
 	return &page{Id: e.Uint64(b), Kind: e.Uint16(b[8:]), Count: int(e.Uint16(b[10:])), data: b}
 }
 
-// freeList makes sure that nothing in use is in the list.
+// freeList marks the pages in the freelist as seen, so that a page that is both free and in use is
+// detected.
 func (p *pageReader) freeList(id uint64) error {
 	g, err := p.page(id)
 	if err != nil {
 		return err
 	}
 	n, ids := uint64(g.Count), g.data[BoltPageHeader:]
-	if n == 0xFFFF { // then the first one is the number
+	if n == 0xFFFF { // the count overflowed and is stored in the first element
 		n, ids = binary.NativeEndian.Uint64(ids), ids[8:]
 	}
 	if g.Kind != freePage || n > uint64(len(ids))/8 {
@@ -152,7 +154,7 @@ func (p *pageReader) freeList(id uint64) error {
 	return nil
 }
 
-// tree visits what is below a page; its keys are to be from lo up to below hi, if set.
+// tree visits the subtree rooted at a page. Its keys must lie in [lo, hi); a nil limit is open.
 func (p *pageReader) tree(id uint64, bucket string, lo, hi []byte) error {
 	g, err := p.page(id)
 	if err != nil {
@@ -216,7 +218,7 @@ func (p *pageReader) leaf(g *page, bucket string, lo, hi []byte) error {
 	return nil
 }
 
-// bucket visits the entries of one; if they are few, they are in its value.
+// bucket visits the entries of a bucket. A small bucket is stored inline in value.
 func (p *pageReader) bucket(id uint64, name string, value []byte) error {
 	if len(value) < bucketHeader || name == "" {
 		return &badPageError{id, "has a damaged bucket"}
@@ -232,7 +234,8 @@ func (p *pageReader) bucket(id uint64, name string, value []byte) error {
 	return p.leaf(inline, name, nil, nil)
 }
 
-// entry is one of a page: where its head has the position, and the sizes of key and value (-1: it has none).
+// entry returns the key and value of the page's i-th entry. pos, keySize and valueSize are the
+// offsets of those fields in the entry's header; valueSize is -1 for entries without a value.
 func (g *page) entry(i, pos, keySize, valueSize int) (key, value []byte, err error) {
 	at := BoltPageHeader + i*PageEntry
 	if at+PageEntry > len(g.data) {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tryLock answers false without an error if another process has the file.
+// tryLock returns false and no error if another process holds the lock.
 func tryLock(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) || errors.Is(err, unix.EINTR) {
@@ -18,13 +18,13 @@ func tryLock(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// fileBytes are the first bytes of a file, until release.
+// fileBytes maps the first size bytes of a file. The data is valid until release is called.
 func fileBytes(f *os.File, size int) (data []byte, release func(), err error) {
 	data, err = unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ, unix.MAP_SHARED)
 	return data, func() { _ = unix.Munmap(data) }, err
 }
 
-// Free is how many bytes may still be written to the file system of a directory.
+// Free returns the number of bytes available on the directory's file system.
 func Free(dir string) (uint64, error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {

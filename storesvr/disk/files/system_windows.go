@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// No StoreSvr runs here, but seqctl reads and makes directories of one.
+// StoreSvrs do not run on Windows, but seqctl reads and creates their data directories there.
 
 func tryLock(f *os.File) (bool, error) {
 	err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, &windows.Overlapped{})
@@ -24,7 +24,7 @@ func fileBytes(f *os.File, size int) (data []byte, release func(), err error) {
 	return data, func() {}, err
 }
 
-// Free is how many bytes may still be written to the file system of a directory.
+// Free returns the number of bytes available on the directory's file system.
 func Free(dir string) (free uint64, err error) {
 	path, err := windows.UTF16PtrFromString(dir)
 	if err == nil {

@@ -32,7 +32,7 @@ func withChecksum(l raft.Log) (*raft.Log, uint64) {
 	return &l, uint64(sum)
 }
 
-// errMissing replaces raft.ErrLogNotFound, which Raft takes for a compacted entry.
+// errMissing replaces raft.ErrLogNotFound, which Raft would interpret as a compacted entry.
 var errMissing = errors.New("it is missing")
 
 // readEntry reads an entry, and verifies and strips its checksum.

@@ -62,7 +62,8 @@ func TestCrashInsideDeleteRange(t *testing.T) {
 			if err := log.GetLog(c.gone.To, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
 				t.Fatalf("reading a deleted entry: %v", err)
 			}
-			// A reused index must survive, and its old neighbours must not come back.
+			// An entry that reuses a deleted index must survive, and the other deleted entries must
+			// not reappear.
 			must(t, log.StoreLog(&raft.Log{Index: c.gone.From, Term: 3}))
 			must(t, log.Close())
 			expect(slices.Sorted(slices.Values(append(c.left, c.gone.From))))

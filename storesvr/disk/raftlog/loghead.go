@@ -13,22 +13,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// logHead says what raft.db has: an entry that is in it and not there was lost.
+// logHead summarizes the contents of raft.db, so that a lost entry is detected.
 type logHead struct {
-	// First and last index, how many entries there are, and the sum of their checksums.
-	// All are 0 if there is none.
+	// First and Last are the log's index range, Count is the number of entries, and Sum is the sum
+	// of their checksums. All are 0 for an empty log.
 	First, Last, Count, Sum uint64
-	// Committed: all entries up to here were known to be committed.
+	// Committed is the highest index that was known to be committed.
 	Committed uint64
-	// Stable is what Raft keeps beside the log.
+	// Stable holds Raft's stable-store values: its term and its vote.
 	Stable map[string][]byte
 	// Deleted entries are no longer part of the log, but may still be in the file:
 	// raft-boltdb removes them in a transaction after the one that writes this head.
 	Deleted indexRange `json:",omitzero"`
 }
 
-// headIndex is where the head is stored, as an entry. It is thereby written in the same
-// transaction as the entries that it describes, and costs no sync of its own.
+// headIndex is the index under which the head is stored as a log entry. The head is thus written in
+// the same transaction as the entries that it describes, and needs no extra sync.
 const headIndex = math.MaxUint64
 
 // indexRange includes both ends. No entry has index 0, so the zero value is empty.
@@ -45,11 +45,12 @@ func (h *logHead) add(index, sum uint64) {
 	h.Sum += sum
 }
 
-// errNoHead: the file was created, and never used: the process died before its first write.
+// errNoHead means that the process died after creating the file and before its first write.
 var errNoHead = errors.New("it has no head")
 
-// ReadLog reads and verifies all of a raft.db that nobody has open for writing. each, if
-// set, is given its entries. sums are their checksums. os.ErrNotExist if there is no file.
+// ReadLog reads and verifies a whole raft.db, which no process may have open for writing. It calls
+// each, if not nil, for every entry, and returns the entries' checksums in sums. It returns
+// os.ErrNotExist if the file does not exist.
 func ReadLog(path string, each func(*raft.Log) error) (head logHead, sums map[uint64]uint64, err error) {
 	sums = map[uint64]uint64{}
 	indexes, err := storedIndexes(path)
@@ -107,7 +108,7 @@ func storedIndexes(path string) (indexes []uint64, err error) {
 	return indexes, err
 }
 
-// EachEntry visits the entries of a stopped node's log in their order, verified.
+// EachEntry verifies and visits the entries of a stopped node's log in order.
 func EachEntry(dir string, f func(*raft.Log) error) error {
 	_, _, err := ReadLog(filepath.Join(dir, files.RaftFile), f)
 	return err

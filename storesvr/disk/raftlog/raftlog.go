@@ -17,39 +17,42 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// Log is raft.db: the Raft log, and what Raft keeps beside it: its term and its vote.
+// Log stores the Raft log, term and vote in raft.db.
 //
-// An entry that vanishes or changes may be one that this node has acknowledged, and
-// without its vote it would vote twice. So each entry has a checksum; and one more
-// record, the head, which each transaction writes, says which entries there are. It is
-// read once, at the start, together with all entries, and answers from memory then.
+// A lost or altered entry may be one that this node has acknowledged, and a lost vote could make it
+// vote twice. So each entry has a checksum, and each transaction also writes a head record that
+// summarizes which entries exist. Open verifies the head against all entries, and then keeps it in
+// memory.
 type Log struct {
 	path string
 	db   *raftboltdb.BoltStore
 	once sync.Once
 	err  error
 
-	// writing is held for the time of a transaction that writes.
+	// writing is held during each write transaction.
 	writing sync.Mutex
-	// broken is the first failed write. Nothing is written after it.
+	// broken is the error of the first failed write. Nothing is written after it.
 	broken error
 
 	mu   sync.RWMutex
 	head logHead
-	// sums are the entries' checksums: a damaged page may lead to an older entry of the same index.
+	// sums holds each entry's checksum, because a damaged page may point to a stale entry with the
+	// same index.
 	sums map[uint64]uint64
-	// recent has the newest entries, each at its index modulo the length: followers get, and the
-	// state applies, what was written a moment ago.
+	// recent is a ring that caches the newest entries by index. Replication and applying mostly
+	// read entries that were just written.
 	recent [512]raft.Log
-	// committed is what NoteCommitted was told.
+	// committed is the highest index passed to NoteCommitted.
 	committed atomic.Uint64
 }
 
 const (
-	// Entries above largeEntryBytes are cached only while among the newest recentLarge.
+	// An entry larger than largeEntryBytes stays cached only while it is among the newest
+	// recentLarge entries.
 	largeEntryBytes = 16 << 10
 	recentLarge     = 8
-	// compactEntries are removed per transaction, so that appends do not wait long.
+	// compactEntries limits the entries that compaction removes per transaction, so that appends do
+	// not wait long.
 	compactEntries = 2048
 )
 
@@ -105,8 +108,8 @@ func (r *Log) transact(tx func() error) error {
 	return r.broken
 }
 
-// write stores entries and the head in one transaction. Readers then see the
-// new head together with what publish, if set, changes in memory.
+// write stores entries and the head in one transaction. It then updates the in-memory head and
+// calls publish, if not nil, under one lock, so that readers see both changes together.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
 	text, err := json.Marshal(h)
@@ -160,7 +163,7 @@ func (r *Log) GetLog(index uint64, l *raft.Log) error {
 	}
 	err := r.get(index, l)
 	if err != nil {
-		// It counts only if it comes, too, while nobody writes.
+		// A concurrent write can cause a spurious error, so retry with writes excluded.
 		r.writing.Lock()
 		defer r.writing.Unlock()
 		err = r.get(index, l)
@@ -182,10 +185,10 @@ func (r *Log) get(index uint64, l *raft.Log) error {
 	return err
 }
 
-// StoreLog is StoreLogs of one.
+// StoreLog stores a single entry.
 func (r *Log) StoreLog(l *raft.Log) error { return r.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs writes entries, and up to which one all are committed as far as is known, in one synced transaction.
+// StoreLogs writes the entries and the known commit index in one synced transaction.
 func (r *Log) StoreLogs(logs []*raft.Log) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -210,8 +213,8 @@ func (r *Log) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// NoteCommitted says that all entries up to index are committed. It is written with the next
-// entries, and so costs nothing by itself: after a crash Committed may answer an earlier one.
+// NoteCommitted records that all entries up to index are committed. The index is persisted only
+// with the next write, so after a crash Committed may return an earlier one.
 func (r *Log) NoteCommitted(index uint64) {
 	for {
 		known := r.committed.Load()
@@ -221,11 +224,13 @@ func (r *Log) NoteCommitted(index uint64) {
 	}
 }
 
-// Committed is the last entry that is known to be committed, also from before a restart.
+// Committed returns the highest index known to be committed, including one persisted before a
+// restart.
 func (r *Log) Committed() uint64 { return r.committed.Load() }
 
-// DeleteRange deletes entries, both ends included. It cuts off no end of the log that has
-// committed entries (*CommittedError). The whole log may go: a snapshot takes its place.
+// DeleteRange deletes the entries in [from, to]. It returns a *files.CommittedError instead of
+// truncating a suffix that contains committed entries. Deleting the whole log is allowed, because a
+// snapshot replaces it.
 func (r *Log) DeleteRange(from, to uint64) error {
 	for {
 		r.mu.RLock()
@@ -252,7 +257,8 @@ func (r *Log) deleteRange(from, to uint64) error {
 	return r.eraseDeleted()
 }
 
-// markDeleted writes the head that no longer lists the entries. From then on they are gone.
+// markDeleted writes a head that excludes the given entries. This is the commit point of their
+// deletion.
 func (r *Log) markDeleted(gone indexRange) error {
 	h := logHead{Stable: r.head.Stable, Deleted: gone}
 	for index, sum := range r.sums {
@@ -270,10 +276,10 @@ func (r *Log) markDeleted(gone indexRange) error {
 	})
 }
 
-// errNotFound has the text by which Raft knows that it never kept a value.
+// errNotFound has the exact text that Raft matches to detect a value that was never stored.
 var errNotFound = errors.New("not found")
 
-// Set keeps one of Raft's own values.
+// Set stores a value in Raft's stable store.
 func (r *Log) Set(k, v []byte) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -283,7 +289,7 @@ func (r *Log) Set(k, v []byte) error {
 	return r.write(h, nil, nil)
 }
 
-// Get answers one of Raft's own values.
+// Get returns a value from Raft's stable store.
 func (r *Log) Get(k []byte) ([]byte, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -294,12 +300,12 @@ func (r *Log) Get(k []byte) ([]byte, error) {
 	return slices.Clone(v), nil
 }
 
-// SetUint64 keeps one of Raft's own numbers.
+// SetUint64 stores a number in Raft's stable store.
 func (r *Log) SetUint64(k []byte, v uint64) error {
 	return r.Set(k, binary.BigEndian.AppendUint64(nil, v))
 }
 
-// GetUint64 answers one of Raft's own numbers.
+// GetUint64 returns a number from Raft's stable store.
 func (r *Log) GetUint64(k []byte) (uint64, error) {
 	v, err := r.Get(k)
 	if err != nil {

@@ -20,7 +20,6 @@ type raftStore interface {
 	raft.StableStore
 }
 
-// RaftLog answers whatever Raft does as raft-boltdb, the store that Raft is made for.
 func TestTheRaftLogIsOneLikeRaftBoltdb(t *testing.T) {
 	testenv.Slow(t)
 	dirs := t.TempDir
@@ -73,7 +72,7 @@ func TestTheRaftLogIsOneLikeRaftBoltdb(t *testing.T) {
 	})
 }
 
-// same compares all that Raft can ask.
+// assertSameContents compares everything that Raft can read from the two stores.
 func same(t *rapid.T, ours *Log, twin *raftboltdb.BoltStore) {
 	first, _ := ours.FirstIndex()
 	last, _ := ours.LastIndex()
@@ -94,7 +93,7 @@ func same(t *rapid.T, ours *Log, twin *raftboltdb.BoltStore) {
 	wantTerm, wantErr := twin.GetUint64([]byte("CurrentTerm"))
 	vote, _ := ours.Get([]byte("LastVoteCand"))
 	wantVote, _ := twin.Get([]byte("LastVoteCand"))
-	// Raft knows that nothing was stored by this very text.
+	// Raft matches the exact error text to detect a value that was never stored.
 	if term != wantTerm || !bytes.Equal(vote, wantVote) || (err == nil) != (wantErr == nil) || err != nil && err.Error() != wantErr.Error() {
 		t.Fatalf("term %d, vote %q, %v, want %d, %q, %v", term, vote, err, wantTerm, wantVote, wantErr)
 	}

@@ -1,3 +1,3 @@
-// Package snapshots is the stream that a state is sent and backed up in (snapshot.go), and
-// the folder in which Raft finds its snapshots, each with a checksum (snapshots.go).
+// Package snapshots defines the stream format in which a store's state is transferred and backed up
+// (snapshot.go), and adds checksums to Raft's snapshot directory (snapshots.go).
 package snapshots

@@ -14,14 +14,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// A snapshot stream is a header (magic, version) and chunks:
+// A snapshot stream is a header (magic, version) followed by chunks:
 //
 //	kind (1 byte) · payload length (4, little-endian) · CRC32C of kind, length and payload (4) · payload
 //
-// First one head chunk (the applied index and the meta state), then the request IDs
-// of exact spaces if there are any (their head, then their chunks), then chunks of
-// records with their ledgers, in key order; last the trailer with the
-// totals and the checksum of all before it. Nothing follows the trailer.
+// The chunks appear in this order: one head chunk with the applied index and the meta state; the
+// request IDs of exact spaces, if any (their header, then their chunks); the records with their
+// gaps, in key order; and a trailer with the totals and the checksum of everything before it.
+// Nothing follows the trailer.
 const (
 	SnapshotMagic   = "SEQSNAP\n"
 	snapshotVersion = 2
@@ -32,33 +32,34 @@ const (
 	chunkRequests = 4
 
 	chunkHeaderBytes = 1 + 4 + 4
-	// chunkTarget is when a chunk of keys is sent; chunkMax is what a reader accepts.
+	// chunkTarget is the size at which a chunk of records is written. chunkMax is the largest chunk
+	// that a reader accepts.
 	chunkTarget = 64 << 10
 	chunkMax    = 64 << 20
 )
 
-// Source is one moment of a state.
+// Source is a point-in-time view of a state.
 type Source interface {
 	Head() (applied uint64, meta *state.Meta)
 	// Each visits all keys in order.
 	Each(func(terms.Key, state.Record, []state.Gap) error) error
 }
 
-// Sink takes a snapshot in as it is read. Nothing that it took counts
-// before Finish, which is called once all checks have passed.
+// Sink receives a snapshot as it is read. The data must not be used before Finish, which is called
+// once all checks have passed.
 type Sink interface {
 	Head(applied uint64, meta *state.Meta) error
 	Record(terms.Key, state.Record, []state.Gap) error
 	Finish() error
 }
 
-// Summary is what a snapshot holds.
+// Summary describes the contents of a snapshot.
 type Summary struct {
 	Applied uint64
 	Meta    *state.Meta
 	Records uint64
 	Bytes   uint64
-	// Checksum of the whole stream before its trailer.
+	// Checksum covers the whole stream up to the trailer.
 	Checksum uint32
 }
 
@@ -95,7 +96,7 @@ func chunkSum(head, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, files.Castagnoli), files.Castagnoli, payload)
 }
 
-// Write streams src to w with flat memory.
+// Write streams src to w in constant memory.
 func Write(w io.Writer, src Source) (Summary, error) {
 	c := &chunkWriter{w: w}
 	if err := c.write(binary.LittleEndian.AppendUint32([]byte(SnapshotMagic), snapshotVersion)); err != nil {
@@ -161,7 +162,7 @@ func (c *chunkReader) read(b []byte) error {
 	return nil
 }
 
-// chunk reads and verifies the next one. The payload is good until the next call.
+// chunk reads and verifies the next chunk. The payload is valid until the next call.
 func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err error) {
 	before = c.sum
 	var h [chunkHeaderBytes]byte
@@ -172,7 +173,7 @@ func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err er
 	if n > chunkMax {
 		return 0, nil, before, &files.SnapshotError{What: fmt.Sprintf("chunk of %d bytes, at most %d are allowed", n, chunkMax)}
 	}
-	// Grown as bytes arrive, so that a damaged length does not cost its memory.
+	// Grow the buffer as bytes arrive, so that a corrupt length cannot force a large allocation.
 	c.buf = c.buf[:0]
 	for len(c.buf) < n {
 		at := len(c.buf)

@@ -16,25 +16,26 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// Snapshots are Raft's own, in files. Raft checks the state in each when it is opened, but
-// not what it keeps beside it: the entry that it is of, and who the members are. Here that
-// has a checksum, in a file of its own.
+// Snapshots wraps Raft's file snapshot store. Raft verifies a snapshot's state when it opens it,
+// but not its metadata, such as the index and the membership. Snapshots adds a checksum of the
+// metadata in a separate file.
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	dir string
 }
 
 const (
-	// SnapshotsDir and HalfSnapshot are how Raft names its snapshots, the other two what is in each.
+	// SnapshotsDir is Raft's snapshot directory, and HalfSnapshot is the suffix of an unfinished
+	// snapshot. snapshotMeta and snapshotState are the files in each snapshot.
 	SnapshotsDir  = "snapshots"
 	HalfSnapshot  = ".tmp"
 	snapshotMeta  = "meta.json"
 	snapshotState = "state.bin"
-	// snapshotSeal has the checksum.
+	// snapshotSeal is the file that holds the checksum of the metadata.
 	snapshotSeal = "meta.crc"
 )
 
-// Open opens those of a node's directory. A damaged one is refused.
+// Open opens the snapshot store in a data directory. It fails if a snapshot's metadata is corrupt.
 func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	s := &Snapshots{dir: filepath.Join(dir, SnapshotsDir)}
 	entries, err := os.ReadDir(s.dir)
@@ -55,8 +56,8 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	return s, nil
 }
 
-// check verifies a snapshot that nobody writes. One of which a file is gone was being
-// removed when the process died, and goes whole.
+// check verifies the metadata of a finished snapshot. A snapshot that lacks a file was being
+// removed when the process died, so check removes the rest.
 func (s *Snapshots) check(id string) error {
 	dir := filepath.Join(s.dir, id)
 	for _, f := range []string{snapshotMeta, snapshotState, snapshotSeal} {
@@ -74,7 +75,7 @@ func (s *Snapshots) check(id string) error {
 	}
 	var m struct {
 		raft.SnapshotMeta
-		CRC []byte // of the state; Raft compares it
+		CRC []byte // checksum of the state file, which Raft verifies
 	}
 	if err := json.Unmarshal(b, &m); err != nil {
 		return &files.CorruptError{Path: path, What: "snapshot metadata", Err: err}
@@ -113,7 +114,7 @@ func (s *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 	}}, nil
 }
 
-// sealingSink adds the checksum before Raft gives the snapshot its name.
+// sealingSink writes the metadata checksum before Raft renames the snapshot to its final name.
 type sealingSink struct {
 	raft.SnapshotSink
 	dir    string
@@ -138,7 +139,7 @@ func (s *sealingSink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// Open reads a snapshot after all of it was verified.
+// Open verifies a snapshot's state and metadata, and opens it for reading.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := s.FileSnapshotStore.Open(id)
 	if err != nil {

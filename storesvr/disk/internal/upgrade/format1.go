@@ -14,7 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// convertFormat1 rewrites every part: format 1 has other encodings of commands, records and the meta state.
+// convertFormat1 rewrites the log, the state file and the snapshot, because format 1 encodes
+// commands, records and the meta state differently.
 func convertFormat1(src, dst string, build BuildState) error {
 	if err := writeLog(dst, func(w *logWriter) error { return copyLog1(filepath.Join(src, files.RaftFile), w) }); err != nil {
 		return err

@@ -71,7 +71,8 @@ func convertSnapshot1(src, dst string) error {
 	return sink.Close()
 }
 
-// newestSnapshot does not use Raft's store, which writes to the directory and skips damaged snapshots.
+// newestSnapshot returns the metadata of the newest snapshot. It bypasses Raft's snapshot store,
+// which writes to the directory and silently skips damaged snapshots.
 func newestSnapshot(dir string) (newest snapshotMeta, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +81,7 @@ func newestSnapshot(dir string) (newest snapshotMeta, err error) {
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name(), "meta.json")
 		if !e.IsDir() || strings.HasSuffix(e.Name(), snapshots.HalfSnapshot) || !exists(path) {
-			continue // it was being written or removed
+			continue // the snapshot was still being written or removed
 		}
 		b, err := os.ReadFile(path)
 		if err != nil {

@@ -23,7 +23,7 @@ import (
 
 type visitRecord = func(terms.Key, state.Record, []state.Gap) error
 
-// state1 presents that file as a snapshot source.
+// state1 presents a format 1 state.db as a snapshot source.
 type state1 struct {
 	head1
 	path string
@@ -61,7 +61,8 @@ func convertState1(path, dst string, build BuildState) error {
 	return cmp.Or(err, <-built)
 }
 
-// verifyState1 checks all pages and checksums, so that state1 need not.
+// verifyState1 checks all pages and checksums, so that state1 can read the file without checking
+// them.
 func verifyState1(path string) (head head1, err error) {
 	hasKeys := false
 	err = files.ReadPages(path, func(bucket string, key, sealed []byte) error {
@@ -146,13 +147,13 @@ func (s state1) readBlock(key, value []byte, visit func(terms.Key, state.Record)
 	return corrupt(s.path, "a block", r.End())
 }
 
-// decodeRecord1 reads a version byte followed by today's encoding of a record without gaps.
+// decodeRecord1 reads a version byte followed by the current encoding of a record without gaps.
 func decodeRecord1(b []byte) (state.Record, error) {
 	rec, _, err := codec.DecodeRecord(b[min(1, len(b)):])
 	return rec, err
 }
 
-// decodeGaps1 reads a version byte followed by today's encoding of a record's gaps.
+// decodeGaps1 reads a version byte followed by the current encoding of a record's gaps.
 func decodeGaps1(b []byte) ([]state.Gap, error) {
 	if len(b) == 0 {
 		return nil, nil

@@ -26,7 +26,7 @@ import (
 
 const stagingDir = "upgrade"
 
-// parts are the names that a conversion may replace.
+// parts are the files and directories that a conversion may replace.
 var parts = []string{files.RaftFile, files.StateFile, snapshots.SnapshotsDir}
 
 // BuildState writes a state file from a snapshot stream, or an empty one if the stream is nil.
@@ -41,7 +41,7 @@ var converters = map[int]func(src, dst string, build BuildState) error{
 // Supports reports whether format is an earlier format that can be converted.
 func Supports(format int) bool { return converters[format] != nil }
 
-// Stage writes and syncs the converted files. After an error, dir is as it was.
+// Stage writes and syncs the converted files. On an error it leaves dir unchanged.
 func Stage(dir string, format int, build BuildState) error {
 	if err := Abandon(dir); err != nil {
 		return err
@@ -100,7 +100,7 @@ func View(dir, view string, format int, build BuildState) error {
 		if err := converters[format](dir, view, build); err != nil {
 			return err
 		}
-		sources = []string{dir} // staged files are not committed
+		sources = []string{dir} // ignore staged files, since that conversion was not committed
 	}
 	for _, src := range sources {
 		for _, name := range parts {
@@ -114,7 +114,8 @@ func View(dir, view string, format int, build BuildState) error {
 	return nil
 }
 
-// exists is true for other errors too, so that the next operation on path reports them.
+// exists reports whether path exists. It also returns true if the check fails, so that the next
+// operation on path reports the error.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
