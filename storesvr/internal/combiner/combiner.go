@@ -15,18 +15,20 @@ import (
 )
 
 const (
-	// busyCallers is the load from which a round waits for callers to come back.
+	// busyCallers is the number of callers at or above which a round waits for the previous round's
+	// callers to send their next requests.
 	busyCallers = 12
-	// waitMax limits that wait, as does the duration of the last commit.
+	// waitMax is the longest that a round waits for callers. The wait is also limited to the
+	// duration of the last commit.
 	waitMax = 4 * time.Millisecond
 )
 
-// Batch is an AllocSvr's batch on its way into a commit.
+// Batch is an AllocSvr's batch that is waiting to be committed.
 type Batch struct {
 	// Data is the encoded state.Batch, and Ops the number of its operations.
 	Data []byte
 	Ops  int
-	// Callers is how many of the operations somebody waits for.
+	// Callers is the number of operations that a caller is waiting for.
 	Callers int
 	// Done receives the outcome. It must not block.
 	Done func(state.Reply, error)
@@ -40,12 +42,12 @@ type Combiner struct {
 	commit Commit
 	// limit returns how many batches and operations one commit can hold.
 	limit func() (batches, ops int)
-	// full has one token, sent when the round that is waiting has all that it waits for.
+	// full is signaled when the waiting round has reached the expected number of callers.
 	full chan struct{}
 
 	mu      sync.Mutex
 	queue   []Batch
-	callers int // the sum of the queue's
+	callers int // total Callers of the queued batches
 	running bool
 	// The next round starts once it has the expected number of callers, or at the deadline.
 	expected int
@@ -87,7 +89,7 @@ func (c *Combiner) run() {
 	}
 }
 
-// gather returns the next round, or nothing if the goroutine is to end.
+// gather returns the next round. An empty round tells the goroutine to exit.
 func (c *Combiner) gather() []Batch {
 	maxBatches, maxOps := c.limit()
 	c.mu.Lock()
@@ -119,8 +121,9 @@ func (c *Combiner) gather() []Batch {
 	return round
 }
 
-// expect makes the next round wait for most of the callers that this one answers. Without
-// that, busy callers settle into two groups, and each also waits for the other's commit.
+// expect makes the next round wait for most of the callers that the finished round answers.
+// Otherwise, busy callers split into two alternating groups, and each group also waits for the
+// other's commit.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	_, maxOps := c.limit()
 	c.mu.Lock()

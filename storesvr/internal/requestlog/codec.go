@@ -26,9 +26,9 @@ type head struct {
 	Entries uint64
 }
 
-// AppendHead appends the encoding of all but the chunks.
+// AppendHead appends the encoding of the Header and the number of entries.
 func (l *Log) AppendHead(b []byte) []byte {
-	b, _ = binary.Append(b, le, head{l.Header, uint64(l.Len())}) // of fixed size, so it cannot fail
+	b, _ = binary.Append(b, le, head{l.Header, uint64(l.Len())}) // cannot fail for a fixed-size value
 	return b
 }
 
@@ -75,7 +75,7 @@ func ParseHead(b []byte) (h Header, entries uint64, err error) {
 	return v.Header, v.Entries, nil
 }
 
-// Parse reads a Log from its encoded head, and from as many chunks as that announces.
+// Parse decodes a Log from its encoded head, calling nextChunk for each chunk that the head lists.
 func Parse(encodedHead []byte, nextChunk func(number uint64) ([]byte, error)) (l Log, err error) {
 	var left uint64
 	if l.Header, left, err = ParseHead(encodedHead); err != nil {

@@ -21,7 +21,8 @@ const (
 	Window = 20 * time.Minute
 	// ChunkEntries is the size of all chunks but the last.
 	ChunkEntries = 1024
-	// tickMax is the most that one Tick ages the entries, so that a clock that jumps expires none early.
+	// tickMax is the most that one Tick can age the entries, so that a clock jump does not expire
+	// them early.
 	tickMax = time.Minute
 )
 
@@ -38,7 +39,8 @@ func RequestOf(k terms.Key, id [16]byte) Request {
 	return Request{k.Space, k.Position(), [2]uint64{binary.BigEndian.Uint64(id[:]) ^ k.Lo, binary.BigEndian.Uint64(id[8:])}}
 }
 
-// Entry is a Request and its numbers. It repeats the Request's fields so that it packs into 40 bytes.
+// Entry is a Request and the numbers allocated for it. It repeats the Request's fields so that it
+// packs into 40 bytes.
 type Entry struct {
 	Position terms.Position
 	ID       [2]uint64
@@ -47,7 +49,7 @@ type Entry struct {
 	Space    terms.SpaceID
 }
 
-// Request returns what identifies the entry.
+// Request returns the request that the entry answers.
 func (e *Entry) Request() Request { return Request{e.Space, e.Position, e.ID} }
 
 // Answered returns the entry for a request and its numbers.
@@ -55,7 +57,7 @@ func (r Request) Answered(first terms.Seq, count uint32) Entry {
 	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
 }
 
-// Chunk is a run of entries. NowMS and AgeMS are the Header's when the last one was added.
+// Chunk is a run of entries. NowMS and AgeMS are copied from the Header whenever an entry is added.
 type Chunk struct {
 	NowMS, AgeMS int64
 	Entries      []Entry
@@ -65,21 +67,24 @@ type Chunk struct {
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
-	// NowMS is the leader's time at the last Tick (Unix ms). AgeMS counts the time that has passed, without jumps.
+	// NowMS is the leader's time at the last Tick, in Unix milliseconds. AgeMS is the total elapsed
+	// time, with clock jumps limited to tickMax.
 	NowMS, AgeMS int64
-	// SinceMS is the time after which no allocation is missing; 0 if none ever was.
+	// SinceMS is the time since which the log has every allocation, or 0 if it has never lacked
+	// one.
 	SinceMS int64
-	// EvictedMS is the time of the newest entry that was dropped for lack of room.
+	// EvictedMS is the time of the newest entry that was evicted because the log was at capacity.
 	EvictedMS int64
-	// Capacity is the most entries that are kept; 0 for no limit yet.
+	// Capacity is the maximum number of entries to keep, or 0 if no limit has been set.
 	Capacity uint64
 }
 
-// Log is empty as the zero value. It is not safe for concurrent use.
+// Log is the deduplication cache of exact spaces. The zero value is an empty log. It is not safe
+// for concurrent use.
 type Log struct {
 	Header
 	Chunks []Chunk
-	// index is derived from the entries, when first needed.
+	// index is built from the entries on first use.
 	index *index
 }
 
@@ -103,10 +108,10 @@ func (l *Log) Len() int {
 	return 0
 }
 
-// Start is the number of the oldest entry, and End that of the next one. Entries are numbered from 0.
+// Start returns the number of the oldest entry. Entries are numbered from 0.
 func (l *Log) Start() uint64 { return l.First * ChunkEntries }
 
-// End: see Start.
+// End returns the number that the next entry will get.
 func (l *Log) End() uint64 { return l.Start() + uint64(l.Len()) }
 
 // At returns the entry of a number in [Start, End).
@@ -137,7 +142,7 @@ func (l *Log) trim() {
 	}
 }
 
-// Retention is how long entries are kept at present: Window, or less after an eviction.
+// Retention returns how long entries are currently kept: Window, or less after an eviction.
 func (l *Log) Retention(now time.Time) time.Duration {
 	if l.EvictedMS == 0 {
 		return Window
@@ -148,7 +153,8 @@ func (l *Log) Retention(now time.Time) time.Duration {
 // Find returns the entry of a request, or nil.
 func (l *Log) Find(r Request) *Entry {
 	x := l.indexed()
-	// Numbers are stored plus one, so 0 ends a chain, and so does a dropped entry.
+	// Entry numbers are stored plus one, so a hash chain ends at 0 or at an entry that has been
+	// dropped.
 	for at, start := *x.head(r), l.Start(); at > start; {
 		if e := l.At(at - 1); e.Request() == r {
 			return e
@@ -162,7 +168,7 @@ func (l *Log) Find(r Request) *Entry {
 	return nil
 }
 
-// Add appends an entry, which Find must not know.
+// Add appends an entry. Its request must not be in the log already.
 func (l *Log) Add(e Entry) {
 	x := l.indexed()
 	if n := len(l.Chunks); n == 0 || len(l.Chunks[n-1].Entries) == ChunkEntries {
