@@ -21,9 +21,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Backup answers a snapshot that has all that was applied before the call, and when that
-// was the truth. It is one of Raft's own files, so that a reader that is slow, or hangs,
-// keeps nothing from being applied or written.
+// Backup returns a snapshot that includes everything applied before the call, and the time at which
+// that state was current. The snapshot is one of Raft's own files, so a slow or stuck reader does
+// not block applying or flushing.
 func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, err error) {
 	made = time.Now()
 	if st := g.Status(); !st.Leads {
@@ -31,7 +31,7 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 	}
 	err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 	if err != nil && g.Status().Leads {
-		// Raft takes none between a change of its members and the next command.
+		// Raft refuses to take a snapshot between a membership change and the next command.
 		if err = g.touch(ctx); err == nil {
 			err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 		}
@@ -52,7 +52,7 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 	return made, r, nil
 }
 
-// touch has a command applied that changes nothing.
+// proposeNoop commits a command that changes nothing.
 func (g *Group) touch(ctx context.Context) error {
 	var self state.StoreNode
 	if err := g.Read(func(st *state.State) { self = st.Meta.Stores[g.cfg.ID] }); err != nil {
@@ -62,10 +62,9 @@ func (g *Group) touch(ctx context.Context) error {
 	return err
 }
 
-// Salvage writes a snapshot of what a stopped node's directory has: its state, and the
-// rest of its log applied to that, also what may not have been committed. The directory
-// stays as it is; scratch is an empty one, with room for a copy of the state.
-// made is when the last entry was written.
+// Salvage writes a snapshot of a stopped node's state with its whole log applied, including entries
+// that may not have been committed. It leaves dir unchanged. scratch must be an empty directory
+// with space for a copy of the state. made is the time at which the last entry was written.
 func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	return withReplayed(dir, scratch, func(st *state.State, keys *disk.Store) error {
 		view, err := keys.Snapshot(st.Applied, &st.Meta)
@@ -93,7 +92,8 @@ func VerifyReplayed(dir string) (rep disk.Report, err error) {
 	return disk.VerifyState(scratch)
 }
 
-// withReplayed calls use with a copy in scratch of a stopped node's state, its whole log applied.
+// withReplayed copies a stopped node's state to scratch, applies the node's whole log to the copy,
+// and passes the result to use.
 func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {
@@ -127,7 +127,7 @@ func salvage(dir, scratch string, use func(*state.State, *disk.Store) error) (ma
 	return made, use(st, keys)
 }
 
-// loadNewest is the state, or the newest snapshot if the node died before it took that over.
+// loadNewest loads the stored state, or the newest snapshot if the node died before installing it.
 func loadNewest(dir string, keys *disk.Store) (*state.State, error) {
 	st := state.New(keys)
 	applied, meta, err := keys.Load()

@@ -9,12 +9,13 @@ func (g *Group) CaughtUp() bool {
 	if committed == 0 || g.raft.AppliedIndex() < committed {
 		return false
 	}
-	// Raft counts an entry as applied once it is queued, and the state counts only commands.
+	// Raft counts an entry as applied as soon as it is queued, while the state's applied index
+	// advances only on commands. So check that no command lies between the two.
 	applied, _ := g.fsm.progress()
 	for i := committed; i > applied; i-- {
 		var entry raft.Log
 		if g.logs.GetLog(i, &entry) != nil {
-			break // It is part of a snapshot.
+			break // The entry has been compacted into a snapshot.
 		}
 		if entry.Type == raft.LogCommand {
 			return false

@@ -23,24 +23,27 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// After the same entry all stores of a Set have the same state. So that a store that has not
-// is found before it leads, the leader commits an entry that names a page of keys; each
-// store digests that page as it is after that entry, and asks the others for theirs. Page
-// by page all keys get their turn, and what is on the disk is read with its checksums.
+// All stores of a Set must have the same state after the same entry. To detect a diverged replica
+// before it becomes leader, the leader periodically commits an entry that names a page of keys.
+// Each store computes a digest of that page as of that entry, and compares it with its peers'
+// digests. Successive pages cover all keys, which also verifies the checksums on disk.
 //
-// A store that differs from a majority stops, and its next start takes everything from the
-// others. If no majority agrees nobody can tell who is right, and the status says so.
+// A store that differs from a majority stops, and recovers its state from its peers at the next
+// start. If no majority agrees, the correct state is unknown, and the status reports the
+// divergence.
 
 const (
-	// compareEvery and comparePage: ten million keys take less than two hours.
+	// One page of comparePage keys is compared per compareEvery, which covers ten million keys in
+	// less than two hours.
 	compareEvery = 10 * time.Second
 	comparePage  = 1 << 14
-	// compareAsks is how often the others are asked, since they may lag behind.
+	// compareAttempts is how many times a store requests its peers' digests, since the peers may
+	// lag.
 	compareAsks  = 3
 	comparePause = time.Second
 )
 
-// page is cut while nothing is applied, and digested later.
+// page is a page of keys that is captured between two applied entries and digested later.
 type page struct {
 	index uint64
 	after terms.Key
@@ -48,43 +51,46 @@ type page struct {
 	meta  []byte
 }
 
-// comparison is a store's part in comparing.
+// comparison runs this store's side of the periodic state comparison.
 type comparison struct {
 	*Group
-	// pages has room for one that is to be digested. Only the goroutine that applies fills it.
+	// pages holds at most one page that awaits its digest. Only the apply goroutine sends to it.
 	pages chan page
-	// next is where the next page begins: all stores know it, as each of them may lead then.
+	// next is the key after which the next page begins. Every store tracks it, because any store
+	// may be the leader by then.
 	next terms.Key
 
-	// ended: nobody digests any more, though entries may still be applied.
+	// ended is set when the run goroutine has exited. Entries may still be applied afterwards.
 	ended atomic.Bool
 
 	mu  sync.Mutex
 	own *raftnet.PageDigest
-	// differ says who disagrees; a round over all keys without a dispute ends it.
+	// differ describes an unresolved divergence. A full pass over the keys without a dispute clears
+	// it.
 	differ string
-	// disputed: this round had one.
+	// disputed is set if the current pass over the keys has found a dispute.
 	disputed bool
 }
 
 func newComparison(g *Group) *comparison { return &comparison{Group: g, pages: make(chan page, 1)} }
 
-// digest is what peers are told; nil: none yet.
+// digest returns the latest page digest to send to peers, or nil if there is none yet.
 func (c *comparison) digest() *raftnet.PageDigest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.own
 }
 
-// Differ says which stores have another state than others, and nobody knows who is right; empty: none.
+// Differ describes a divergence between the stores for which no majority agrees on the correct
+// state. It returns "" if there is none.
 func (g *Group) Differ() string {
 	g.compared.mu.Lock()
 	defer g.compared.mu.Unlock()
 	return g.compared.differ
 }
 
-// mark cuts the page that an entry names. It is called before the next one is applied. A node
-// that is slow, or repeats its log, leaves pages out.
+// mark captures the page that a Compare entry names. It is called before the next entry is applied.
+// A node that is slow or is replaying its log skips pages.
 func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	if len(c.pages) > 0 {
 		return
@@ -95,7 +101,8 @@ func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	}
 }
 
-// drop lets a page go that nobody will digest: the file cannot be closed before.
+// drop closes a page that will not be digested, because an open page prevents the state file from
+// closing.
 func (c *comparison) drop() {
 	select {
 	case p := <-c.pages:
@@ -131,7 +138,7 @@ func (c *comparison) propose() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), compareEvery)
 	defer cancel()
-	// If it fails, the next one does as well.
+	// A failure is harmless, because the next tick proposes the page again.
 	_, _ = c.Propose(ctx, state.Compare{After: c.next, Limit: comparePage})
 }
 
@@ -154,7 +161,7 @@ func (c *comparison) compare(p page) {
 	switch {
 	case others != nil:
 		why := fmt.Sprintf("after entry %d its keys from %s on are not what %s have", p.index, p.after, strings.Join(others, " and "))
-		// The next start puts the files aside.
+		// Mark the directory so that the next start quarantines its files.
 		err := c.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Discard = why })
 		c.fail(errors.Join(&DifferError{Why: why, Err: unreadable}, err))
 	case unreadable != nil:
@@ -168,7 +175,7 @@ func (c *comparison) compare(p page) {
 	}
 }
 
-// sum digests a page. An unreadable one has 0, which nothing else has.
+// sum returns the digest of a page. The digest is 0 only if the page cannot be read.
 func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -189,7 +196,7 @@ func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err er
 	return max(1, h.Sum64()), next, done, nil
 }
 
-// ask compares with the other voters: see judge.
+// comparePeers collects the other voters' digests of the page, and returns the result of judge.
 func (c *comparison) ask(own raftnet.PageDigest) (others []string, disputed bool) {
 	voters := slices.DeleteFunc(slices.Clone(c.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	sums := map[string]uint64{}
@@ -212,8 +219,9 @@ func (c *comparison) ask(own raftnet.PageDigest) (others []string, disputed bool
 	return judge(own.Sum, sums, len(voters))
 }
 
-// judge answers who the others are if a majority agrees without this node. disputed: a
-// majority has answered, and none agrees. sums are those of the others that have answered.
+// judge compares this node's digest with sums, the digests of the peers that replied. If a majority
+// agrees on a different digest, it returns those peers. disputed is true if a majority of the
+// voters replied but no majority agrees.
 func judge(own uint64, sums map[string]uint64, voters int) (others []string, disputed bool) {
 	agree := map[uint64][]string{}
 	for id, sum := range sums {
@@ -228,7 +236,7 @@ func judge(own uint64, sums map[string]uint64, voters int) (others []string, dis
 	return nil, len(sums)+1 > voters/2 && len(agree[own])+1 <= voters/2
 }
 
-// DifferError: this store has another state than a majority.
+// DifferError reports that this store's state differs from that of a majority.
 type DifferError struct {
 	Why string
 	Err error
@@ -244,7 +252,8 @@ func (e *DifferError) Error() string {
 
 func (e *DifferError) Unwrap() error { return e.Err }
 
-// Compared is the entry after which this store has last compared its state; 0: it has not yet.
+// Compared returns the index of the entry at which this store last compared its state, or 0 if it
+// has not yet.
 func (g *Group) Compared() uint64 {
 	if own := g.compared.digest(); own != nil {
 		return own.Index

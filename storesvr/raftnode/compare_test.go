@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An entry may still be applied when nobody compares any more. A page that stays open
-// would keep the file from being closed, and the process from ending.
+// An entry may still be applied after the comparison goroutine has exited. A page left open would
+// block closing the state file, and the process would never exit.
 func TestAPageThatIsNamedWhileTheNodeLeavesIsLetGo(t *testing.T) {
 	st := durable.MemoryStorage()
 	g := &Group{calls: calls{leaving: make(chan struct{}), failure: notify.NewFailure()}, fsm: &fsm{keys: st.Keys}}

@@ -13,55 +13,57 @@ import (
 )
 
 const (
-	// commitTimeout is after how long without a proposal a follower is told how far the log
-	// is committed; until then, and for as long again at most, the last commands are not
-	// applied there. Nobody is served by followers, and telling them more often was most of
-	// what an idle cluster did.
+	// commitTimeout is how long an idle leader waits before it sends the commit index to its
+	// followers. Followers may apply the last commands up to twice this late. That is harmless
+	// because followers serve no clients, and more frequent messages would dominate an idle
+	// cluster's load.
 	commitTimeout = 200 * time.Millisecond
-	// MaxAppendEntries bounds one request to a follower that is behind. Raft
-	// bounds it by nothing else, and entries are whole batches: were it larger than
-	// can be sent and synced within IOTimeout, the follower would never catch
-	// up. It is also how many proposals go into one write of the log; there is
-	// hardly more than one of each AllocSvr at a time.
+	// MaxAppendEntries limits one request to a lagging follower. Raft has no byte limit, and
+	// entries are whole batches. If a request could not be sent and synced within IOTimeout, the
+	// follower would never catch up. It also limits the proposals per log write, which rarely
+	// exceed one per AllocSvr.
 	MaxAppendEntries = 128
-	// EntryMax bounds the bytes of a command that is proposed encoded, and so one entry.
+	// EntryMax is the maximum size in bytes of a command that is proposed already encoded, and so
+	// of one log entry.
 	EntryMax = 4 << 20
-	// quietTimeouts: how many Raft timeouts a newcomer listens to no leader. A
-	// leader without a quorum steps down within less than one.
+	// quietTimeouts is the number of Raft timeouts for which a recovering non-voter ignores all
+	// leaders. A leader without a quorum steps down within one timeout.
 	quietTimeouts = 3
-	// quiesceMax bounds the wait for Raft's answers when stopping.
+	// quiesceMax is how long a stopping node waits for its in-flight Raft calls.
 	quiesceMax = 5 * time.Second
-	// quiesceFailed is the same after a failure, when some answers will never come.
+	// quiesceFailed replaces quiesceMax after a failure, when some calls will never return.
 	quiesceFailed = time.Second
 )
 
-// Config of a Group. Only ClusterID and the switches may be left empty.
+// Config configures a Group. Only ClusterID and the boolean options may be left empty.
 type Config struct {
-	// ID of the node in its group; Cluster and Set that it is of.
+	// ID identifies the node in its Raft group. Cluster and Set name the cluster and the Set that
+	// it belongs to.
 	ID, Cluster, Set string
-	// ClusterID that the state must be of, if it is known.
+	// ClusterID, if not empty, is the cluster ID that the stored state must have.
 	ClusterID string
-	// Peers are the first members. They count only with Bootstrap, and only on an
-	// empty directory.
+	// Peers are the initial members. They form the Raft configuration only if Bootstrap is set and
+	// the directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll: the Set never had other members, so nobody else needs to be waited for.
+	// PeersAreAll asserts that the Set never had other members, so bootstrap need not wait for any
+	// to make contact.
 	PeersAreAll bool
-	// FoundClosed asks that the Set start closed, whichever store bootstraps it.
+	// FoundClosed requests that the Set start closed, whichever store bootstraps it.
 	FoundClosed bool
-	// Timeout: a follower that hears nothing for so long begins an election.
+	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
-	// SnapshotThreshold, TrailingLogs and SnapshotInterval: see storesvr.Config.
+	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
-	// Changed is given when the meta state may have changed.
+	// Changed is signaled when the meta state may have changed.
 	Changed *notify.Signal
 	Logger  *zap.Logger
 	// Bugs is for fault-injection tests only.
 	Bugs state.Bugs
 }
 
-// Identity is whose the storage must be.
+// Identity returns the identity that the node's storage must have.
 func (c *Config) Identity() disk.Identity {
 	return disk.Identity{Cluster: c.Cluster, Set: c.Set, Node: c.ID, ClusterID: c.ClusterID}
 }
@@ -71,8 +73,8 @@ func (g *Group) raftConfig() *raft.Config {
 	c.LocalID = raft.ServerID(g.cfg.ID)
 	c.HeartbeatTimeout = g.cfg.Timeout
 	c.ElectionTimeout = g.cfg.Timeout
-	// The longest that Raft allows: what rests on leadership is verified each
-	// time, so a short lease would only make a busy machine lose its leader.
+	// Use the longest leader lease that Raft allows. Every operation that depends on leadership
+	// verifies it, so a shorter lease would only cause needless elections on a busy machine.
 	c.LeaderLeaseTimeout = g.cfg.Timeout
 	c.CommitTimeout = commitTimeout
 	c.MaxAppendEntries = MaxAppendEntries
@@ -81,7 +83,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.SnapshotThreshold = g.cfg.SnapshotThreshold
 	c.SnapshotInterval = g.cfg.SnapshotInterval
 	c.TrailingLogs = g.cfg.TrailingLogs
-	// The state is in state.db; catchUp has seen to it that it is not behind the snapshots.
+	// The state is in state.db, and catchUp has already restored any newer snapshot.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = g.leads

@@ -1,21 +1,22 @@
-// Package raftnode is this node's part in the Set's Raft group: it proposes,
-// verifies leadership, and gives the applied state to read.
+// Package raftnode runs a store's member of its Set's Raft group. It proposes commands, verifies
+// leadership, and provides read access to the applied state.
 //
-// Nothing else calls hashicorp/raft. Four packages below it stand between that library
-// and the world: guard watches over what it takes for granted, raftnet connects the
-// stores, durable has what outlives a process, zaplog takes its log.
+// No other package calls hashicorp/raft, apart from the four subpackages that adapt it: guard
+// enforces assumptions that the library does not check, raftnet connects the stores, durable
+// provides persistent storage, and zaplog adapts its logging.
 //
 // Guarantees:
-//   - What Propose answers was applied here after a quorum had it on disk. An outcome
-//     that is not known is an UnknownOutcomeError, never a made-up refusal.
-//   - A node that cannot read or write its disk, or cannot decode an entry, stops
-//     taking part and says so (Failed); it never skips an entry.
-//   - A Set is founded once: only when all founders say that they have nothing (founding.go).
-//   - A node whose directory is empty, or an old copy that a peer knows better, votes for
-//     nobody until it has caught up with a leader (guard/newcomer.go, host.go).
-//   - A snapshot of a leader's takes nothing back: an older one is refused, and of the
-//     log goes only what never was committed.
+//   - A result from Propose means that a quorum has the command on disk and this node has applied
+//     it. An unknown outcome is reported as an UnknownOutcomeError, never as a rejection.
+//   - A node that cannot read or write its disk, or cannot decode an entry, stops participating and
+//     reports the failure through Failed. It never skips an entry.
+//   - A Set is bootstrapped only once, and only when all initial members report that they have no
+//     data (bootstrap.go).
+//   - A node that has an empty directory, or that a peer identifies as a stale replica, does not
+//     vote until it has caught up with a leader (package guard, host.go).
+//   - Installing a leader's snapshot never rolls back committed state. An older snapshot is
+//     rejected, and only uncommitted log entries are discarded.
 //
-// What it does not do: it knows neither what a command means (storesvr/state) nor what
-// a leader does (package leader).
+// This package does not interpret commands (see storesvr/state) or perform the leader's duties (see
+// package leader).
 package raftnode

@@ -15,7 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// idleFSM applies nothing. No snapshot is taken within a run.
+// idleFSM ignores all entries. It needs no snapshot methods, because a benchmark run takes no
+// snapshot.
 type idleFSM struct{ raft.FSM }
 
 func (idleFSM) Apply(*raft.Log) any { return nil }
@@ -48,8 +49,8 @@ func bareRaft(b *testing.B) *raft.Raft {
 	return nodes[0]
 }
 
-// BenchmarkBareRaft is the floor of the cold path: 64 callers' keys, split among the
-// AllocSvrs, committed with no state machine, RPC or client.
+// BenchmarkBareRaft measures the lowest possible cost of allocating on cold keys. It commits the
+// keys of 64 callers, split among the AllocSvrs, with no state machine, RPC or client.
 func BenchmarkBareRaft(b *testing.B) {
 	const callers, bytesPerKey = 64, 24
 	lead := bareRaft(b)

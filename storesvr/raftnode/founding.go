@@ -14,42 +14,45 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
-// A Set is founded once. If a majority of its stores could found it anew on empty
-// disks, every counter would start at 1 while another store still has them all.
+// A Set must be bootstrapped only once. If a majority of its stores could bootstrap it again on
+// empty disks, every counter would restart at 1 while another store still held the data.
 //
-// So a node on an empty directory runs Raft without members at first, and asks all
-// founders what they have. Only when in one round all of them say "nothing" it makes
-// them the members. Then its vote counts, too: there is nobody left who could remember
-// what this node might have forgotten. Until then it votes for nobody.
+// A node with an empty directory therefore starts Raft without members, does not vote, and polls
+// all initial members. Only when all of them report in the same round that they are empty does it
+// install them as the configuration. It may then vote, because no member holds data that this node
+// might have forgotten.
 //
-// Why nothing that was committed can get lost that way: to elect a leader a majority
-// must have gone through this. One of them had helped to commit what is lost, was wiped
-// since, and afterwards heard from all others that they have nothing either.
+// No committed entry can be lost this way. Electing a leader requires a majority to have taken
+// these steps. At least one of that majority helped to commit the entry, was wiped since, and then
+// confirmed that no other member had any data either.
 //
-// Members that came later are not asked. If they live, they call on this node within
-// an election, and so it waits that long.
+// Members that were added later are not polled. If they are running, they contact this node within
+// one election, so the node waits that long.
 //
-// All founders may do it at once, as they write the same first entry. If some do and elect a
-// leader before the others have asked, the others are told so, and the leader takes them in.
+// All initial members may bootstrap concurrently, because they write the same first entry. If some
+// elect a leader before the rest have polled, the rest learn that the Set exists and wait for the
+// leader to contact them.
 
 const (
-	// foundingEntry is the index of the entry that names the first members.
+	// bootstrapIndex is the index of the log entry that lists the initial members.
 	foundingEntry = 1
-	// askPause is between two rounds of questions to the founders.
+	// bootstrapPollInterval is the pause between two rounds of polling the initial members.
 	askPause = 100 * time.Millisecond
-	// askQuietly is how many rounds are nothing to talk about: nodes do not start at one moment.
+	// pollsBeforeWarning is the number of polling rounds that pass without a warning, since nodes
+	// do not start at the same moment.
 	askQuietly = 20
-	// visitPause is between two tries to reach a member.
+	// peerRetryInterval is the pause between two attempts to reach a member.
 	visitPause = time.Second
-	// markEvery is how old a copy of a running node's directory may be, and still be taken for the newest.
+	// generationInterval is how often a running node creates a new generation token. A copy of its
+	// directory that is younger than this may not be detected as stale.
 	markEvery = time.Minute
 )
 
-// FoundClosed reports whether the Set must start closed. One founder's setting is
-// enough, because it may be the only one that knows of an earlier cluster's backups.
+// FoundClosed reports whether the Set must start closed. The setting of a single initial member is
+// enough, because that member may be the only one that knows of an earlier cluster's backups.
 func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
 
-// firstMembers are the founders, in the order of their ids.
+// firstMembers returns the initial members, sorted by ID.
 func (h *host) firstMembers() (c raft.Configuration) {
 	for _, p := range h.cfg.Peers {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.RaftAddr)})
@@ -58,7 +61,8 @@ func (h *host) firstMembers() (c raft.Configuration) {
 	return c
 }
 
-// meetPeers founds the Set, if that is to be done, and then tells all members each new mark.
+// runPeerExchange bootstraps the Set if necessary, and then sends each new generation token to all
+// members.
 func (h *host) meetPeers() {
 	if h.cfg.Bootstrap {
 		h.awaitFounding()
@@ -69,7 +73,7 @@ func (h *host) meetPeers() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // now its mark matters
+			clear(met) // peers record the token only once the node is no longer idle
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle
@@ -96,7 +100,8 @@ func (h *host) meetPeers() {
 	}
 }
 
-// awaitFounding returns when the node has members: as a founder, or because a leader took it in.
+// awaitBootstrap returns once the node has a Raft configuration, either from bootstrapping or from
+// a leader.
 func (h *host) awaitFounding() {
 	told := ""
 	for round := 0; len(h.servers()) == 0; round++ {
@@ -120,7 +125,8 @@ func (h *host) awaitFounding() {
 	h.waits.Store(nil)
 }
 
-// askFounders is empty if all founders say that they have nothing.
+// pollInitialMembers returns the reason why the Set cannot be bootstrapped yet, or "" if all
+// initial members report that they are empty.
 func (h *host) askFounders() string {
 	all := h.firstMembers().Servers
 	own := h.founders()
@@ -150,13 +156,13 @@ func (h *host) askFounder(s raft.Server, own []string) string {
 	return ""
 }
 
-// found makes this node a member of a group that has nothing yet. If it dies halfway,
-// its next start asks once more; its vote counts already, rightly.
+// bootstrap installs the initial members as the configuration of a new group. If the node dies
+// halfway, its next start polls the members again. It may already vote then, which is safe.
 func (h *host) found() error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
 		return err
 	}
-	// A leader may have been faster.
+	// ErrCantBootstrap means that a leader has already contacted this node.
 	if err := h.raft.BootstrapCluster(h.firstMembers()).Error(); err != nil && !errors.Is(err, raft.ErrCantBootstrap) {
 		return err
 	}

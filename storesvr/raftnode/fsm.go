@@ -25,48 +25,49 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// fsm applies Raft's entries to the state. Raft calls ApplyBatch, Snapshot and
-// Restore from one goroutine; read is for everyone else.
+// fsm applies Raft's entries to the state. Raft calls ApplyBatch, Snapshot and Restore from one
+// goroutine. Other goroutines access the state through read.
 type fsm struct {
 	keys     durable.Backend
 	identity durable.IdentityStore
 	bugs     state.Bugs
 	want     disk.Identity
 	log      *zap.Logger
-	// fail is told once why applying has stopped for good.
+	// fail reports the error that has permanently stopped applying.
 	fail func(error)
-	// changed is told when something in the meta state may have changed.
+	// changed is called when the meta state may have changed.
 	changed func()
-	// compare is given the state after an entry that asks for a comparison.
+	// compare is called with the state after each Compare entry.
 	compare func(uint64, state.Compare, *state.State)
-	// fit makes the log fit a snapshot that was installed; nil: there is no log.
+	// fit reconciles the log with an installed snapshot. It is nil if there is no log.
 	fit func(*raft.SnapshotMeta) error
-	// leaving: a snapshot under way is given up.
+	// leaving is closed when the node stops, which aborts any snapshot in progress.
 	leaving <-chan struct{}
-	// taken counts the snapshots of this node's own.
+	// taken counts the snapshots that this node has taken.
 	taken atomic.Uint64
-	// persisted, if set, is told how many keys each of them has.
+	// persisted, if set, is called with the number of keys in each snapshot that this node takes.
 	persisted func(keys uint64)
 	// applying is the entry being applied, or nil.
 	applying atomic.Pointer[raft.Log]
-	// meter measures the counters. appendedAt is the time of the entry being applied.
+	// meter measures the growth of the counters. appendedAt is the time of the entry being applied.
 	meter      growth.Meter
 	appendedAt time.Time
 
 	mu sync.RWMutex
-	// st.Applied is of the last command in it: entries up to it are skipped in a replay.
+	// st is the applied state. st.Applied is the index of its last command, and log replay skips
+	// entries up to that index.
 	st *state.State
-	// restores counts the snapshots of a leader's that were installed.
+	// restores counts the snapshots that were installed from a leader.
 	restores uint64
 	err      error
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
-// errFailed wraps what made the node stop applying.
+// errFailed wraps the error that made the node stop applying.
 var errFailed = errors.New("this store has failed and applies nothing")
 
-// load takes what the backend has kept.
+// load initializes the state from the backend.
 func (f *fsm) load() error {
 	applied, meta, err := f.keys.Load()
 	if err != nil {
@@ -83,8 +84,8 @@ func (f *fsm) load() error {
 	return nil
 }
 
-// read runs g on the state while nothing is applied. g must not keep what it
-// sees. A disk failure inside fails the node and is answered as an error.
+// read runs g on the state between two applied entries. g must not retain references to the state.
+// A disk failure inside g fails the node and is returned as an error.
 func (f *fsm) read(g func(st *state.State)) (err error) {
 	defer f.recovered(&err)
 	f.mu.RLock()
@@ -96,7 +97,8 @@ func (f *fsm) read(g func(st *state.State)) (err error) {
 	return nil
 }
 
-// recovered turns a panic of the backend, or of apply, into the end of this node's part.
+// failOnPanic recovers from a panic in the backend or in apply, fails the node, and stores the
+// error in err.
 func (f *fsm) recovered(err *error) {
 	r := recover()
 	if r == nil {
@@ -110,7 +112,7 @@ func (f *fsm) recovered(err *error) {
 	*err = f.failed(cause)
 }
 
-// failed must not be called with f.mu held.
+// failed stops applying permanently and fails the node. The caller must not hold f.mu.
 func (f *fsm) failed(cause error) error {
 	err := fmt.Errorf("%w: %w", errFailed, cause)
 	f.mu.Lock()
@@ -122,11 +124,11 @@ func (f *fsm) failed(cause error) error {
 	return err
 }
 
-// Apply is ApplyBatch of one.
+// Apply applies a single entry.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch answers a state.Reply for each command, or an error for each from
-// the first on that could not be applied: an entry is never skipped.
+// ApplyBatch returns a state.Reply for each command. Once a command cannot be applied, it returns
+// an error for that command and all later ones, so that no entry is ever skipped.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
 	visible := false
@@ -153,7 +155,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	defer f.recovered(&err)
 	if l.Index <= f.appliedIndex() {
-		return rep, false, f.stopped() // a replay; skipping it undecoded keeps Raft's queue short
+		return rep, false, f.stopped() // already applied; not decoding it keeps Raft's queue short during replay
 	}
 	c, derr := codec.DecodeCommand(l.Data)
 	if derr != nil {
@@ -161,7 +163,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
 	}
 	g, founds := c.(state.Genesis)
-	// One that finds a founded Set is refused, and does no harm.
+	// If the Set is already bootstrapped, the state machine rejects the Genesis, so it needs no
+	// check.
 	if founds && f.st.Meta.Genesis.Sections == 0 {
 		if err := f.fits("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
@@ -179,12 +182,12 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	if q, ok := c.(state.Compare); ok && rep.Refusal == state.OK {
 		f.compare(l.Index, q, f.st)
 	}
-	// It may wait for the disk, so not under mu: readers go on.
+	// Commit may wait for the disk, so it runs without mu to let readers proceed.
 	f.keys.Commit(l.Index, &f.st.Meta)
 	return rep, metaMayChange(c), nil
 }
 
-// change carries a command out.
+// change applies a command to the state under f.mu.
 func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -213,7 +216,7 @@ func releases(b state.Batch) bool {
 	return slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease || op.Kind == state.OpVacate })
 }
 
-// Snapshot marks this moment; the work is in Persist.
+// Snapshot captures a view of the current state, which Persist writes later.
 func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 	defer f.recovered(&err)
 	f.mu.RLock()
@@ -235,12 +238,13 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 type fsmSnapshot struct {
 	fsm  *fsm
 	view durable.SnapshotView
-	// applied and restores are as they were.
+	// applied and restores are the fsm's values when the snapshot was captured.
 	applied, restores uint64
 }
 
-// outdated: a snapshot of the leader's was installed meanwhile. Raft would take
-// this older one for its last, and forget how far its log goes.
+// outdated returns an error if a leader's snapshot was installed after this snapshot was captured.
+// Raft would otherwise record this older snapshot as its latest, and lose track of the end of its
+// log.
 func (s *fsmSnapshot) outdated() error {
 	s.fsm.mu.RLock()
 	defer s.fsm.mu.RUnlock()
@@ -271,9 +275,9 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 
 func (s *fsmSnapshot) Release() { s.view.Close() }
 
-// Restore takes a snapshot that the leader sent, unless this node is past it, and
-// fits the log to it. A bad snapshot leaves everything as it was; a disk that fails,
-// or a leader of another cluster, ends the node.
+// Restore installs a snapshot from the leader, unless this node has already applied further, and
+// reconciles the log with it. A corrupt snapshot changes nothing. A disk failure, or a snapshot
+// from another cluster, fails the node.
 func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	defer f.recovered(&err)
 	err = f.restore(r)
@@ -282,7 +286,8 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 		err = nil
 	}
 	if err == nil {
-		// After the state, so that a node that dies between has what leads to it.
+		// Change the log after the state, so that a node that dies in between still has the entries
+		// that lead to its state.
 		err = f.fitLog(guard.SnapshotOf(r))
 	}
 	if errors.As(err, new(*files.IOError)) || errors.As(err, new(*files.CorruptError)) || errors.As(err, new(*files.RefusedError)) {
@@ -308,7 +313,7 @@ func (f *fsm) restore(r io.Reader) error {
 	if err := f.stopped(); err != nil {
 		return err
 	}
-	// It may take long, so not under mu: readers go on.
+	// Staging can take long, so it runs without mu to let readers proceed.
 	sum, swap, err := f.keys.Stage(r, func(applied uint64, meta *state.Meta) error {
 		if own := f.appliedIndex(); applied <= own {
 			return &alreadyAppliedError{snapshot: applied, applied: own}
@@ -328,7 +333,7 @@ func (f *fsm) restore(r io.Reader) error {
 	return nil
 }
 
-// install changes everything that a reader can see at once.
+// install replaces the keys and the meta state atomically with respect to readers.
 func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -342,14 +347,15 @@ func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	return nil
 }
 
-// stopped is why nothing is applied any more.
+// stopped returns the error that stopped applying, or nil.
 func (f *fsm) stopped() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.err
 }
 
-// fits refuses what founds, or is of, another cluster, Set or life of it.
+// checkGenesis rejects a Genesis of another cluster, Set or bootstrap. what names its source in the
+// error.
 func (f *fsm) fits(what string, g *state.Genesis) error {
 	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, Founding: g.Founding}
 	want, id := f.want, f.identity.Identity()
@@ -367,7 +373,7 @@ func (f *fsm) fits(what string, g *state.Genesis) error {
 	return err
 }
 
-// saveFounding remembers of which cluster the node is, for good.
+// saveBootstrapID durably records the cluster ID and the bootstrap ID in the node's identity.
 func (f *fsm) saveFounding(g *state.Genesis) error {
 	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.Founding = g.ClusterID, g.Founding })
 }
@@ -390,7 +396,7 @@ func (f *fsm) progress() (applied, restored uint64) {
 	return f.st.Applied, f.restores
 }
 
-// flush is for when nothing is applied any more.
+// flush writes the state to the backend. It is called after applying has stopped.
 func (f *fsm) flush(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -400,8 +406,8 @@ func (f *fsm) flush(ctx context.Context) error {
 	return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
 }
 
-// scan reads a page of records with the meta state of the same moment, between two
-// entries. Applying goes on while it reads.
+// scan reads a page of records and the meta state, both as of the same applied entry. It does not
+// block applying while it reads the records.
 func (f *fsm) scan(q disk.Filter, after terms.Key, limit int) (p Page, err error) {
 	defer f.recovered(&err)
 	var c durable.Cut
@@ -415,7 +421,7 @@ func (f *fsm) scan(q disk.Filter, after terms.Key, limit int) (p Page, err error
 	return p, nil
 }
 
-// stoppable fails writes once the node stops: nobody waits for a snapshot then.
+// stoppable is a writer that fails once the node stops, which aborts a snapshot in progress.
 type stoppable struct {
 	io.Writer
 	closing <-chan struct{}

@@ -19,19 +19,20 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Group is this node's part in the Raft group. What it asks of Raft while that runs is in calls.
+// Group is this node's member of the Raft group. The embedded calls type wraps its requests to the
+// running Raft instance.
 type Group struct {
 	calls
 	st   durable.Storage
 	log  *zap.Logger
 	fsm  *fsm
 	logs *guard.Log
-	// newcomer lets everything through once the node has caught up.
+	// newcomer keeps the node from voting until it has caught up.
 	newcomer *guard.Newcomer
 	host     *host
 	// introducer is nil for a transport without preambles.
 	introducer raftnet.Introducer
-	// waits is nil, or why the node does not found its Set.
+	// waits is the reason why the node cannot bootstrap its Set yet, or nil.
 	waits     atomic.Pointer[string]
 	compared  *comparison
 	leads     chan bool
@@ -42,31 +43,32 @@ type Group struct {
 	wg        sync.WaitGroup
 }
 
-// Page of records, all of one moment. It goes on after Next, if it is not Done.
+// Page is a point-in-time page of records. Unless Done is set, the next page starts after Next.
 type Page struct {
 	Records []disk.KeyRecord
 	Next    terms.Key
 	Done    bool
-	// Meta is the meta state of the same moment.
+	// Meta is the meta state as of the same entry as the records.
 	Meta state.Meta
 }
 
-// Status of a Group.
+// Status describes a Group's Raft state.
 type Status struct {
 	Term uint64
-	// Leads: Raft counts this node as the leader. It may not have caught up yet.
+	// Leads reports whether Raft considers this node the leader. The node may not have applied all
+	// committed entries yet.
 	Leads bool
-	// Leader is its id; empty if there is none.
+	// Leader is the leader's ID, or empty if there is no leader.
 	Leader string
 	// LastContact is when a follower last heard from the leader; zero if it never did.
 	LastContact time.Time
 	// Applied is the index of the last command in the state.
 	Applied uint64
-	// Taken and Restored are snapshots since the start.
+	// Taken and Restored count the snapshots taken and installed since the node started.
 	Taken, Restored uint64
 }
 
-// Status answers at once.
+// Status returns the node's local view of the group, without contacting peers.
 func (g *Group) Status() Status {
 	_, leader := g.raft.LeaderWithID()
 	applied, restored := g.fsm.progress()
@@ -76,21 +78,22 @@ func (g *Group) Status() Status {
 	}
 }
 
-// Read runs f on the state while nothing is applied. f keeps nothing of what it
-// sees, and calls no method of Group: one that waits for the state would wait for
-// ever once an entry is to be applied.
+// Read runs f on the state between two applied entries. f must not retain references to the state.
+// It must not call any method of Group either, because a nested read lock deadlocks once an entry
+// is waiting to be applied.
 func (g *Group) Read(f func(*state.State)) error { return g.fsm.read(f) }
 
-// Scan answers a page of the records that the filter wants, in the order of their
-// keys. Applying goes on while it reads.
+// Scan returns a page of the records that the filter selects, in key order. It does not block
+// applying.
 func (g *Group) Scan(f disk.Filter, after terms.Key, limit int) (Page, error) {
 	return g.fsm.scan(f, after, limit)
 }
 
-// Leads tells each time that this node wins or loses the leadership. It has one reader.
+// Leads returns a channel that reports each time this node gains or loses leadership. It must have
+// exactly one reader.
 func (g *Group) Leads() <-chan bool { return g.leads }
 
-// CatchUp is a new leader's first act: afterwards all that was ever committed is applied.
+// CatchUp waits until all committed entries are applied. A new leader must call it first.
 func (g *Group) CatchUp(ctx context.Context) error {
 	if err := g.await(ctx, func() error { return g.raft.Barrier(enqueueTimeout).Error() }); err != nil {
 		return err
@@ -98,11 +101,12 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	return g.join()
 }
 
-// join remembers that the node has caught up with a leader, or leads itself:
-// the group's first leader, too, must vote for the next one.
+// join durably records that the node has caught up with a leader or has become the leader itself,
+// so that it may vote in later elections.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// Who remembers another directory of this node takes its vote away, so that is to happen now.
+		// A peer that remembers another directory of this node revokes the node's right to vote.
+		// Contact the peers now, so that this does not happen after it has joined.
 		g.host.visitAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
@@ -113,10 +117,12 @@ func (g *Group) join() error {
 	return nil
 }
 
-// Joining: the node has forgotten what it acknowledged, if anything, and does not vote before it has caught up.
+// Joining reports whether the node is a recovering non-voter: it may have forgotten what it
+// acknowledged, and does not vote until it has caught up.
 func (g *Group) Joining() bool { return !g.newcomer.CaughtUp.Load() }
 
-// Waits says why a node on an empty directory does not found its Set; empty if it need not.
+// Waits returns the reason why a node with an empty directory cannot bootstrap its Set yet, or ""
+// if it is not waiting.
 func (g *Group) Waits() string {
 	if why := g.waits.Load(); why != nil {
 		return *why
@@ -124,7 +130,7 @@ func (g *Group) Waits() string {
 	return ""
 }
 
-// watch takes a failed node off the quorum, so that the others elect a leader.
+// watch shuts Raft down when the node fails, so that the other stores can elect a leader.
 func (g *Group) watch() {
 	var storageFailed <-chan struct{}
 	if g.st.Failed != nil {
@@ -138,7 +144,7 @@ func (g *Group) watch() {
 		return
 	}
 	g.log.Error("store failed and has stopped participating in Raft", zap.Error(g.failure.Err()))
-	// Raft answers what it still can before.
+	// Let in-flight Raft calls finish before the shutdown.
 	ctx, cancel := context.WithTimeout(context.Background(), quiesceFailed)
 	defer cancel()
 	g.underWay.Close(ctx)
@@ -147,7 +153,7 @@ func (g *Group) watch() {
 	}
 }
 
-// Leave ends this node's part. The state can still be read.
+// Leave stops this node's participation in Raft. The state remains readable.
 func (g *Group) Leave(ctx context.Context) error {
 	g.leaveOnce.Do(func() { g.leaveErr = g.leave(ctx) })
 	return g.leaveErr
@@ -157,7 +163,7 @@ func (g *Group) leave(ctx context.Context) error {
 	g.host.leave()
 	close(g.leaving)
 	var errs []error
-	// Raft answers all that was asked while it runs; afterwards some answers get lost.
+	// Wait for in-flight calls first, because Raft may never complete them after its shutdown.
 	ctx, cancel := context.WithTimeout(ctx, quiesceMax)
 	defer cancel()
 	if !g.underWay.Close(ctx) {
@@ -177,8 +183,8 @@ func (g *Group) shutdown() error {
 	return over.Error()
 }
 
-// Close leaves, and closes the storage. Nobody may read any more. With flush the
-// next start has nothing to repeat.
+// Close calls Leave and closes the storage. The state must not be read afterwards. If flush is set,
+// it first flushes the state, so that the next start has no log to replay.
 func (g *Group) Close(ctx context.Context, flush bool) error {
 	errs := []error{g.Leave(ctx)}
 	if flush && g.failure.Err() == nil {
@@ -187,5 +193,5 @@ func (g *Group) Close(ctx context.Context, flush bool) error {
 	return errors.Join(append(errs, g.st.Close())...)
 }
 
-// Raft is for tests that misuse it.
+// Raft returns the underlying Raft instance. It is for tests only.
 func (g *Group) Raft() *raft.Raft { return g.raft }

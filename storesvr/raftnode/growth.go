@@ -11,8 +11,8 @@ import (
 // Growth is how far the counters have grown, as measured by this replica.
 func (g *Group) Growth() growth.Reading { return g.fsm.meter.Read() }
 
-// Coverage is what a backup taken now would cover, and whether the Set is open.
-// Pass begin when starting one, so that all later growth counts against it.
+// Coverage returns what a backup taken now would cover, and whether the Set is open. Set begin when
+// starting a backup, so that all later growth is measured from that backup.
 func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 	_ = g.Read(func(st *state.State) { // a failed store counts as closed
 		if begin {
@@ -23,7 +23,8 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 	return c, open
 }
 
-// measure uses the entry's own time, so that replaying a log does not look like a burst.
+// measure records a counter's growth at the entry's own time, so that log replay does not look like
+// a burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
 // followGrowth keeps the meter at or above the replicated reading.

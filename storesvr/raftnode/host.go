@@ -16,29 +16,31 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// host is this node as its peers meet it, and what it learns from them.
+// host represents this node in the preamble exchange with its peers, and records what it learns
+// from them.
 //
-// It finds out that its directory is an old copy: an old copy has forgotten what the
-// node acknowledged and for whom it voted since, as a wiped one has. Every connection
-// begins with preambles, so a peer that has seen a later mark says so before either gets
-// a vote or an entry from the other. The node then is a newcomer again.
+// The exchange detects stale replicas. Like a wiped node, a node started from an old copy of its
+// directory has forgotten its later acknowledgments and votes. Every connection begins with
+// preambles, so a peer that has seen a newer generation token reports it before any vote or entry
+// is exchanged. The node then becomes a recovering non-voter.
 //
-// What remains: a copy nobody of the peers that are up has seen a later mark of. Nobody can have
-// if all stores are old copies; then AllocSvrs know more than the stores, and close the Set.
+// A stale replica goes undetected if no running peer has seen a newer token, for example when all
+// stores are stale. In that case the AllocSvrs know more than the stores, which closes the Set.
 type host struct {
 	*Group
-	// mu is held while something is learned, and when the node leaves.
+	// mu is held while a peer's preamble is processed, and while the node leaves.
 	mu   sync.Mutex
 	left bool
-	// born has, of each peer that was met last as a member of a group, what it said.
+	// existingMembers maps each peer that already belonged to a group when last contacted to a
+	// message that explains why this node must not bootstrap.
 	born map[string]string
-	// told has Raft addresses of members, as other members say.
+	// reportedAddrs holds the Raft addresses of members, as reported by other members.
 	told map[string]string
-	// peerWantsClosed: a peer's preamble had FoundClosed.
+	// peerWantsClosed is set once a peer's preamble has had FoundClosed set.
 	peerWantsClosed atomic.Bool
 }
 
-// Preamble is what this node says of itself.
+// Preamble returns the preamble that this node sends to the peer with the given ID.
 func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
 	return raftnet.Preamble{
@@ -54,7 +56,7 @@ func (h *host) unborn(id *disk.Identity) bool {
 	return err == nil && last <= foundingEntry && id.ClusterID == ""
 }
 
-// founders are the nodes of the first configuration, in the same order on each of them.
+// founders returns the initial members as "ID=address" strings, in the same order on every node.
 func (h *host) founders() (texts []string) {
 	if !h.cfg.Bootstrap {
 		return nil
@@ -65,10 +67,10 @@ func (h *host) founders() (texts []string) {
 	return texts
 }
 
-// NodeAt is the id of the member with a Raft address.
+// NodeAt returns the ID of the member with the given Raft address, or "".
 func (h *host) NodeAt(addr string) string { return h.nodeAt(raft.ServerAddress(addr)) }
 
-// Meet hears a peer.
+// Meet processes a peer's preamble, and returns an error if the connection must be rejected.
 func (h *host) Meet(in raftnet.Preamble) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -122,14 +124,15 @@ func (h *host) noteBirth(in *raftnet.Preamble) {
 	}
 }
 
-// births are of all that were met, also of those that became members later.
+// bootstrapBlockers returns a message for every contacted peer that already belongs to a group,
+// including peers that are not initial members.
 func (h *host) births() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Sorted(maps.Values(h.born))
 }
 
-// RewoundError: an old copy of the node's directory was put back.
+// RewoundError reports that the node is a stale replica, started from an old copy of its directory.
 type RewoundError struct{ Peer string }
 
 func (e *RewoundError) Error() string {
@@ -137,7 +140,8 @@ func (e *RewoundError) Error() string {
 		"catches up from a leader before it votes", e.Peer)
 }
 
-// forgot makes the node a newcomer: a peer has seen a mark that it does not remember.
+// demoteStaleReplica makes the node a recovering non-voter, because a peer has seen a generation
+// token that this directory lacks.
 func (h *host) forgot(peer string, seen disk.Mark) error {
 	joined := false
 	err := h.st.Identity.SaveIdentity(func(id *disk.Identity) {
@@ -156,27 +160,28 @@ func (h *host) forgot(peer string, seen disk.Mark) error {
 	return err
 }
 
-// idle: see Preamble.
+// idle reports whether the node has neither joined the group nor accepted data from a leader. See
+// raftnet.Preamble.Idle.
 func (h *host) idle() bool {
 	id := h.st.Identity.Identity()
 	return !id.Joined && !id.Followed
 }
 
-// leave ends learning: the directory may be another process's soon.
+// leave stops the processing of preambles, because another process may soon own the directory.
 func (h *host) leave() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.left = true
 }
 
-// mark gives the directory a new mark.
+// mark saves a new generation token in the directory.
 func (h *host) mark() error {
 	return h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Marks = id.Marks.Next() })
 }
 
 var errNoIntroducer = errors.New("the transport knows no preambles")
 
-// visit exchanges preambles with a peer.
+// handshake exchanges preambles with a peer.
 func (h *host) visit(s raft.Server) (raftnet.Preamble, error) {
 	if h.introducer == nil {
 		return raftnet.Preamble{}, errNoIntroducer
@@ -184,22 +189,24 @@ func (h *host) visit(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// visitAll visits those members that answer. One that remembers an older directory of this node
-// says so and refuses; the second visit is that of a newer one.
+// handshakeAll exchanges preambles with all reachable members. It retries each once, because a
+// member that remembers another directory of this node rejects the first attempt and so makes this
+// node create a newer token.
 func (h *host) visitAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
 		wg.Go(func() {
 			if _, err := h.visit(s); err != nil {
-				_, _ = h.visit(s) // whoever is missed here is told later
+				_, _ = h.visit(s) // a member that is still unreachable gets the token later
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// follow ends the time in which the directory that the node had before would still be the
-// newest. The leader must know that before it counts on this node, and the others should.
+// follow records that the node is about to accept data from a leader, which makes any earlier
+// directory of this node stale. The leader must learn the new generation token before it counts
+// this node's acknowledgments. The other members are informed if they are reachable.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)
@@ -217,14 +224,14 @@ func (h *host) follow(leader raft.Server) error {
 	return err
 }
 
-// others are those but this node.
+// others returns all servers except this node.
 func (h *host) others(all []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == raft.ServerID(h.cfg.ID) })
 }
 
-// Whereabouts are the Raft addresses at which a node may be: by the configuration of the
-// group, by this node's own, and by what members say. open: this node is of no group yet
-// and has nothing to lose, so it hears nodes that it does not know.
+// Whereabouts returns the Raft addresses at which a node may be found, from the Raft configuration,
+// the configured peers and other members' reports. open is true if this node is not in a group yet.
+// It then has no data to lose, and accepts unknown nodes.
 func (h *host) Whereabouts(node string) (at []string, open bool) {
 	members := h.servers()
 	for _, s := range members {
@@ -246,7 +253,7 @@ func (h *host) Whereabouts(node string) (at []string, open bool) {
 	return slices.Compact(at), len(members) == 0
 }
 
-// members are what this node tells others of its group.
+// members returns the Raft address of each member, for this node's preamble.
 func (h *host) members() map[string]string {
 	m := map[string]string{}
 	for _, s := range h.servers() {

@@ -15,16 +15,17 @@ import (
 // configTimeout bounds the wait for an earlier membership change to be committed.
 const configTimeout = 5 * time.Second
 
-// Member of the group, as far as this node has heard.
+// Member is a member of the Raft group, as known to this node.
 type Member struct {
 	ID, RaftAddr string
-	// Voter: else it is fed, and does not count for the majority.
+	// Voter is false for a member that receives the log but does not count toward the quorum.
 	Voter bool
-	// Silent is for how long it has not answered this leader; 0 if it does.
+	// Silent is how long the member has failed to answer this leader's heartbeats, or 0 if it
+	// answers.
 	Silent time.Duration
 }
 
-// Members are in the order in which they joined.
+// Members returns the members in the order in which they joined.
 func (c *calls) Members() []Member {
 	var out []Member
 	for _, s := range c.servers() {
@@ -48,7 +49,7 @@ func (c *calls) hasNonvoter() bool {
 	return slices.ContainsFunc(c.servers(), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
-// nodeAt is the id of the member with a Raft address; empty if it is not known.
+// nodeAt returns the ID of the member with the given Raft address, or "".
 func (c *calls) nodeAt(addr raft.ServerAddress) string {
 	for _, s := range c.servers() {
 		if s.Address == addr {
@@ -58,7 +59,7 @@ func (c *calls) nodeAt(addr raft.ServerAddress) string {
 	return ""
 }
 
-// AddMember makes a node a member, or gives a member another address, or a vote.
+// AddMember adds a member, changes a member's address, or promotes a member to voter.
 func (c *calls) AddMember(ctx context.Context, m Member) error {
 	id, addr := raft.ServerID(m.ID), raft.ServerAddress(m.RaftAddr)
 	return c.change(ctx, func() raft.IndexFuture {
@@ -69,7 +70,7 @@ func (c *calls) AddMember(ctx context.Context, m Member) error {
 	})
 }
 
-// RemoveMember takes a node's membership away.
+// RemoveMember removes a node from the Raft configuration.
 func (c *calls) RemoveMember(ctx context.Context, id string) error {
 	return c.change(ctx, func() raft.IndexFuture { return c.raft.RemoveServer(raft.ServerID(id), 0, configTimeout) })
 }
@@ -89,8 +90,8 @@ func (g *Group) GenerationOf(id string) string {
 	return fmt.Sprint(seen.Number, " ", seen.ID)
 }
 
-// HasGeneration reports whether this node has caught up on a directory that is at least as
-// new as a token from GenerationOf. Releases up to 06685e6 send none.
+// HasGeneration reports whether this node has caught up on a directory that is at least as new as a
+// token from GenerationOf. Releases up to 0.3.0 send no token.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

@@ -31,8 +31,9 @@ func (p pacedLog) StoreLogs(logs []*raft.Log) error {
 	return p.LogStore.StoreLogs(logs)
 }
 
-// overloaded estimates the queue from the size of the entry being applied. It is
-// false once the leader is silent, because a waiting follower cannot vote.
+// overloaded reports whether a follower's apply queue exceeds applyQueueBytes, estimated from the
+// size of the entry being applied. It returns false once the leader has gone silent, because a
+// blocked follower cannot vote.
 func (g *Group) overloaded() bool {
 	l := g.fsm.applying.Load()
 	if l == nil || !g.logs.Running.Load() || g.raft.State() != raft.Follower {

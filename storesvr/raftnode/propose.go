@@ -16,48 +16,51 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// calls ask Raft, which knows no context, for something, as long as this node takes part.
+// calls wraps Raft's blocking calls, which take no context, so that they can be canceled and are
+// refused once the node stops.
 type calls struct {
 	cfg  Config
 	raft *raft.Raft
-	// underWay are those of Raft that have no answer yet.
+	// inFlight tracks the Raft calls that have not returned yet.
 	underWay *notify.Gate
 	leaving  chan struct{}
 	failure  *notify.Failure
-	// transferred is the last term in which a transfer ran out of time.
+	// transferTimeoutTerm is the last term in which a leadership transfer timed out.
 	transferred atomic.Uint64
-	// contact has when each peer was last heard from, for those that are not now.
+	// contact tracks which peers are not answering heartbeats, and since when.
 	contact *guard.Contacts
-	// clusterVersion limits what may be proposed.
+	// clusterVersion returns the Set's cluster version, which limits the commands that may be
+	// proposed.
 	clusterVersion func() uint32
 }
 
-// enqueueTimeout bounds the wait for a place in Raft's queue.
+// enqueueTimeout limits the wait for space in Raft's queue.
 const enqueueTimeout = time.Second
 
-// Errors of a proposal. All but UnknownOutcomeError mean that it surely had no effect.
+// These errors mean that a proposal definitely had no effect, unless they are wrapped in an
+// UnknownOutcomeError.
 var (
 	ErrNotLeader = errors.New("this store does not lead")
 	ErrStopping  = errors.New("this store is stopping")
 	ErrQueueFull = errors.New("the raft queue is full")
 )
 
-// UnknownOutcomeError: the command may have been, or may yet be, committed.
+// UnknownOutcomeError reports that a command may have been committed, or may still be.
 type UnknownOutcomeError struct{ Err error }
 
 func (e *UnknownOutcomeError) Error() string { return "outcome unknown: " + e.Err.Error() }
 func (e *UnknownOutcomeError) Unwrap() error { return e.Err }
 
-// SeqCode is how it travels.
+// SeqCode returns the status code that represents this error on the wire.
 func (e *UnknownOutcomeError) SeqCode() seqpb.Code { return seqpb.Code_CODE_UNKNOWN_RESULT }
 
-// Propose commits a command and answers what applying it said. After an
-// UnknownOutcomeError it may yet be committed; any other error surely had no effect.
+// Propose commits a command and returns the state machine's reply. After an UnknownOutcomeError the
+// command may still be committed. Any other error means that it had no effect.
 func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, error) {
 	return c.ProposeEncoded(ctx, codec.EncodeCommand(nil, cmd))
 }
 
-// ProposeEncoded is Propose of a command that came encoded, and can be decoded. It keeps data.
+// ProposeEncoded is like Propose for a command that is already validly encoded. It retains data.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
 	if err := c.checkEnabled(data); err != nil {
 		return state.Reply{}, err
@@ -94,9 +97,8 @@ func proposalError(err error) error {
 	return &UnknownOutcomeError{Err: err}
 }
 
-// await runs a call of Raft, which knows no context, and stops waiting for it
-// when ctx or the node ends. The call itself ends with an answer of Raft's, for
-// which Leave waits.
+// await runs a Raft call, and stops waiting for it when ctx is canceled or the node stops. The call
+// itself continues until Raft completes it, and Leave waits for that.
 func (c *calls) await(ctx context.Context, call func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -121,7 +123,7 @@ func (c *calls) await(ctx context.Context, call func() error) error {
 	}
 }
 
-// Verify answers nil if this node led at some moment after the call.
+// Verify returns nil if this node was the leader at some moment after the call began.
 func (c *calls) Verify(ctx context.Context) error {
 	if c.cfg.Bugs.SkipVerifyLeader {
 		return nil
@@ -141,7 +143,7 @@ func (c *calls) Verify(ctx context.Context) error {
 	})
 }
 
-// pause is false when the node takes no more part.
+// pause sleeps for d. It returns false early if the node stops or fails.
 func (c *calls) pause(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -154,11 +156,11 @@ func (c *calls) pause(d time.Duration) bool {
 	return false
 }
 
-// fail ends the node's part for good. It may be called from any goroutine.
+// fail permanently ends the node's participation in Raft. It may be called from any goroutine.
 func (c *calls) fail(err error) { c.failure.Set(err) }
 
-// Failed is closed when the node takes no more part, for a reason that Err tells.
+// Failed returns a channel that is closed when the node has failed. Err returns the cause.
 func (c *calls) Failed() <-chan struct{} { return c.failure.Done() }
 
-// Err is why the node takes no more part; nil while it does.
+// Err returns the error with which the node failed, or nil.
 func (c *calls) Err() error { return c.failure.Err() }

@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// fullDisk has no room for an identity.
+// fullDisk is an IdentityStore whose writes fail as on a full disk.
 type fullDisk struct{ durable.IdentityStore }
 
 func (fullDisk) SaveIdentity(func(*disk.Identity)) error {
@@ -35,7 +35,8 @@ func testFSM(identity durable.IdentityStore) (f *fsm, failures *[]error) {
 	return f, failures
 }
 
-// founded is a snapshot of a founded cluster with one key, taken after some entry.
+// bootstrappedSnapshot returns a snapshot of a bootstrapped Set with one key, at the given applied
+// index.
 func founded(t *testing.T, applied uint64) []byte {
 	t.Helper()
 	st := state.New(durable.NewMemoryKeys())
@@ -52,8 +53,7 @@ func founded(t *testing.T, applied uint64) []byte {
 	return b.Bytes()
 }
 
-// The keys are those of the snapshot by then, so the meta state must be too, or
-// nothing may be applied any more.
+// The identity write fails after the keys have been replaced, so the node must stop applying.
 func TestARestoreThatCannotBeFinishedFailsTheNode(t *testing.T) {
 	f, failures := testFSM(fullDisk{&durable.MemoryIdentity{}})
 	var ie *files.IOError
@@ -68,7 +68,8 @@ func TestARestoreThatCannotBeFinishedFailsTheNode(t *testing.T) {
 	}
 }
 
-// A node that has forgotten its state, but not of which Set it is, hears a leader of another life of it.
+// The node has lost its state but kept its identity, and then hears from a leader with another
+// cluster ID or bootstrap ID.
 func TestAForeignFoundingIsNotApplied(t *testing.T) {
 	genesis := func(id, founding string) state.Genesis {
 		return state.Genesis{Cluster: "c", ClusterID: id, Founding: founding, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
@@ -119,7 +120,7 @@ func TestABadSnapshotDoesNotFailTheNode(t *testing.T) {
 	}
 }
 
-// A large restore takes minutes: a follower says who leads, and how it is, all the while.
+// A large restore takes minutes, during which the follower must still be able to report its status.
 func TestAFollowerAnswersWhileItRestores(t *testing.T) {
 	f, _ := testFSM(&durable.MemoryIdentity{})
 	snap := founded(t, 10)
@@ -153,7 +154,7 @@ func TestAFollowerAnswersWhileItRestores(t *testing.T) {
 	}
 }
 
-// cancelled is a sink that tells how it ended.
+// recordingSink is a snapshot sink that records whether it was closed or canceled.
 type cancelled struct {
 	bytes.Buffer
 	closed, canceled bool

@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// Start begins, or goes on, on a node's storage, which Close closes. On an error the
-// storage and the transport are closed.
+// Start starts a node on new or existing storage, which Close later closes. On an error, Start
+// closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, underWay: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
@@ -63,7 +63,7 @@ func (g *Group) start(tr raft.Transport) error {
 	stable := &guard.Stable{StableStore: g.st.Stable, Fail: g.fail}
 	var err error
 	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.logs, g}, stable, snaps, g.newcomer); err != nil {
-		// Raft's text has lost the type of what the log said.
+		// Raft's error does not wrap the log's typed error, so prefer the recorded cause.
 		if cause := g.failure.Err(); cause != nil {
 			err = fmt.Errorf("start raft: %w", cause)
 		}
@@ -82,7 +82,8 @@ func (g *Group) start(tr raft.Transport) error {
 	return nil
 }
 
-// raftApplied counts entries that are no commands, too, as soon as Raft is known to run.
+// raftApplied returns the applied index. Once Raft is running, that includes entries that are not
+// commands.
 func (g *Group) raftApplied() uint64 {
 	applied := g.fsm.appliedIndex()
 	if g.logs.Running.Load() {
@@ -91,7 +92,7 @@ func (g *Group) raftApplied() uint64 {
 	return applied
 }
 
-// commitIndex is 0 until Raft is known to run.
+// commitIndex returns Raft's commit index, or 0 until Raft is running.
 func (g *Group) commitIndex() uint64 {
 	if !g.logs.Running.Load() {
 		return 0
@@ -99,7 +100,7 @@ func (g *Group) commitIndex() uint64 {
 	return g.raft.CommitIndex()
 }
 
-// newRaft gives Raft's panics at its start, which mean an unreadable log, back as errors.
+// newRaft calls raft.NewRaft, and converts its panic on an unreadable log into an error.
 func newRaft(conf *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, tr raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -113,9 +114,9 @@ func newRaft(conf *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.Stab
 	return raft.NewRaft(conf, f, logs, stable, snaps, tr)
 }
 
-// catchUp restores the newest snapshot if the state is behind it — the process
-// died between receiving the snapshot and restoring it — and refuses a storage
-// whose parts do not fit together.
+// catchUp restores the newest snapshot if the state is older, which happens when the process died
+// between receiving and restoring it. It also rejects storage whose log, snapshot and state are
+// inconsistent.
 func (g *Group) catchUp() error {
 	list, err := g.st.Snapshots.List()
 	if err != nil {
@@ -160,7 +161,8 @@ func (g *Group) restoreNewest(id string) error {
 	return g.fsm.Restore(r)
 }
 
-// term is this node's. No peer is connected before Raft is known to run.
+// term returns this node's current term. Until Raft is running no peer is connected, and it returns
+// the maximum value.
 func (g *Group) term() uint64 {
 	if !g.logs.Running.Load() {
 		return math.MaxUint64

@@ -11,18 +11,18 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// transferTries outnumber the idle connections that a restarted peer has left dead: each costs one.
+// transferTries exceeds the number of pooled connections, because each dead connection to a
+// restarted peer costs one attempt.
 const transferTries = raftnet.PoolMax + 1
 
-// transferPause is how long to wait for a transfer that is under way.
+// transferPause is the retry interval while another transfer is in progress.
 const transferPause = time.Millisecond
 
-// errTransferOnce refuses to hand leadership on in a term in which that ran out of time.
+// errTransferOnce rejects a leadership transfer in a term in which one has already timed out.
 var errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
 
-// Transfer gives leadership to the peer that has most of the log, so that nobody has
-// to wait for an election. It tries again over connections that a restarted peer has
-// left dead.
+// Transfer hands leadership to the most up-to-date peer, so that clients need not wait for an
+// election timeout. It retries when it hits a dead connection to a restarted peer.
 func (c *calls) Transfer(ctx context.Context) error { return c.TransferTo(ctx, "") }
 
 // TransferTo is Transfer to the member with the given ID, if there is one.
@@ -43,14 +43,13 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 	return err
 }
 
-// transfer makes one attempt.
+// transfer makes one attempt to transfer leadership.
 //
-// A transfer asks the replication to that peer to catch up, through a queue of one.
-// One that runs out of time leaves its question there. If the peer is gone, nobody
-// takes the question out: the next transfer of the same leadership then waits for a
-// place for ever, also once leadership is lost, and all the while Raft refuses
-// proposals because a transfer is under way. Replications are new with each
-// leadership, so one that ran out of time is the last of its term.
+// Raft sends a catch-up request to the peer's replication goroutine through a channel of capacity
+// one. A transfer that times out leaves its request in the channel, and if the peer is down nothing
+// removes it. The next transfer in that term would block forever, even after leadership is lost,
+// and Raft rejects all proposals while a transfer is in progress. The channel is recreated in each
+// term, so no further transfer is attempted in a term in which one has timed out.
 func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 	term := c.raft.CurrentTerm()
 	if c.transferred.Load() == term {
@@ -65,7 +64,7 @@ func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 	}
 	began := time.Now()
 	err := try()
-	// Raft answers that one has failed a moment before it takes the next.
+	// Raft reports a failed transfer slightly before it is ready to accept the next.
 	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && notify.Pause(ctx, transferPause) {
 		began = time.Now()
 		err = try()

@@ -8,9 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DelayWrites is for tests of slow disks only: every write to Raft's log and vote
-// takes longer, by the duration that the file has at that moment ("2s"); without
-// the file, or with nonsense in it, by nothing.
+// DelayWrites simulates a slow disk in tests. It delays every write to Raft's log and vote by the
+// duration that file currently contains, such as "2s". A missing or invalid file means no delay.
 func DelayWrites(st Storage, file string) Storage {
 	wait := func() {
 		b, err := os.ReadFile(file)
@@ -21,7 +20,7 @@ func DelayWrites(st Storage, file string) Storage {
 		if err != nil {
 			return
 		}
-		<-time.After(d) // a disk knows no context
+		<-time.After(d) // like a real disk write, this cannot be canceled
 	}
 	st.Log = delayedLog{st.Log, wait}
 	st.Stable = delayedStable{st.Stable, wait}

@@ -16,9 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// MemoryStorage is a disk that exists only in memory, for simulation: it
-// outlives the Group that is started on it, and loses nothing in a crash but what
-// a real node would have in its overlay. A restart therefore restores the last
+// MemoryStorage returns a simulated disk that outlives the Group that is started on it. A simulated
+// crash loses only the key state, as if it had never been flushed, so a restart restores the last
 // snapshot and replays the log.
 func MemoryStorage() Storage {
 	log := &MemoryLog{InmemStore: raft.NewInmemStore()}
@@ -54,7 +53,8 @@ func (m *MemoryIdentity) SaveIdentity(learn func(*disk.Identity)) error {
 	return err
 }
 
-// MemoryLog notes what is committed as raft.db does.
+// MemoryLog is an in-memory log that persists the commit index with the next write, as raft.db
+// does.
 type MemoryLog struct {
 	*raft.InmemStore
 	noted, committed atomic.Uint64
@@ -68,15 +68,15 @@ func (l *MemoryLog) StoreLogs(logs []*raft.Log) error {
 func (l *MemoryLog) NoteCommitted(index uint64) { l.noted.Store(max(index, l.noted.Load())) }
 func (l *MemoryLog) Committed() uint64          { return l.committed.Load() }
 
-// MemoryKeys is a Backend that flushes nothing.
+// MemoryKeys is an in-memory Backend that never flushes.
 type MemoryKeys struct {
 	mu   sync.RWMutex
 	keys *state.MapKeys
-	// cuts are those that are open.
+	// cuts counts the open cuts.
 	cuts atomic.Int64
 }
 
-// close panics where a file would wait without an end.
+// close panics if a cut is still open, because closing a real state file would then block forever.
 func (m *MemoryKeys) close() {
 	if n := m.cuts.Load(); n != 0 {
 		panic(fmt.Sprintf("%d cuts of a storage that is closed are still open", n))
@@ -115,7 +115,7 @@ func (m *MemoryKeys) Delete(k terms.Key) {
 	m.keys.Delete(k)
 }
 
-// Load forgets everything, as a crash does.
+// Load discards all keys, to simulate a crash.
 func (m *MemoryKeys) Load() (uint64, *state.Meta, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -222,8 +222,8 @@ func (b *memoryBuilder) Record(k terms.Key, r state.Record, gaps []state.Gap) er
 
 func (b *memoryBuilder) Finish() error { return nil }
 
-// memorySnapshots keeps the newest whole snapshot. (raft.InmemSnapshotStore
-// shows one that is still being written as the newest.)
+// memorySnapshots keeps the newest complete snapshot. raft.InmemSnapshotStore is unsuitable because
+// it lists a snapshot that is still being written.
 type memorySnapshots struct {
 	mu   sync.Mutex
 	made int

@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Storage is everything that outlives a Group.
+// Storage is the persistent state of a Raft node.
 type Storage struct {
 	Log       raft.LogStore
 	Stable    raft.StableStore
@@ -25,58 +25,63 @@ type Storage struct {
 	Keys      Backend
 	Identity  IdentityStore
 	Close     func() error
-	// Free bytes of the disk; nil: not known.
+	// Free returns the available disk space in bytes. It is nil if that is unknown.
 	Free func() (uint64, error)
-	// Missing returns a file that was deleted under the running node, or ""; nil: there are no files.
+	// Missing returns the path of a file that was deleted while the node was running, or "". It is
+	// nil for storage without files.
 	Missing func() string
-	// Failed tells of a disk failure that came up outside of any call; nil: there are none.
+	// Failed reports a disk failure in a background task. It is nil if no such failure can occur.
 	Failed *notify.Failure
 }
 
-// Backend keeps the per-key state and, beside it, the meta state. All methods
-// but Get, Gaps and Cut are for the one goroutine that applies. It panics with
-// its error when it cannot read or write.
+// Backend stores the per-key state and the meta state. Only the apply goroutine may call methods
+// other than Get, Gaps and Cut. A method without an error result panics with the error if it cannot
+// read or write.
 type Backend interface {
 	state.Keys
-	// Load answers what outlived the last process: the index of the last entry in it, 0 for none.
+	// Load returns the persisted meta state and its applied index, which is 0 if nothing was
+	// persisted.
 	Load() (applied uint64, meta *state.Meta, err error)
-	// Commit says that the state is now that after the entry at index.
+	// Commit declares that the current state is the result of the entries up to index.
 	Commit(index uint64, meta *state.Meta)
-	// Snapshot marks this moment.
+	// Snapshot returns a point-in-time view of the current state.
 	Snapshot(index uint64, meta *state.Meta) (SnapshotView, error)
-	// Stage reads a snapshot that is to replace everything, which swap then does. Until
-	// then, and when the snapshot or check refuses, everything stands.
+	// Stage reads and verifies a snapshot, and returns a function, swap, that replaces the whole
+	// state with it. The state is unchanged until swap is called, and if the snapshot is corrupt or
+	// check rejects it.
 	Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error)
-	// Cut is a page of records that the filter wants, in key order, as they are now.
+	// Cut returns a point-in-time page of the records that the filter selects, in key order.
 	Cut(f disk.Filter, after terms.Key, limit int) Cut
-	// Flush makes everything up to index outlive the process without the log.
+	// Flush persists the state up to index, so that a restart need not replay those entries.
 	Flush(ctx context.Context, index uint64, meta *state.Meta) error
 }
 
-// Cut is a page of one moment. It is read once, or closed.
+// Cut is a point-in-time page of records. The caller must either read it once or close it.
 type Cut interface {
 	Read() (page []disk.KeyRecord, next terms.Key, done bool)
 	Close()
 }
 
-// SnapshotView is one moment of a Backend.
+// SnapshotView is a point-in-time view of a Backend.
 type SnapshotView interface {
 	snapshots.Source
 	Close()
 }
 
-// IdentityStore keeps what a node has learned of itself.
+// IdentityStore persists a node's identity.
 type IdentityStore interface {
 	Identity() disk.Identity
-	// SaveIdentity changes it, but for the cluster that it is of: see disk.Identity.Learn.
+	// SaveIdentity applies learn to the identity and saves it. A known cluster ID or bootstrap ID
+	// cannot be changed; see disk.Identity.Learn.
 	SaveIdentity(learn func(*disk.Identity)) error
 }
 
-// SnapshotsRetained: one to send while the next is written.
+// SnapshotsRetained is the number of snapshots kept, so that one can be sent while the next is
+// written.
 const SnapshotsRetained = 2
 
-// OpenDisk opens a node's directory. It refuses that of another cluster, Set or
-// node, a damaged one, and one of which a part is missing; it never resets one.
+// OpenDisk opens a node's data directory. It rejects a directory that is corrupt, lacks a file, or
+// belongs to another cluster, Set or node, and never resets such a directory.
 func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (Storage, error) {
 	f := notify.NewFailure()
 	o.Failed = f.Set

@@ -9,14 +9,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// newsWait is how long entries wait for a silent peer before they are sent again anyway.
+// silentPeerWait is how long entries are held back for an unresponsive peer before they are resent
+// anyway.
 const newsWait = time.Second
 
-// Contacts knows which peers do not answer the leader's heartbeats.
+// Contacts tracks which peers do not answer the leader's heartbeats.
 type Contacts struct {
 	events   chan raft.Observation
 	Observer *raft.Observer
-	// news is given when lost has changed.
+	// changed is signaled when a peer is removed from lost.
 	news *notify.Signal
 
 	mu   sync.Mutex
@@ -55,13 +56,14 @@ func (c *Contacts) note(o raft.Observation) {
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
 		}
-	case raft.RaftState: // a new leader knows nothing yet
+	case raft.RaftState: // a change of role invalidates what was known about the peers
 		clear(c.lost)
 	}
 }
 
-// heartbeat records the outcome of a heartbeat of the current term. Raft's own
-// observations carry no term, so a late failure could mark a healthy peer for good.
+// heartbeat records the outcome of a heartbeat of the current term. Raft's own observations are not
+// used for this because they carry no term, so a late failure could mark a healthy peer as
+// unresponsive forever.
 func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,7 +76,7 @@ func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
 	}
 }
 
-// Since is for how long a peer has not answered; 0 if it does.
+// Since returns how long a peer has failed to answer heartbeats, or 0 if it answers.
 func (c *Contacts) Since(id raft.ServerID) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,8 +87,9 @@ func (c *Contacts) Since(id raft.ServerID) time.Duration {
 	return max(time.Since(at), time.Millisecond)
 }
 
-// await waits for a peer that does not answer heartbeats, until it may be worth a try.
-// false: it is not known to be such a one, or this node leads no more.
+// await blocks until an unresponsive peer answers a heartbeat or silentPeerWait has passed, and
+// reports whether to retry. It returns false if the peer is not known to be unresponsive, or if
+// until is closed.
 func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
 	late := time.NewTimer(newsWait)
 	defer late.Stop()

@@ -9,11 +9,11 @@ import (
 
 var errDeposed = errors.New("this node is no longer the leader of the request's term")
 
-// deposed returns an error if this node has stepped down from a term.
+// deposed returns an error if this node is no longer the leader of the given term.
 //
-// A replication goroutine that is backing off or retrying outlives its leader's
-// term by seconds. Plain Raft tolerates its late requests, but a Newcomer has
-// forgotten the current term and relies on hearing only from a live leader.
+// A replication goroutine that is backing off or retrying can outlive its leader's term by seconds.
+// Plain Raft tolerates its late requests, but a recovering non-voter has forgotten the current term
+// and relies on hearing only from a current leader.
 func (s *Transport) deposed(term uint64) error {
 	if s.Leads != nil && !s.Leads(term) {
 		return errDeposed

@@ -1,5 +1,5 @@
-// Package guard stands between hashicorp/raft and its log, its snapshots and its peers, and
-// sees to what that library takes for granted: disks that never fail (guard.go) or hang
-// (slowdisk.go), voters that remember what they acknowledged (newcomer.go), terms that
-// can be (maxterm.go), and snapshots that arrive in order (snapshots.go, fitlog.go).
+// Package guard wraps the log, snapshot store and transport of hashicorp/raft, to handle the cases
+// that the library assumes never happen: a disk that fails (guard.go) or hangs (slowdisk.go), a
+// voter that has forgotten its acknowledgments (newcomer.go), an implausibly high term
+// (maxterm.go), and a snapshot that arrives out of order (snapshots.go, fitlog.go).
 package guard

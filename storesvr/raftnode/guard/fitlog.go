@@ -6,49 +6,51 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tail is what becomes of entries that follow another entry than the snapshot's.
+// tail selects how fitLog treats the entries after the snapshot's index when the log has a
+// different term at that index.
 type tail int
 
 const (
-	// dropTail is for before Raft runs.
+	// dropTail deletes the conflicting entries. It is used before Raft starts.
 	dropTail tail = iota
-	// keepTail is for while Raft runs: it has the last entry's index and term in
-	// memory, counts on finding what is before it, and drops the tail itself as
-	// soon as the leader sends the first entry that differs.
+	// keepTail leaves the conflicting entries while Raft is running. Raft caches the last entry's
+	// index and term, and expects the earlier entries to exist. It truncates them itself when the
+	// leader sends the first entry that differs.
 	keepTail
 )
 
-// Fit makes the log one that leads to, or follows, a snapshot that was installed.
-// Raft's own way is to delete or keep entries without looking at them.
+// Fit makes the log consistent with an installed snapshot. Raft itself would delete or keep entries
+// without checking their terms.
 func (g *Log) Fit(snap *raft.SnapshotMeta) error {
 	g.deleting.Lock()
 	defer g.deleting.Unlock()
 	return g.change(func() error { return fitLog(g.LogStore, snap, keepTail) })
 }
 
-// fitLog leaves a log that has the snapshot's entry, S of term T, with that term:
+// fitLog ensures that the log contains the snapshot's last entry, with index S and term T:
 //
-//   - If it is there, everything stays (§7 of the Raft paper): what follows may
-//     have been committed on this node's word.
-//   - If the log ends before, everything goes. Among it may be entries that were
-//     never committed, and as a leader this node would send them on.
-//   - If the entry at S is missing, what follows was stored after a snapshot and stays.
-//   - If it is of another term, it and what follows were never committed: a tail left
-//     by a leader that was cut off.
+//   - If the log already has that entry, nothing changes (§7 of the Raft paper), because later
+//     entries may have been committed with this node's acknowledgment.
+//   - If the log ends before S, all entries are deleted. Some may never have been committed, and
+//     this node would replicate them if it became leader.
+//   - If only the entry at S is missing, the later entries were stored after a snapshot and are
+//     kept.
+//   - If the entry at S has another term, it and all later entries came from a deposed leader and
+//     were never committed.
 //
-// Where the entry was not there a stand-in takes its place. Nobody ever gets it: a
-// leader sends what follows an entry that it has, and the stand-in is the first.
+// If the entry was not in the log, a placeholder is stored at S. It is never replicated, because a
+// leader sends only entries whose predecessor it has, and the placeholder is the first entry.
 //
-// A tail that Raft is to drop (keepTail) still counts as this node's end in
-// elections, (L, U). That decides none. Let c be the term in which S was committed.
-// A leader of c or later has S of term T, and so would this log if it came from
-// one; hence U < c. The majority that committed S did so without this node, which
-// had another entry there; each of them ends in term c or later ever since. So this
-// node cannot be elected with that end, those who can be are ahead of it and get
-// its vote, and whoever lacks S is refused by that majority, whatever this node votes.
+// With keepTail, the conflicting tail still determines this node's last index and term, (L, U), in
+// elections. That cannot change an outcome. Let c be the term in which S was committed. Every
+// leader of term c or later has S with term T, and so would this log if it came from such a leader;
+// hence U < c. The majority that committed S did not include this node, which had another entry
+// there, and all their logs have ended in term c or later ever since. So this node cannot be
+// elected, it grants its vote to any candidate that can be, and that majority rejects any candidate
+// that lacks S, however this node votes.
 //
-// A crash between two steps leaves what the next start makes right: the snapshot is
-// there, and either S still has another term, or all steps were done.
+// The next start repairs a crash between two steps, because the snapshot is already stored and
+// fitLog runs again.
 func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -58,7 +60,7 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	if err != nil {
 		return err
 	}
-	keepFrom := snap.Index // entries before it go, and all if it is beyond the end
+	keepFrom := snap.Index // delete the entries before this index, which may be all of them
 	switch {
 	case last == 0 || first == snap.Index+1:
 		return log.StoreLog(standIn(snap))
@@ -84,8 +86,9 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(standIn(snap))
 }
 
-// standIn stands for the last entry that a snapshot has. If that was a change of the
-// members it is the entry itself: an entry 1 always is, and is the one that has none before it.
+// placeholderEntry returns a substitute for a snapshot's last entry. If that entry was a membership
+// change, it is reconstructed exactly. This covers entry 1, the only entry that is replicated
+// without a predecessor.
 func standIn(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {
@@ -94,8 +97,8 @@ func standIn(snap *raft.SnapshotMeta) *raft.Log {
 	return l
 }
 
-// DropReplaced fits the log to the newest snapshot before Raft runs, if the process
-// died before that was done.
+// DropReplaced makes the log consistent with the newest snapshot before Raft starts, in case the
+// process died before Fit completed.
 func DropReplaced(log raft.LogStore, snap *raft.SnapshotMeta) error {
 	return fitLog(log, snap, dropTail)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 )
 
-// logsToFit are an empty log in memory and one on disk.
+// emptyLogs returns an empty in-memory log and an empty on-disk log.
 func logsToFit(t *testing.T) map[string]raft.LogStore {
 	t.Helper()
 	d, err := raftlog.Open(t.TempDir(), true)
@@ -33,7 +33,7 @@ func storeTerms(t *testing.T, log raft.LogStore, from uint64, terms []uint64) {
 	}
 }
 
-// termsOf answers the terms of entries 10 to 19; 0 is none.
+// termsOf returns the terms of entries 10 to 19, with 0 for a missing entry.
 func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 	t.Helper()
 	for i := uint64(10); i < 20; i++ {
@@ -52,7 +52,8 @@ func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 func TestTheLogIsFittedToAnInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// terms of the entries from 10 on; 0 is a hole. The snapshot is of 13, term 2.
+		// terms and want list the entries' terms from index 10 on, with 0 for a missing entry. The
+		// snapshot ends at index 13, term 2.
 		terms, want []uint64
 	}{
 		{"it leads to the snapshot", []uint64{1, 1, 2, 2, 2}, []uint64{1, 1, 2, 2, 2}},
@@ -68,7 +69,7 @@ func TestTheLogIsFittedToAnInstalledSnapshot(t *testing.T) {
 		for kind, log := range logsToFit(t) {
 			storeTerms(t, log, 10, c.terms)
 			g := &Log{LogStore: log, Fail: func(err error) { t.Error(err) }, Applied: func() uint64 { return 0 }}
-			for range 2 { // fitting again changes nothing
+			for range 2 { // Fit must be idempotent
 				if err := g.Fit(&raft.SnapshotMeta{Index: 13, Term: 2}); err != nil {
 					t.Fatal(err)
 				}
@@ -96,7 +97,7 @@ func TestCompactionLeavesTheSnapshotsEntry(t *testing.T) {
 		storeTerms(t, log, 10, []uint64{1, 1, 1, 1, 1, 1})
 		del(10, 12, 0, 0, 1, 1, 1, 1)
 		del(12, 12, 0, 0, 1, 1, 1, 1)
-		del(10, 11, 0, 0, 1, 1, 1, 1) // it was fitted meanwhile
+		del(10, 11, 0, 0, 1, 1, 1, 1) // a range that Fit has already removed
 		del(14, 15, 0, 0, 1, 1)
 	}
 }
@@ -104,7 +105,7 @@ func TestCompactionLeavesTheSnapshotsEntry(t *testing.T) {
 func TestWhatASnapshotReplacedIsDroppedAtTheStart(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// terms of the entries from 10 on; 0 is a hole.
+		// terms lists the entries' terms from index 10 on, with 0 for a missing entry.
 		terms []uint64
 		want  []uint64
 	}{

@@ -10,31 +10,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Log notices when Raft's log cannot be read or written. Raft answers most
-// such errors with a panic in a goroutine of its own, which would take the whole
-// process down; the guard tells the node instead and ends that goroutine, as if
-// the machine had halted there. The node then shuts Raft down.
+// Log wraps Raft's log store to handle read and write errors. Raft reacts to most of them by
+// panicking in one of its own goroutines, which would crash the process. Log instead reports the
+// error through Fail and, where Raft would panic, ends the calling goroutine. The node then shuts
+// Raft down.
 type Log struct {
 	raft.LogStore
 	Fail func(error)
-	// Running: Raft's goroutines are the callers. Before, errors are returned to Start.
+	// Running is set once Raft's goroutines are the callers. Until then, errors are returned to
+	// Start.
 	Running atomic.Bool
-	// broken is the first failed change. After it nothing is written any more: what
-	// the kernel could not write it may have dropped, and a later write that
-	// succeeds would stand on it.
+	// broken is the error of the first failed write. Nothing is written after it, because the
+	// kernel may have dropped the data that it could not write, and a later successful write would
+	// depend on that data.
 	broken atomic.Pointer[error]
-	// Writing times StoreLogs.
+	// Writing tracks how long the current StoreLogs call has been running.
 	Writing writing
-	// Applied answers the last applied index: entries up to it are committed for ever.
+	// Applied returns the last applied index. Entries up to it are known to be committed.
 	Applied func() uint64
-	// Watermark is nil for a log that does not know it; commit answers Raft's own.
+	// Watermark is nil for a log that does not persist the commit index. Commit returns Raft's
+	// current commit index.
 	Watermark Watermark
 	Commit    func() uint64
-	// deleting: Raft compacts the log in one goroutine while another may fit it to a snapshot.
+	// deleting serializes deletions, because Raft compacts the log in one goroutine while another
+	// may call Fit.
 	deleting sync.Mutex
 }
 
-// halt does not return when Raft is running.
+// halt reports err through fail. If Raft is running, it then ends the calling goroutine.
 func halt(running *atomic.Bool, fail func(error), err error) {
 	fail(err)
 	if running.Load() {
@@ -42,15 +45,16 @@ func halt(running *atomic.Bool, fail func(error), err error) {
 	}
 }
 
-// Watermark is what a log remembers of what was committed, also over a crash. The state
-// has it only when it was flushed.
+// Watermark is a commit index that the log persists across crashes. The state's applied index is
+// persisted only by a flush.
 type Watermark interface {
-	// NoteCommitted says that all entries up to index are committed; it is written with the next entries.
+	// NoteCommitted records that all entries up to index are committed. The index is persisted with
+	// the next entries.
 	NoteCommitted(index uint64)
 	Committed() uint64
 }
 
-// committed is the last entry that is known to be committed for ever.
+// committed returns the highest index that is known to be committed.
 func (g *Log) committed() uint64 {
 	if g.Watermark == nil {
 		return g.Applied()
@@ -88,13 +92,13 @@ func (g *Log) change(write func() error) error {
 	return err
 }
 
-// DeleteRange drops old entries, or a suffix that a new leader has other entries
-// for. A suffix that is known to be committed stays: a leader who lacks it was
-// elected by a quorum that has lost its data, and following it would fork the state.
+// DeleteRange compacts old entries, or truncates a suffix that conflicts with a new leader's log.
+// It refuses to truncate committed entries. A leader that lacks them was elected by a quorum that
+// lost its data, and following it would fork the state.
 //
-// Of old entries the last stays, so that the log has the snapshot's own entry
-// whenever it has one after it: a leader that disagrees about what follows looks
-// for the last entry that both have, and Raft finds the snapshot's only in the log.
+// Compaction keeps the last entry of the range, so that the log has the snapshot's last entry
+// whenever it has a later one. A leader with a conflicting log searches for the last common entry,
+// and Raft looks for the snapshot's entry only in the log.
 func (g *Log) DeleteRange(from, to uint64) error {
 	g.deleting.Lock()
 	defer g.deleting.Unlock()
@@ -111,14 +115,14 @@ func (g *Log) DeleteRange(from, to uint64) error {
 	if from <= first && to < last {
 		to--
 	}
-	// An installed snapshot may have emptied the log since Raft looked.
+	// Installing a snapshot may have emptied the log since Raft chose the range.
 	if last == 0 || to < first {
 		return nil
 	}
 	return g.change(func() error { return g.LogStore.DeleteRange(from, to) })
 }
 
-// LostQuorumError: the leader wants entries replaced that were committed.
+// LostQuorumError reports that the leader is trying to overwrite committed entries.
 type LostQuorumError struct{ From, Committed uint64 }
 
 func (e *LostQuorumError) Error() string {
@@ -126,7 +130,7 @@ func (e *LostQuorumError) Error() string {
 		"a majority of the StoreSvrs has lost its data; stop them all and keep this node's directory, it has the newer state", e.From, e.Committed)
 }
 
-// Stable is the same for Raft's vote and term.
+// Stable wraps the store for Raft's vote and term, and handles write errors as Log does.
 type Stable struct {
 	raft.StableStore
 	Fail    func(error)

@@ -33,7 +33,8 @@ func TestCommittedEntriesAreNotGivenUpForAnotherHistory(t *testing.T) {
 	}
 }
 
-// After a crash nothing is applied until a leader says what is committed.
+// After a crash nothing is applied until a leader announces the commit index, so only the watermark
+// protects the committed entries.
 func TestWhatWasCommittedIsNotGivenUpAfterACrashEither(t *testing.T) {
 	log := &durable.MemoryLog{InmemStore: raft.NewInmemStore()}
 	commit := uint64(0)
@@ -60,8 +61,7 @@ func TestWhatWasCommittedIsNotGivenUpAfterACrashEither(t *testing.T) {
 	}
 }
 
-// brokenOnce is a log whose next change fails, as a disk does that reports what it
-// has lost once and then forgets it.
+// brokenOnce is a log whose next write fails, like a disk that reports a lost write only once.
 type brokenOnce struct {
 	*raft.InmemStore
 	broken bool

@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// missedMax is how many elections a node may have missed. Terms only grow, and a node that
-// heard of the highest one could never stand for election again; nor could any other.
-// Sixteen million elections take a group years.
+// maxTermJump is how far a request's term may be ahead of the node's own. Terms only increase, so a
+// group that adopted the maximum term could never hold another election. Sixteen million real
+// elections would take years.
 const missedMax = 1 << 24
 
-// TermError: a request is of a term that cannot be.
+// TermError reports a request with an implausibly high term.
 type TermError struct{ Term, Own uint64 }
 
 func (e *TermError) Error() string {
 	return fmt.Sprintf("a request of term %d, and this node is in term %d: no group elects that many leaders", e.Term, e.Own)
 }
 
-// checkTerm refuses a request from too far ahead of a node's own term.
+// checkTerm rejects a request whose term is too far ahead of the node's own.
 func checkTerm(request any, own uint64) error {
 	var term uint64
 	switch q := request.(type) {

@@ -11,40 +11,40 @@ import (
 	"go.uber.org/zap"
 )
 
-// Newcomer stands between the network and a Raft node whose directory was empty, or is an
-// old copy.
+// Newcomer is a transport wrapper that keeps a wiped node or a stale replica a recovering non-voter
+// until it has caught up.
 //
-// Such a node has forgotten which entries it acknowledged and for whom it voted. Were it
-// to take part at once, a stale node and this one could form a quorum without an entry
-// that it had helped to commit: a number would be issued twice. Therefore, until it
-// has caught up with a leader, or has founded the group (raftnode/founding.go):
+// Such a node has forgotten its acknowledgments and votes. If it participated at once, it could
+// form a quorum with a lagging node that lacks an entry that this node helped to commit, and a
+// number would be issued twice. Therefore, until it has caught up with a leader or bootstrapped the
+// group (raftnode/bootstrap.go):
 //
-//   - it votes for nobody, and does not stand for election: a log that was caught up
-//     half way must not win over one that is older still;
-//   - it takes nothing from a leader during its first moments: by then, a leader that
-//     needed this node's voice for its quorum has stepped down.
+//   - It neither votes nor stands for election, because a partly restored log must not win against
+//     an even older one.
+//   - It ignores all leaders during an initial quiet period, by the end of which any leader that
+//     needed this node for its quorum has stepped down.
 //
-// It has caught up when it holds the end of a leader's log, and that end is of the
-// leader's own term: that leader was elected without this node, so its log has all
-// that was ever committed, and all of its own entries that this node has ever
-// acknowledged. An earlier part of the log will not do: what follows may have been
-// committed with this node's help. From then on the newcomer only passes things
-// through, and this is remembered on disk.
+// The node has caught up when it holds the last entry of a leader's log, and that entry is from the
+// leader's own term. That leader was elected without this node, so its log has every committed
+// entry, and every entry of its term that this node ever acknowledged. A prefix of the log is not
+// enough, because later entries may have been committed with this node's acknowledgment. Catching
+// up is recorded on disk, and Newcomer then passes requests through.
 type Newcomer struct {
 	raft.Transport
 	log   *zap.Logger
 	quiet time.Duration
-	// term is the node's own.
+	// term returns the node's current term.
 	term func() uint64
-	// joined is called once; an error fails the node.
+	// joined is called when the node has caught up, to record that on disk. An error fails the
+	// node.
 	joined func() error
-	// follow is called before it takes anything from a leader that is not followed yet.
+	// follow is called before the node first accepts entries or a snapshot from each new leader.
 	follow func(raft.Server) error
 
 	CaughtUp atomic.Bool
 	// FirstCommit is the first commit index that a leader has announced since the start.
 	FirstCommit atomic.Uint64
-	// Arriving is the last snapshot that a leader has sent.
+	// Arriving is the most recent snapshot request from a leader.
 	Arriving atomic.Pointer[raft.InstallSnapshotRequest]
 	out      chan raft.RPC
 	stop     chan struct{}
@@ -54,13 +54,14 @@ type Newcomer struct {
 	mu        sync.Mutex
 	heartbeat func(raft.RPC)
 	since     time.Time
-	// leader is the last one that was followed.
+	// leader is the last leader that was passed to follow.
 	leader raft.ServerID
 }
 
 const (
-	// wholeBelow: a request with fewer entries ends where the leader's log does. Raft
-	// sends all that there is, up to MaxAppendEntries, which was never lower.
+	// A request with fewer than minFullBatch entries ends at the end of the leader's log. Raft
+	// sends all available entries up to MaxAppendEntries, which is at least this large in every
+	// release.
 	wholeBelow = 16
 )
 
@@ -81,17 +82,17 @@ func NewNewcomer(tr raft.Transport, quiet time.Duration, log *zap.Logger, term f
 	return n
 }
 
-// Consumer is what Raft reads.
+// Consumer returns the channel from which Raft reads the admitted requests.
 func (n *Newcomer) Consumer() <-chan raft.RPC { return n.out }
 
-// SetHeartbeatHandler keeps Raft's fast path for later.
+// SetHeartbeatHandler stores Raft's heartbeat handler, which receives the admitted heartbeats.
 func (n *Newcomer) SetHeartbeatHandler(f func(raft.RPC)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.heartbeat = f
 }
 
-// RequestVote asks for a vote, if this node may have it.
+// RequestVote sends a vote request, unless this node has not caught up yet.
 func (n *Newcomer) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
 	if !n.CaughtUp.Load() {
 		return errNotElected
@@ -99,7 +100,8 @@ func (n *Newcomer) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.
 	return n.Transport.RequestVote(id, to, q, r)
 }
 
-// RequestPreVote is the same for the vote before; embedding the interface hides it.
+// RequestPreVote is like RequestVote for pre-votes. It must be forwarded explicitly, because
+// raft.Transport does not include it.
 func (n *Newcomer) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	if !n.CaughtUp.Load() {
 		return errNotElected
@@ -111,7 +113,7 @@ func (n *Newcomer) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *ra
 	return pv.RequestPreVote(id, to, q, r)
 }
 
-// Close ends the forwarding and the transport.
+// Close stops forwarding requests and closes the transport.
 func (n *Newcomer) Close() error {
 	n.once.Do(func() { close(n.stop) })
 	n.wg.Wait()
@@ -135,7 +137,7 @@ func (n *Newcomer) run() {
 	}
 }
 
-// fast takes heartbeats that the transport delivers on goroutines of its own.
+// handleHeartbeat handles the heartbeats that the transport delivers on its own goroutines.
 func (n *Newcomer) fast(rpc raft.RPC) {
 	if err := n.refuses(rpc.Command); err != nil {
 		rpc.Respond(nil, err)
@@ -158,7 +160,7 @@ func (n *Newcomer) take(rpc raft.RPC) {
 	}
 	if err != nil {
 		if rpc.Reader != nil {
-			// The sender streams a snapshot, whatever we say.
+			// The sender streams the snapshot regardless of the reply, so drain it.
 			_, _ = io.Copy(io.Discard, rpc.Reader)
 		}
 		rpc.Respond(nil, err)
@@ -191,7 +193,7 @@ func (n *Newcomer) take(rpc raft.RPC) {
 	}
 }
 
-// meetLeader sees to it that whoever sends entries or a snapshot is followed.
+// followSender calls follow if the request comes from a different leader than the previous request.
 func (n *Newcomer) meetLeader(cmd any) error {
 	c, ok := cmd.(raft.WithRPCHeader)
 	if !ok {
@@ -214,8 +216,8 @@ func (n *Newcomer) meetLeader(cmd any) error {
 	return nil
 }
 
-// reachesEnd: with a success, the follower holds the end of the leader's log, and
-// it is of the leader's term.
+// reachesEnd reports whether a follower that accepts q holds the last entry of the leader's log,
+// and that entry is from the leader's term.
 func reachesEnd(q *raft.AppendEntriesRequest) bool {
 	if k := len(q.Entries); k > 0 {
 		return k < wholeBelow && q.Entries[k-1].Term == q.Term
@@ -229,7 +231,7 @@ func (n *Newcomer) join() {
 	}
 }
 
-// Begin makes the node a newcomer again.
+// Begin makes the node a recovering non-voter again, and restarts the quiet period.
 func (n *Newcomer) Begin() {
 	n.mu.Lock()
 	n.since, n.leader = time.Now(), ""
@@ -237,14 +239,14 @@ func (n *Newcomer) Begin() {
 	n.CaughtUp.Store(false)
 }
 
-// IsQuiet: it listens to no leader yet.
+// IsQuiet reports whether the node is still in the quiet period, during which it ignores leaders.
 func (n *Newcomer) IsQuiet() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return time.Since(n.since) < n.quiet
 }
 
-// Done lets everything through from now on.
+// Done marks the node as caught up, so that it participates fully from now on.
 func (n *Newcomer) Done() {
 	if n.CaughtUp.CompareAndSwap(false, true) {
 		n.log.Info("caught up, taking part from now on")
@@ -260,7 +262,7 @@ func (n *Newcomer) pass(rpc raft.RPC) bool {
 	}
 }
 
-// refuses says why the request must not reach Raft yet.
+// checkRequest returns an error if the request must not reach Raft.
 func (n *Newcomer) refuses(cmd any) error {
 	if err := checkTerm(cmd, n.term()); err != nil || n.CaughtUp.Load() {
 		return err

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// replier is a transport of which only the consumer is used.
+// replier is a fake transport that only delivers incoming requests.
 type replier struct {
 	raft.Transport
 	c chan raft.RPC
@@ -30,7 +30,7 @@ func TestANewcomerListensOnlyToWhatItMay(t *testing.T) {
 		joined := 0
 		n := NewNewcomer(in, time.Second, zap.NewNop(), func() uint64 { return 7 }, func() error { joined++; return nil }, func(raft.Server) error { return nil })
 		defer n.Close()
-		go func() { // Raft, who says yes to everything
+		go func() { // a fake Raft that accepts every request
 			for {
 				select {
 				case rpc := <-n.Consumer():

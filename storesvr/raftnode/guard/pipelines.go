@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Pipelines are those that requests to followers go through at the moment.
+// Pipelines tracks the leader's open replication pipelines.
 //
-// Raft reads the answers of one in a goroutine that ends when a follower knows of a newer
-// term. The one that sends may not notice at once, and then waits for a reader for ever.
-// Only closing the pipeline ends that, which is its own business; so a node that stops,
-// and waits for all of Raft, closes them itself.
+// Raft reads a pipeline's responses in a goroutine that exits when a follower reports a newer term.
+// The sending goroutine may not notice in time, and then blocks forever. Only closing the pipeline
+// unblocks it, and Raft leaves that to the blocked goroutine. A stopping node waits for all of
+// Raft's goroutines, so it must close the pipelines itself.
 type Pipelines struct {
 	mu     sync.Mutex
 	closed bool
 	open   map[raft.AppendPipeline]bool
 }
 
-// add answers false when all have been closed.
+// add registers a pipeline. It returns false after Close.
 func (p *Pipelines) add(one raft.AppendPipeline) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,12 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StuckShare of the Raft timeout is how long a write to the log may take before
-// a leader falls silent.
+// StuckShare divides the Raft timeout to give the time that a log write may take before the leader
+// stops sending heartbeats.
 const StuckShare = 2
 
-// writing has when the write of entries that is under way began. Raft writes them
-// in its main loop, so there is one at most.
+// writeTimer records when the current log write began. Raft writes entries only in its main loop,
+// so at most one write is in progress.
 type writing struct{ since atomic.Pointer[time.Time] }
 
 func (w *writing) begin() (end func()) {
@@ -23,7 +23,7 @@ func (w *writing) begin() (end func()) {
 	return func() { w.since.Store(nil) }
 }
 
-// lasts is how long it has been going on; 0 when nothing is being written.
+// elapsed returns how long the current write has been running, or 0 if there is none.
 func (w *writing) lasts() time.Duration {
 	if t := w.since.Load(); t != nil {
 		return time.Since(*t)
@@ -31,26 +31,26 @@ func (w *writing) lasts() time.Duration {
 	return 0
 }
 
-// Transport makes a leader whose disk is stuck fall silent.
+// Transport stops a leader from sending heartbeats while its disk is stuck.
 //
-// Raft writes to its log in the loop that also verifies leadership and steps down,
-// but sends heartbeats from elsewhere: with a write that takes seconds it would
-// stay the leader and acknowledge nothing, until the leases of all owners have run
-// out. Without its heartbeats the others elect one whose disk works, within the leases.
+// Raft writes its log in the same loop that verifies leadership and steps down, but sends
+// heartbeats from other goroutines. During a write that takes seconds, the node would remain leader
+// without acknowledging anything, until all owners' leases had expired. Without its heartbeats, the
+// other stores elect a healthy leader before the leases expire.
 type Transport struct {
 	raft.Transport
 	Log *writing
 	Max time.Duration
-	// Open are the pipelines, for closePipelines.
+	// Open tracks the open pipelines, so that a stopping node can close them.
 	Open Pipelines
-	// Contact knows who does not answer, until leaving is closed.
+	// Contact tracks the unresponsive peers. Closing Leaving ends any wait for such a peer.
 	Contact *Contacts
 	Leaving <-chan struct{}
 	// Leads reports whether this node is the leader of a term. If it is nil, terms are not checked.
 	Leads func(term uint64) bool
 }
 
-// stuck is why a leader sends no heartbeats.
+// stuck returns an error if the current log write has taken longer than Max.
 func (s *Transport) stuck() error {
 	if d := s.Log.lasts(); d > s.Max {
 		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
@@ -58,11 +58,11 @@ func (s *Transport) stuck() error {
 	return nil
 }
 
-// AppendEntries sends what a leader has for a follower, heartbeats too.
+// AppendEntries sends entries or a heartbeat to a follower.
 //
-// Of a follower that fails Raft waits longer after each try, up to ten seconds, and nothing
-// ends that wait: a store that was down for so long would lag behind for as long again. Its
-// heartbeats go on. So entries wait here until one is answered, and count as one try.
+// Raft backs off after each failed attempt, up to ten seconds, and the wait cannot be interrupted.
+// A store that comes back would lag for that long. Heartbeats continue meanwhile, so this method
+// holds the entries until one is answered and then retries, which Raft counts as a single attempt.
 func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	for {
 		if err := errors.Join(s.deposed(q.Term), s.stuck()); err != nil {
@@ -79,13 +79,13 @@ func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 	}
 }
 
-// isHeartbeat says of a request what Raft's own transport does.
+// isHeartbeat identifies a heartbeat by the same rule as Raft's own transport.
 func isHeartbeat(q *raft.AppendEntriesRequest) bool {
 	return q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
 }
 
-// AppendEntriesPipeline does the same without waiting for answers; an idle one
-// serves as a heartbeat too.
+// AppendEntriesPipeline opens a pipeline that also stops sending when the leader is deposed or its
+// disk is stuck, because pipelined requests serve as heartbeats too.
 func (s *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := s.Transport.AppendEntriesPipeline(id, to)
 	if err != nil {
@@ -109,13 +109,14 @@ func (p *stuckPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.Appe
 	return p.AppendPipeline.AppendEntries(q, r)
 }
 
-// Close forgets it, too.
+// Close unregisters and closes the pipeline.
 func (p *stuckPipeline) Close() error {
 	p.s.Open.remove(p.AppendPipeline)
 	return p.AppendPipeline.Close()
 }
 
-// RequestPreVote passes on; embedding the interface hides it.
+// RequestPreVote forwards a pre-vote request. It must be forwarded explicitly, because
+// raft.Transport does not include it.
 func (s *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	pv, ok := s.Transport.(raft.WithPreVote)
 	if !ok {
@@ -124,7 +125,7 @@ func (s *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *r
 	return pv.RequestPreVote(id, to, q, r)
 }
 
-// Close passes on too.
+// Close closes the underlying transport.
 func (s *Transport) Close() error { return CloseTransport(s.Transport) }
 
 func CloseTransport(tr raft.Transport) error {

@@ -8,37 +8,37 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Snapshots stands between Raft and its snapshots.
+// Snapshots wraps Raft's snapshot store to reject stale snapshots.
 //
-// Raft installs whatever snapshot arrives, also one that is older than what it has:
-// a request that was delayed, or that the network has doubled. It would go back in
-// what it counts as applied and as its members, and look for entries that it has
-// compacted. The guard refuses those; Raft then answers the leader with an error
-// and nothing has changed.
+// Raft installs any snapshot that arrives, even a delayed or duplicated one that is older than its
+// state. Its applied index and membership would then go backward, and it would look for entries
+// that it has compacted. Snapshots rejects such a snapshot, so Raft returns an error to the leader
+// and nothing changes.
 //
-// Nobody starves of that. A leader sends a snapshot when its log has no entry any
-// more that this node has too. But what is applied here is committed: a leader has
-// it, as an entry or in a snapshot that is not older, and this node has it as an
-// entry too, or as the end of its own snapshot. A leader begins at its own end and
-// goes back one by one, never beyond that entry. One that is just as old is not
-// refused: the leader may have missed the answer, and sends it until it gets one.
+// This cannot prevent a follower from catching up. A leader sends a snapshot only when its log has
+// no entry in common with the follower's. The follower's last applied entry is committed, so the
+// leader has it either in its log or in a snapshot that is at least as new. The follower has it in
+// its log or at the end of its own snapshot, so the leader's backward search stops there at the
+// latest. A snapshot at exactly the applied index is accepted, because the leader may have missed
+// the reply and resends until it gets one.
 type Snapshots struct {
 	raft.SnapshotStore
-	// Applied is what Raft has applied.
+	// Applied returns Raft's applied index.
 	Applied func() uint64
-	// Arriving is the last one that a leader has sent: see Newcomer.
+	// Arriving is the most recent snapshot request from a leader, as recorded by Newcomer.
 	Arriving *atomic.Pointer[raft.InstallSnapshotRequest]
 }
 
-// StaleSnapshotError refuses a snapshot that is older than what this node has.
+// StaleSnapshotError reports a snapshot that is older than this node's state.
 type StaleSnapshotError struct{ Snapshot, Has uint64 }
 
 func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("the snapshot is at entry %d, and this node has %d: it was overtaken, and nothing needs to be done", e.Snapshot, e.Has)
 }
 
-// Create is called for a snapshot of this node's as well as for a leader's. The former may well
-// be behind by now. If it is of the same entry as the leader's last one it may be refused, and is taken again later.
+// Create begins a local snapshot or one from a leader. A local snapshot may be behind the applied
+// index. If it has the same index and term as the leader's last snapshot, it may be rejected too,
+// and Raft takes another later.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {
@@ -54,7 +54,7 @@ func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 	return g.SnapshotStore.Create(v, index, term, c, cindex, tr)
 }
 
-// Open answers a reader that says of what entry it is: see SnapshotOf.
+// Open returns a reader that carries the snapshot's metadata for SnapshotOf.
 func (g *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := g.SnapshotStore.Open(id)
 	if err != nil {
@@ -68,7 +68,8 @@ type knownSnapshot struct {
 	meta *raft.SnapshotMeta
 }
 
-// SnapshotOf finds what Raft has wrapped; nil if the snapshot is not from the guard.
+// SnapshotOf unwraps a reader that Raft passes to Restore, and returns the snapshot's metadata. It
+// returns nil if the reader did not come from Snapshots.Open.
 func SnapshotOf(r io.ReadCloser) *raft.SnapshotMeta {
 	for {
 		switch w := r.(type) {

@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// Whoever reaches the Raft port can say that it is a member. One preamble that has heard of
-// a later mark would make this node a newcomer, and one vote request would end a term. So a
-// node takes nobody's word: it calls back, where it knows the member to be, and asks whether
-// that is who calls. An impostor would have to own a member's address.
+// Anyone who can reach the Raft port can claim to be a member. A forged preamble with a newer
+// generation token would stop this node from voting, and a forged vote request would end a term. A
+// node therefore calls back to the member's known address, and asks it to confirm the connection.
+// An impostor would have to control that address.
 
-// askTimeout bounds one question, within the handshake that waits for its answer.
+// callbackTimeout limits one callback. It must fit within the timeout of the handshake that waits
+// for it.
 const askTimeout = time.Second
 
-// errAsked ends a connection that was for a question only.
+// errCallbackOnly ends a connection that was opened only for a callback.
 var errAsked = errors.New("it only asked")
 
-// calls are the words of the calls that this node is making.
+// pendingNonces holds the nonces of this node's outgoing handshakes that are in progress.
 type calls map[string]bool
 
-// begin makes up the word of a new call; end forgets it.
+// newNonce creates and registers the nonce of an outgoing handshake. end unregisters it.
 func (l *streamLayer) begin() (word string, end func()) {
 	word = rand.Text()
 	l.mu.Lock()
@@ -35,7 +36,8 @@ func (l *streamLayer) begin() (word string, end func()) {
 	}
 }
 
-// answerAsked says whether a call is this node's.
+// answerCallback tells a peer whether the nonce in its callback belongs to one of this node's
+// handshakes.
 func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
 	own := h.Preamble(asked.Node)
 	l.mu.Lock()
@@ -46,7 +48,8 @@ func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
 	return send(c, &own)
 }
 
-// believe is nil if the caller is who it says, or if this node can know nobody yet.
+// verifyCaller returns nil if a callback confirms the caller's identity, or if this node is not in
+// a group yet and knows no address for the caller.
 func (l *streamLayer) believe(h Host, caller *Preamble) error {
 	at, open := h.Whereabouts(caller.Node)
 	if len(at) == 0 && !open {
@@ -66,7 +69,7 @@ func (l *streamLayer) believe(h Host, caller *Preamble) error {
 	return nil
 }
 
-// ask asks at an address whether the call is made from there.
+// callBack asks the node at addr to confirm that it opened the caller's connection.
 func (l *streamLayer) ask(h Host, addr string, caller *Preamble) error {
 	c, err := l.connect(addr, askTimeout)
 	if err != nil {

@@ -36,7 +36,6 @@ func TestAnImpostorIsNotHeard(t *testing.T) {
 	}
 }
 
-// A store with a good certificate is believed only to be who that says.
 func TestACertifiedImpostorIsNotHeard(t *testing.T) {
 	ca := certstest.New(t, "c")
 	target := testLayerOf(t, "n1", "c", "s1", ca.Own("n1"))

@@ -1,5 +1,5 @@
-// Package raftnet is Raft over TCP between the StoreSvrs of one Set.
+// Package raftnet is the Raft transport over TCP between the StoreSvrs of one Set.
 //
-// A connection begins with a preamble from each side, in which both say who they are
-// (preamble.go), and a node takes nobody's word for that: it calls back (caller.go).
+// Each side of a connection first sends a preamble that identifies it (preamble.go). The accepting
+// node verifies the caller's identity by calling back to that member's known address (caller.go).
 package raftnet

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// Raft records a member's address, and can change it only with a quorum. So that members
-// find each other after a majority has moved, the transport also tries the addresses from
-// peers and from other members. Whoever answers there must have the member's latest data:
-// each data directory then has one vote, wherever it runs.
+// Raft records each member's address, and can change it only with a quorum. So that members can
+// find each other after a majority has changed address, the transport also tries the configured
+// peer addresses and those that other members report. The node at such an address must have the
+// member's latest data, so that each data directory has one vote wherever it runs.
 
 // dialMember connects to a member at its recorded address, or wherever it has moved.
 func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (net.Conn, Preamble, error) {
@@ -43,7 +43,8 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 	return nil, Preamble{}, errors.Join(errs...)
 }
 
-// checkLatest refuses a peer that does not have the directory that this node last met.
+// checkLatest rejects a peer whose data directory is not the one that this node last saw for that
+// member.
 func checkLatest(own, peer *Preamble) error {
 	if peer.Idle || peer.Founding == "" || !peer.Marks.Remember(own.Seen) {
 		return fmt.Errorf("%s is recorded at another address, and the node at this one does not have its latest data", peer.Node)

@@ -10,54 +10,60 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
-// A connection between StoreSvrs begins with a preamble from each side, the caller's
-// first. Raft's own bytes follow only when both agree: a peer of another cluster, or
-// anything else that finds the port, never reaches Raft's decoder.
+// A connection between StoreSvrs begins with a preamble from each side, the caller's first. Raft
+// traffic follows only if both sides accept, so data from another cluster or from an unrelated
+// client never reaches Raft's decoder.
 const (
 	preambleMagic   = "SEQRAFT\n"
 	preambleVersion = 2
-	// preambleMax bounds what follows magic, version and length.
+	// preambleMax is the maximum size of a preamble's body, which follows the magic, version and
+	// length.
 	preambleMax = 16 << 10
-	// TextMax bounds each text that the configuration gives for a preamble: names, ids and addresses.
+	// TextMax is the maximum length of each configured name, ID and address that appears in a
+	// preamble.
 	TextMax = 255
 )
 
-// Preamble is what a node says of itself before Raft says a word.
+// Preamble is the handshake message in which a node identifies itself before any Raft traffic.
 type Preamble struct {
 	Cluster string `json:"cluster"`
 	Set     string `json:"set"`
 	Node    string `json:"node"`
-	// To is whom it believes to speak to; empty if it does not know.
+	// To is the ID of the intended recipient, or empty if the sender does not know it.
 	To string `json:"to,omitempty"`
-	// Founding is the life of the Set that it is of; empty if it is of none yet.
+	// Founding is the sender's bootstrap ID, or empty if it has none yet.
 	Founding string `json:"founding,omitempty"`
-	// Unborn: its log is empty, or has only the entry that founds a group.
+	// Unborn is set if the sender's log is empty or has only the bootstrap entry.
 	Unborn bool `json:"unborn,omitempty"`
-	// Founders are the nodes with which it would found the Set, in order; none if it would not.
+	// Founders lists the initial members with which the sender would bootstrap the Set, in order.
+	// It is empty if the sender is not configured to bootstrap.
 	Founders []string `json:"founders,omitempty"`
-	// FoundClosed: the Set is not bootstrapped yet, and this node or one it has met wants it to start closed.
+	// FoundClosed is set if the Set is not bootstrapped yet, and the sender or one of its peers
+	// wants it to start closed.
 	FoundClosed bool `json:"found_closed,omitempty"`
-	// Members of the group that it knows, with their Raft addresses.
+	// Members maps the members that the sender knows to their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
-	// Call is a word for this one call. Asks is the word of a call that came in the name of
-	// the node which is asked, and which is to say whether it is its own (caller.go).
+	// Call is a random nonce for this connection. Asks is set in a callback, to the nonce that the
+	// recipient must confirm as its own (caller.go).
 	Call string `json:"call,omitempty"`
 	Asks string `json:"asks,omitempty"`
-	// Marks are those of its directory, Seen is the last one that it was told by the other side.
+	// Marks are the generation tokens of the sender's directory. Seen is the latest token that the
+	// sender has received from the recipient.
 	Marks disk.Marks `json:"marks,omitempty"`
 	Seen  disk.Mark  `json:"seen"`
-	// Page is what it has of the page of keys that was compared last.
+	// Page is the sender's digest of the most recently compared page of keys.
 	Page *PageDigest `json:"page,omitempty"`
-	// Idle: nothing that the directory has can count yet. Nobody needs to remember its marks, and the
-	// directory that the node had before, if it is put back, is still the newest.
+	// Idle is set if the sender has not joined the group or accepted data from a leader. Peers do
+	// not record its generation tokens, so the sender's previous directory is still valid if it is
+	// put back.
 	Idle bool `json:"idle,omitempty"`
-	// MaxVersion is the highest cluster version that its binary supports; 0 means 1.
+	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`
-	// Refused says why there is to be no connection; empty: there is.
+	// Refused is the reason why the sender rejects the connection, or empty if it accepts.
 	Refused string `json:"refused,omitempty"`
 }
 
-// PreambleError says why a connection between StoreSvrs was refused.
+// PreambleError reports why a connection between StoreSvrs was rejected.
 type PreambleError struct {
 	// Peer is the other end's address.
 	Peer   string
@@ -87,7 +93,7 @@ func (p *Preamble) encode() ([]byte, error) {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(text))), text...), nil
 }
 
-// readPreamble reads no more than preambleMax allows, whatever the peer sends.
+// readPreamble reads one preamble, and rejects a body larger than preambleMax.
 func readPreamble(r io.Reader) (p Preamble, err error) {
 	head := make([]byte, len(preambleMagic)+4)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -111,7 +117,7 @@ func readPreamble(r io.Reader) (p Preamble, err error) {
 	return p, json.Unmarshal(text, &p)
 }
 
-// Disagrees says why the sender of in is nobody whom this node has to do with.
+// Disagrees returns an error if the sender of in is not a valid peer of the node that p describes.
 func (p *Preamble) Disagrees(in *Preamble) error {
 	switch {
 	case in.Cluster != p.Cluster:
@@ -131,28 +137,30 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 	return nil
 }
 
-// Host is a node as the others meet it.
+// Host is the local node's side of the preamble exchange.
 type Host interface {
-	// Preamble is what it says to another node.
+	// Preamble returns the preamble to send to the node with the given ID.
 	Preamble(to string) Preamble
-	// Meet hears what another node says, and answers why it has nothing to do with it.
+	// Meet processes a peer's preamble, and returns an error if the connection must be rejected.
 	Meet(Preamble) error
-	// Whereabouts are the Raft addresses at which a node may be; open: others are heard, too.
+	// Whereabouts returns the Raft addresses at which a node may be found. open is true if unknown
+	// nodes are accepted too.
 	Whereabouts(node string) (at []string, open bool)
-	// NodeAt is the id of the member with a Raft address; empty if it is not known.
+	// NodeAt returns the ID of the member with the given Raft address, or "".
 	NodeAt(addr string) string
 }
 
-// Introducer is what a transport does beside Raft's calls: its connections begin with
-// preambles.
+// Introducer is implemented by Raft transports whose connections begin with preambles.
 type Introducer interface {
-	// SetHost says who speaks. Before, there are no connections.
+	// SetHost sets the Host that creates and checks preambles. No connection succeeds before it is
+	// called.
 	SetHost(Host)
-	// Visit exchanges preambles with a node, and nothing else.
+	// Visit exchanges preambles with a node and closes the connection.
 	Visit(node, raftAddr string) (Preamble, error)
 }
 
-// Answer is what a host says to a caller, with the reason if it refuses.
+// Answer processes a caller's preamble and returns the host's reply, which includes the reason for
+// any rejection.
 func Answer(h Host, caller Preamble) (Preamble, error) {
 	err := h.Meet(caller)
 	p := h.Preamble(caller.Node)
@@ -162,10 +170,10 @@ func Answer(h Host, caller Preamble) (Preamble, error) {
 	return p, err
 }
 
-// PageDigest is what a store has on a page of keys.
+// PageDigest is a store's checksum of a page of keys.
 type PageDigest struct {
-	// Index of the entry after which it was so.
+	// Index is the Raft entry after which the page was captured.
 	Index uint64 `json:"index"`
-	// Sum is of the records and of the meta state; 0: they cannot be read.
+	// Sum covers the page's records and the meta state. It is 0 if they cannot be read.
 	Sum uint64 `json:"sum"`
 }

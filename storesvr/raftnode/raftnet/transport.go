@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// handshakeTimeout bounds a whole preamble, not each read of it.
+	// handshakeTimeout limits the whole handshake, not each read.
 	handshakeTimeout = 3 * time.Second
-	// handshakesMax bounds connections that have not said who they are. The oldest make room.
+	// handshakesMax limits the connections that have not identified themselves yet. At the limit,
+	// the oldest is closed.
 	handshakesMax = 256
 	// PoolMax is how many idle connections are kept for each peer.
 	PoolMax = 3
@@ -36,13 +37,14 @@ type Transport struct {
 	layer *streamLayer
 }
 
-// TransportConfig is how a node is reached, and how it reaches the others. Only the logger is needed.
+// TransportConfig configures a Transport. Only Logger is required.
 type TransportConfig struct {
-	// RaftAddr is how the others reach the node; empty: where it listens.
+	// RaftAddr is the address advertised to peers. It defaults to the listen address.
 	RaftAddr string
-	// Resolve finds where to dial a Raft address; nil: it is one.
+	// Resolve maps a Raft address to the address to dial. If it is nil, Raft addresses are dialed
+	// directly.
 	Resolve func(raftAddr string) string
-	// Certs prove who the members are; nil: they are believed.
+	// Certs authenticates members with TLS. If it is nil, connections are plain TCP.
 	Certs  *certs.Own
 	Logger *zap.Logger
 }
@@ -73,10 +75,10 @@ func NewTransport(cfg TransportConfig, listen string) (*Transport, error) {
 // LocalAddr is the advertised address.
 func (t *Transport) LocalAddr() raft.ServerAddress { return t.layer.advertised }
 
-// Listens is the address that the port is open on.
+// Listens returns the address of the listener.
 func (t *Transport) Listens() net.Addr { return t.layer.ln.Addr() }
 
-// Close closes the port and all connections, and waits.
+// Close closes the listener and all connections, and waits for the transport's goroutines.
 func (t *Transport) Close() error {
 	err := t.NetworkTransport.Close()
 	t.CloseStreams()
@@ -84,7 +86,7 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// SetHost says who speaks on its connections.
+// SetHost sets the Host that creates and checks preambles.
 func (t *Transport) SetHost(h Host) { t.layer.setHost(h) }
 
 // Visit exchanges preambles with a node.
@@ -103,13 +105,13 @@ type streamLayer struct {
 	ln         net.Listener
 	advertised raft.ServerAddress
 	resolve    func(string) string
-	certs      *certs.Own // nil: connections are plain
+	certs      *certs.Own // nil if TLS is disabled
 	log        *zap.Logger
 
 	ctx      context.Context
 	cancel   context.CancelFunc
 	accepted chan net.Conn
-	// greeting has the connections that have not said who they are.
+	// handshaking holds the connections that have not identified themselves yet.
 	greeting *crowd.Crowd
 	refused  crowd.Tally
 	wg       sync.WaitGroup
@@ -172,7 +174,8 @@ func (l *streamLayer) listen() {
 	}
 }
 
-// welcome reads an incoming preamble and hands the connection to Raft, or closes it.
+// serveIncoming performs the handshake on an incoming connection, and then hands it to Raft or
+// closes it.
 func (l *streamLayer) welcome(c net.Conn) {
 	guest := l.greeting.Enter(c)
 	p, err := l.handshake(c)
@@ -220,14 +223,16 @@ func (l *streamLayer) handshake(c net.Conn) (Preamble, error) {
 	} else {
 		answer.Refused = refused.Error()
 	}
-	// A caller that is refused is told why: it is one of ours, by its magic.
+	// Send the reason even to a rejected caller, since its preamble's magic shows that it is a
+	// seqsvr node.
 	if err := errors.Join(refused, send(c, &answer)); err != nil {
 		return p, err
 	}
 	return p, c.SetDeadline(time.Time{})
 }
 
-// hear reads what the other side says of itself. Its certificate must say the same.
+// receivePreamble reads the peer's preamble. With TLS, it checks that the peer's certificate names
+// the same node.
 func (l *streamLayer) hear(c net.Conn) (Preamble, error) {
 	p, err := readPreamble(c)
 	if err == nil && l.certs != nil {
@@ -247,7 +252,7 @@ func send(c net.Conn, p *Preamble) error {
 	return err
 }
 
-// Accept gives Raft the connections that have passed.
+// Accept returns the next connection that has passed the handshake.
 func (l *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.accepted:
@@ -288,8 +293,8 @@ func (l *streamLayer) connect(addr string, timeout time.Duration) (net.Conn, err
 	return c, nil
 }
 
-// dial connects to a node, whose id may not be known, and exchanges preambles.
-// check, if not nil, can refuse the peer before the host learns anything from it.
+// dial connects to a node, whose ID may be unknown, and exchanges preambles. check, if not nil, can
+// reject the peer before the host processes its preamble.
 func (l *streamLayer) dial(node, addr string, timeout time.Duration, check func(own, peer *Preamble) error) (net.Conn, Preamble, error) {
 	c, err := l.connect(addr, timeout)
 	if err != nil {
@@ -359,7 +364,7 @@ func (l *streamLayer) Close() error {
 	return err
 }
 
-// track remembers a connection for Close; false when that has been.
+// track registers a connection for Close. It returns false if the layer is already closed.
 func (l *streamLayer) track(c net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -377,7 +382,7 @@ func (l *streamLayer) drop(c net.Conn) {
 	c.Close()
 }
 
-// trackedConn is forgotten by the layer when it is closed.
+// trackedConn is a connection that unregisters itself from the layer when it is closed.
 type trackedConn struct {
 	net.Conn
 	layer *streamLayer

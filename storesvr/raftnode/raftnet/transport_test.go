@@ -19,11 +19,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// testHost is a host that only says who it is.
+// testHost is a Host with a fixed preamble.
 type testHost struct {
 	says  Preamble
 	wants string
-	// at is where nodes are; nil: it can know nobody yet.
+	// at maps node IDs to addresses. If it is nil, the host accepts unknown nodes.
 	at map[string]string
 }
 
@@ -65,7 +65,7 @@ func testLayerOf(t *testing.T, id, cluster, set string, own *certs.Own) *streamL
 	return l
 }
 
-// want has the layer believe that a node is at every address.
+// want makes the layer expect the given node at every address.
 func (l *streamLayer) want(node string) {
 	h := l.host.(testHost)
 	h.wants = node
@@ -163,14 +163,14 @@ func TestASlowSenderDoesNotHoldASlotForLong(t *testing.T) {
 		conns = append(conns, c)
 	}
 	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.greeting.Len() == handshakesMax })
-	// One that has something to say gets in all the same.
+	// A real peer can connect even though all slots are taken.
 	peer := testLayer(t, "n2", "c", "s1")
 	c, err := peer.Dial(l.advertised, time.Second)
 	if err != nil {
 		t.Fatalf("a peer is kept out by connections that say nothing: %v", err)
 	}
 	c.Close()
-	// One byte now and then does not extend the time.
+	// Sending a byte does not extend the handshake's deadline.
 	start := time.Now()
 	conns[len(conns)-1].Write([]byte("S"))
 	eventually(t, handshakeTimeout+3*time.Second, "the slots are free again", func() bool { return l.greeting.Len() == 0 })

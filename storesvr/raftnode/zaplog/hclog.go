@@ -1,4 +1,4 @@
-// Package zaplog lets Raft log to zap.
+// Package zaplog forwards Raft's log messages to a zap logger.
 package zaplog
 
 import (
@@ -10,10 +10,10 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// connectionEnded is what Raft's transport says, as an error, of every connection that ends.
+// connectionEnded is the error that Raft's transport logs whenever a connection ends.
 const connectionEnded = "failed to decode incoming command"
 
-// New makes a logger of Raft's that writes to z.
+// New returns an hclog.Logger that writes to z.
 func New(z *zap.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(sink{z.WithOptions(zap.WithCaller(false))})
@@ -28,7 +28,7 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	switch {
 	case level < hclog.Debug:
 		return
-	case level == hclog.Debug, msg == connectionEnded: // a peer went, or this node did; who the peer is was checked before
+	case level == hclog.Debug, msg == connectionEnded: // a verified peer or this node closed the connection, which is routine
 		to = zapcore.DebugLevel
 	case level == hclog.Info:
 		to = zapcore.InfoLevel
