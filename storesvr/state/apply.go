@@ -8,15 +8,15 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Bounds of what a Genesis may found.
+// Limits on the fields of a Genesis.
 const (
 	SectionsMax  = 1 << 16
 	textBytesMax = 1 << 10
 )
 
-// Apply carries out one command. index is its Raft index: it grows from call
-// to call and is used as the version of what clients can see, as long as no Close
-// has left versions out.
+// Apply executes one command. index is the command's Raft index, and increases from call to call.
+// It also serves as the route version of the changes that clients can see, unless a Close has moved
+// the route version ahead of it.
 func (s *State) Apply(index uint64, c Command) (rep Reply) {
 	rep.Refusal = RefusedNotFounded
 	if _, founds := c.(Genesis); founds || s.Meta.Genesis.Sections != 0 {
@@ -49,7 +49,7 @@ func (g Genesis) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// FoundSets fills in what a Genesis says of Sets.
+// FoundSets initializes the ranges, the migration tables and the directory from the Genesis.
 func (m *Meta) FoundSets() {
 	m.Ranges = m.Genesis.Ranges
 	m.Out, m.In = map[sets.MoveID]*Outgoing{}, map[sets.MoveID]*Incoming{}
@@ -66,18 +66,20 @@ func validGenesis(g *Genesis) bool {
 		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > leaseMost {
 		return false
 	}
-	// A Set owns at its founding all or nothing: anything else would be a map that nobody keeps.
+	// A new Set owns either everything (the directory Set) or nothing, since the directory would
+	// not know of any other ownership.
 	if g.Directory {
 		return slices.Equal(g.Ranges, sets.WholeSpaces(g.Spaces))
 	}
 	if g.Closed == "" {
 		return len(g.Ranges) == 0
 	}
-	// One that takes the place of a lost Set owns what the directory says.
+	// A Set that replaces a lost Set starts closed, with the ranges that the directory assigns to
+	// it.
 	return sets.IsNormal(g.Ranges) && !slices.ContainsFunc(g.Ranges, func(r sets.Range) bool { return !sets.CoverAll(sets.WholeSpaces(g.Spaces), r) })
 }
 
-// validText: names and addresses that are required and kept.
+// validText reports whether a required name or address is not empty and within the length limit.
 func validText(t string) bool { return t != "" && len(t) <= textBytesMax }
 
 func (c PutStore) apply(s *State, index uint64, _ *Reply) Refusal {
@@ -121,9 +123,10 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		return refusal
 	}
 	results := make([]OpResult, len(b.Ops))
-	// Sections of which this batch has a return that cannot be trusted.
+	// doubtful holds the sections for which this batch has a release or advance rejected with
+	// RefusedCur.
 	var doubtful map[terms.Section]bool
-	// Keys of those returns.
+	// doubted holds the keys of those rejected operations.
 	var doubted []terms.Key
 	allocated := false
 	for i := range b.Ops {
@@ -181,7 +184,7 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// sectionOf finds the section that an op is about; false if the op is malformed.
+// sectionOf returns the section that an op addresses, or false if the op is malformed.
 func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
 	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
@@ -202,7 +205,7 @@ func (m *Meta) validKey(k terms.Key) bool {
 	return false
 }
 
-// Clone copies what is not per key, for a snapshot taken while Apply goes on.
+// Clone returns a copy of the meta state that later calls of Apply do not affect.
 func (m *Meta) Clone() Meta {
 	c := *m
 	c.Genesis.Spaces = slices.Clone(m.Genesis.Spaces)
@@ -220,7 +223,7 @@ func (m *Meta) Clone() Meta {
 	if m.Directory != nil {
 		c.Directory = m.Directory.Clone()
 	}
-	// What these point to is replaced, never changed.
+	// The values in Out and In are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
 	c.Requests = m.Requests.Clone()
 	return c

@@ -1,77 +1,81 @@
 package state
 
-// Bugs switches single mechanisms of the durable tier off, so that fault-injection tests can
-// show that they would notice. Never set outside tests; each switch but the zero
-// value makes duplicates or undeclared losses possible.
+// Bugs disables individual safety mechanisms of the stores, so that fault-injection tests can prove
+// that they would detect the resulting failure. It must be zero outside tests, because each flag
+// allows duplicate numbers or unrecorded gaps.
 type Bugs struct {
-	// AckBeforeCommit answers a batch with what it would do, without waiting for a quorum.
+	// AckBeforeCommit replies to a batch without waiting for a quorum.
 	AckBeforeCommit bool
 	// SkipVerifyLeader acknowledges heartbeats and answers reads without asking a quorum.
 	SkipVerifyLeader bool
-	// SkipLeaderWait lets a new leader expire at once whom it has not heard from.
+	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
-	// SkipSeal commits a part of a move that its source has not sealed.
+	// SkipSeal commits a migration chunk that its source has not sealed.
 	SkipSeal bool
-	// ThawSealed has a leader propose to thaw also what is sealed, without a verdict.
+	// ThawSealed makes a leader propose to unfreeze a sealed chunk without the directory's commit
+	// or abort decision.
 	ThawSealed bool
 
 	// SkipEpochFence accepts ops for sections that the sender no longer owns.
 	SkipEpochFence bool
-	// SkipIncarnationFence accepts batches of a dead process of the session.
+	// SkipIncarnationFence accepts batches from an earlier incarnation of the session.
 	SkipIncarnationFence bool
-	// SkipBatchFence accepts delayed copies of batches, hand-backs among them.
+	// SkipBatchFence accepts delayed duplicates of batches, including releases.
 	SkipBatchFence bool
-	// ReuseEpoch gives a section to its next owner at the epoch of the last one.
+	// ReuseEpoch assigns a section to its next owner without increasing the epoch.
 	ReuseEpoch bool
-	// IgnoreCleanMark treats every past epoch as lost with its machine.
+	// IgnoreCleanMark treats every past epoch as if its owner's machine had been lost.
 	IgnoreCleanMark bool
 
-	// ExtendWhileClosed acquires and raises keys of a closed Set.
+	// ExtendWhileClosed allows range reservations in a closed Set.
 	ExtendWhileClosed bool
-	// CloseKeepsSessions leaves a closed Set its owners.
+	// CloseKeepsSessions keeps sessions and their sections when a Set closes.
 	CloseKeepsSessions bool
-	// ForgetRaise reopens a Set with its counters as they are.
+	// ForgetRaise reopens a Set without applying the restore margin.
 	ForgetRaise bool
-	// ReuseFounding gives each life of a Set the ids of its first.
+	// ReuseFounding gives a Set the same IDs each time that it is bootstrapped.
 	ReuseFounding bool
-	// FoundAlone founds a Set on an empty directory without asking the other founders.
+	// FoundAlone bootstraps a Set from an empty directory without waiting for the other initial
+	// members.
 	FoundAlone bool
-	// TrustOldStore does not heed a session that knows more than the state.
+	// TrustOldStore ignores a session that proves the stores' state to be stale.
 	TrustOldStore bool
 	// TrustOldArena resumes a session from an old copy of its arena.
 	TrustOldArena bool
-	// AdvanceLowers advances a counter to whatever is asked for.
+	// AdvanceLowers lets an advance decrease a counter.
 	AdvanceLowers bool
-	// ForgetLongLease takes a new length of leases for that of all.
+	// ForgetLongLease assumes that a new lease duration also applies to the leases already granted.
 	ForgetLongLease bool
 
-	// ExtendOutsideRanges acquires and raises keys of ranges that are not the
-	// Set's own, or frozen.
+	// ExtendOutsideRanges allows reservations and advances in ranges that are frozen or belong to
+	// another Set.
 	ExtendOutsideRanges bool
-	// ThawAfterSeal lets the source take a sealed range back by itself.
+	// ThawAfterSeal lets the source unfreeze a sealed range on its own.
 	ThawAfterSeal bool
-	// SealWhileWaiting seals a part that owners have not vacated.
+	// SealWhileWaiting seals a migration chunk before all owners have released its range.
 	SealWhileWaiting bool
-	// ImportStalePart joins records of an earlier part, or after the activation.
+	// ImportStalePart imports records of an earlier chunk, or of a chunk that is already active.
 	ImportStalePart bool
-	// ActivateBeforeCommit believes who says so that a part is committed.
+	// ActivateBeforeCommit activates a chunk without a map that proves its commit.
 	ActivateBeforeCommit bool
-	// OverwriteFloors joins records by taking whichever comes last.
+	// OverwriteFloors lets the last imported record win instead of the one with the higher floor.
 	OverwriteFloors bool
-	// KeepLeftovers joins records by their floors, but leaves bound and epoch of
-	// what is left from an earlier time.
+	// KeepLeftovers merges imported records by their floors, but keeps the bound and epoch of a
+	// leftover record from an earlier migration.
 	KeepLeftovers bool
-	// SettleLeftovers declares holes in what is left of ranges that went away.
+	// SettleLeftovers records gaps in the leftover records of ranges that have migrated away.
 	SettleLeftovers bool
-	// ForgetVacated takes what a session had vacated for lost when it ends.
+	// ForgetVacated treats a range that a session has released as lost when the session ends.
 	ForgetVacated bool
-	// SkipVacated leaves what a session had vacated as it is when its epoch is settled.
+	// SkipVacated leaves the records of a released range unchanged when their epoch is settled.
 	SkipVacated bool
-	// ReopenKeepsFrozen moves parts whose records a Reopen has raised after they were compared.
+	// ReopenKeepsFrozen lets a frozen chunk migrate even though Reopen has changed its records
+	// since they were compared.
 	ReopenKeepsFrozen bool
-	// RaiseImports counts records that come from another Set as never raised.
+	// RaiseImports applies the target Set's restore margins to imported records.
 	RaiseImports bool
-	// ForgetUntouched lets keys without a record begin at 1, whatever Set they come from.
+	// ForgetUntouched lets keys without a record start at 1, ignoring the source Set's restore
+	// margin.
 	ForgetUntouched bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool

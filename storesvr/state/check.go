@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Check verifies the invariants of the whole state, and those of every key if
-// Keys can be iterated (has MapKeys' Each). It is for tests and `verify`.
+// Check verifies the invariants of the meta state. It also verifies every key if Keys has an Each
+// method, as MapKeys does. It is used by tests and the verify command.
 func Check(s *State) error {
 	m := &s.Meta
 	if m.Genesis.Sections != uint32(len(m.Sections)) {
@@ -96,7 +96,7 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	return nil
 }
 
-// checkLedger verifies a ledger and that it fits the record.
+// checkGaps verifies that a key's gaps are well formed and consistent with its record.
 func checkLedger(rec Record, gaps []Gap) error {
 	if len(gaps) > GapsMax {
 		return errors.New("ledger too long")
@@ -122,7 +122,7 @@ func checkLedger(rec Record, gaps []Gap) error {
 	return nil
 }
 
-// checkSets verifies ranges, moves and the directory.
+// checkSets verifies the ranges, the migrations and the directory.
 func checkSets(m *Meta) error {
 	whole := sets.WholeSpaces(m.Spaces())
 	if !sets.IsNormal(m.Ranges) {

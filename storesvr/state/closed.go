@@ -6,17 +6,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// What a closing Set leaves out: session ids, epochs of each section, and versions of the
-// routes. If its state is an old copy, they were given out in the time that it does not
-// know, and whoever holds them would take anything lower for old news.
+// Closing a Set skips this many session IDs, section epochs and route versions. If the state is
+// stale, values in that span may already be in use, and their holders would ignore lower values as
+// outdated.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
 	versionsSkipped = 1 << 32
 )
 
-// apply ends all sessions, and with them every owner; until Reopen nobody acquires a key.
-// A Set that is closed already keeps its first reason.
+// apply closes the Set and ends all sessions, so that no key is acquired until Reopen. A Set that
+// is already closed keeps its original reason.
 func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Reason) {
 		rep.Detail = "the reason is missing or too long"
@@ -41,8 +41,8 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply raises every counter by the margin. A part that is frozen
-// thaws, since its records are not what was compared any more.
+// apply opens the Set and adds the restore margin to every counter. It unfreezes any frozen chunk,
+// because the chunk's records no longer match those that were compared.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	switch {
 	case s.Meta.Closed == "":
@@ -111,7 +111,7 @@ func (m *Meta) forgot(id terms.SessionID, incarnation terms.Incarnation, acked t
 	return incarnation > ses.Incarnation || acked > ses.LastBatch
 }
 
-// closeOldStore closes the Set on the word of one session that this state has forgotten.
+// closeAsStale closes the Set because one session has shown that the state is stale.
 func (s *State) closeOldStore(index uint64, id terms.SessionID, acked terms.BatchSeq, rep *Reply) Refusal {
 	Close{Reason: fmt.Sprintf(
 		"session %d was answered batch %d, which the stores do not know: an old copy of their data was put back", id, acked)}.apply(s, index, rep)
@@ -119,19 +119,19 @@ func (s *State) closeOldStore(index uint64, id terms.SessionID, acked terms.Batc
 	return RefusedOldStore
 }
 
-// A Set whose state may be older than what was issued from it is closed, and reopened with
-// a margin: every counter goes on so much higher. That is not written to each record.
-// A record says how much the Set had been raised when it was written (Record.Raised), and
-// counts as raised by the rest, with a declared hole; a key without a record counts as
-// one that stands at Meta.Untouched. So every read and every write of a record that this
-// Set serves goes through what follows.
+// A Set whose state may be older than the numbers it has issued is closed, and then reopened with a
+// restore margin that is added to every counter. The margin is applied lazily. Each record stores
+// the Set's total margin at the time it was written (Record.Raised), and any margin added since is
+// applied on access, as a gap. A key without a record starts at Meta.Untouched. Every read and
+// write of a record that this Set serves must therefore use the functions below.
 
-// record is what is known of a key. hole is what belongs to its ledger and is not
-// written there yet; zero if there is none.
+// record returns a key's record with any pending restore margin applied. hole is the resulting gap,
+// which is not stored yet, or zero if there is none.
 func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.raise(s.Keys.Get(k)) }
 
-// raise is what a record counts as now. No owner at work has a record that changes here:
-// all sessions end when the Set closes, and while it is closed nobody acquires a key.
+// withMargin returns a record with any pending restore margin applied, and the resulting gap. It
+// never changes a record that a live owner holds, because closing the Set ends all sessions and no
+// key is acquired while it is closed.
 func (s *State) raise(rec Record, known bool) (Record, Gap) {
 	by := s.behind(&rec, known)
 	if by == 0 {
@@ -140,7 +140,7 @@ func (s *State) raise(rec Record, known bool) (Record, Gap) {
 	to := min(rec.Bound+by, terms.MaxSeq)
 	hole := Gap{From: rec.Floor + 1, To: to, Cause: CauseRestore, Epoch: rec.Epoch}
 	if to == rec.Floor {
-		hole = Gap{} // it had reached the last number before
+		hole = Gap{} // the counter was already at MaxSeq
 	}
 	return Record{
 		Floor: to, Bound: to, Raised: s.Meta.Raised,
@@ -148,7 +148,7 @@ func (s *State) raise(rec Record, known bool) (Record, Gap) {
 	}, hole
 }
 
-// behind is by how much a record is to be raised.
+// pendingMargin returns the restore margin that has not been applied to a record yet.
 func (s *State) behind(rec *Record, known bool) terms.Seq {
 	switch {
 	case s.Bugs.ForgetRaise:
@@ -159,8 +159,8 @@ func (s *State) behind(rec *Record, known bool) terms.Seq {
 	return s.Meta.Raised - rec.Raised
 }
 
-// touch is record for a command that may change the key: what the record counts as is
-// written first. It says the same before and after.
+// touch returns a key's record for a command that may change it. It first stores any pending
+// restore margin, which does not change the key's visible value.
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {
@@ -180,13 +180,14 @@ func (s *State) writeRaise(k terms.Key, rec *Record, known bool) {
 	s.put(k, *rec)
 }
 
-// put writes a record as it counts now.
+// put stores a record to which all restore margins have been applied.
 func (s *State) put(k terms.Key, rec Record) {
 	rec.Raised = s.Meta.Raised
 	s.Keys.Put(k, rec)
 }
 
-// Gaps is the ledger of a key. The caller must not change it.
+// Gaps returns a key's gaps, including that of a pending restore margin. The caller must not modify
+// the slice.
 func (s *State) Gaps(k terms.Key) []Gap {
 	gaps := s.Keys.Gaps(k)
 	if _, hole := s.record(k); hole.To != 0 {

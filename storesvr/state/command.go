@@ -9,79 +9,81 @@ import (
 
 // Command is one entry of the Raft log.
 type Command interface {
-	// apply changes the state, or says why not. What else there is to answer goes into rep.
+	// apply changes the state or returns the reason for rejecting the command. It stores any other
+	// results in rep.
 	apply(s *State, index uint64, rep *Reply) Refusal
 }
 
-// Genesis founds the Set; it is the first command and refused later.
+// Genesis bootstraps the Set. It must be the first command, and is rejected afterwards.
 type Genesis struct {
 	Cluster   string
 	ClusterID string
 	Set       string
 	Sections  uint32
 	Spaces    []terms.Space
-	// Directory: this Set has the directory of the cluster, and so founds it.
+	// Directory is set if this Set holds the cluster's directory, and so bootstraps the cluster.
 	Directory bool
-	// Ranges that the Set owns from the start, in normal form: everything in the
-	// directory Set (see OwningAll), nothing in any other, or two Sets would own it.
+	// Ranges are the ranges that the Set initially owns, in normal form. The directory Set owns
+	// everything (see OwningAll). Any other Set owns nothing, unless it starts closed to replace a
+	// lost Set.
 	Ranges []sets.Range
-	// Founding is a random id of this Set's life.
-	// A Set that is founded anew gets another, though the cluster's id may be the same.
+	// Founding is the Set's random bootstrap ID. A Set that is bootstrapped again gets a new one,
+	// even if the cluster ID stays the same.
 	Founding string
-	// Key is the secret that the passes of sessions are made of. Only the stores know it.
+	// Key is the secret from which session credentials are derived (see Pass). Only the stores know
+	// it.
 	Key string
-	// Closed founds the Set closed, for this reason; empty: open.
+	// Closed, if not empty, makes the Set start closed and gives the reason.
 	Closed string
-	// Lease is the first length of leases; 0: not known.
+	// Lease is the initial lease duration, or 0 if it is unknown.
 	Lease time.Duration
 }
 
-// OwningAll is the genesis of a cluster: that of its directory Set, which owns
-// everything until some of it is moved.
+// OwningAll returns g as the Genesis of a cluster's directory Set, which initially owns all keys.
 func (g Genesis) OwningAll() Genesis {
 	g.Directory = true
 	g.Ranges = sets.WholeSpaces(g.Spaces)
 	return g
 }
 
-// PutStore records how a StoreSvr is reached; DropStore forgets it.
+// PutStore records a StoreSvr's addresses, and DropStore removes them.
 type (
 	PutStore  struct{ Node StoreNode }
 	DropStore struct{ ID string }
 )
 
-// Register makes a new session with incarnation 1.
+// Register creates a new session with incarnation 1.
 type Register struct {
 	Node, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// Resume continues a session after its process died, or lost its stream, as the
-// next incarnation. Every batch of an older one is refused from then on. Refused
-// when the session is unknown or expired, and when a batch of an incarnation
-// after From was applied: then the sender's arena is stale. (That none was means
-// that the replies to earlier resumptions got lost.)
+// Resume starts a session's next incarnation after its process died or lost its stream. All batches
+// of earlier incarnations are rejected from then on. Resume is rejected if the session is unknown
+// or has expired. It is also rejected if a batch of an incarnation after From has been applied,
+// because the sender's arena is then stale. Later incarnations without an applied batch only mean
+// that the replies to earlier Resumes were lost.
 type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked is the last batch of the session whose answer the process has, Sent the last
-	// that may have left it, both as its arena notes them; 0 and 0: it does not say.
-	// What was applied lies between them, or one of the two memories is an old copy:
-	// the arena (RefusedOldArena), or this state, which then closes (RefusedOldStore).
+	// Acked is the last batch for which the process received a reply, and Sent is the last batch
+	// that it may have sent, both as recorded in its arena. Both are 0 if the sender does not
+	// report them. The last applied batch must lie between them. Otherwise either the arena is
+	// stale (RefusedOldArena), or the stores' state is, which closes the Set (RefusedOldStore).
 	Acked, Sent terms.BatchSeq
 }
 
-// Expire is the leader's verdict that the lease of this incarnation ran out.
-// The session ends; the present epochs of its sections become unclean.
-// Refused if the session has resumed since (another incarnation).
+// Expire records the leader's decision that an incarnation's lease has expired. The session ends,
+// and the current epochs of its sections become unclean. Expire is rejected if the session has
+// resumed as another incarnation since.
 type Expire struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 }
 
-// Leave marks a session as leaving (Done false), or ends one that owns nothing
-// (Done true; refused while it owns a section). A leaving session that resumes
-// is not leaving any more: the process that asked is dead.
+// Leave marks a session as leaving. With Done set it ends the session, and is rejected while the
+// session owns a section. Resume clears the leaving mark, because the process that requested it has
+// died.
 type Leave struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -94,23 +96,23 @@ type Assignment struct {
 	To      terms.SessionID
 }
 
-// Assign gives unowned sections to sessions, each with Epoch+1. An assignment
-// of an owned section, or to a session that is unknown, leaving or on a
-// draining node, is skipped; the reply lists which took effect.
+// Assign assigns unowned sections to sessions, and increments each section's epoch. It skips a
+// section that is owned, and a session that is unknown, leaving or on a draining node. The reply
+// lists the assignments that took effect.
 type Assign struct{ Assignments []Assignment }
 
-// SetDraining makes a node give all its sections away, or undoes it.
+// SetDraining starts or cancels the drain of an AllocSvr.
 type SetDraining struct {
 	Node     string
 	Draining bool
 }
 
-// Settle ends the risk of an unclean epoch: each listed key whose record is
-// still of that epoch gets its hole declared (Floor = Bound). Done removes the
-// epoch from the unclean list; the sender must have scanned the whole section
-// in a state that has the epoch unclean (a record never joins a past epoch, so
-// any such scan is complete). Refused with RefusedHeld while the epoch is
-// owned, with RefusedEpoch when it is not unclean (any more).
+// Settle records the gaps of an unclean epoch. For each listed key whose record still belongs to
+// that epoch, the reserved range becomes a gap (Floor = Bound). Done removes the epoch from the
+// unclean list. Before setting it, the sender must have scanned the whole section in a state in
+// which the epoch was unclean; such a scan is complete, because no record can join a past epoch.
+// Settle is rejected with RefusedHeld while the epoch is owned, and with RefusedEpoch if the epoch
+// is not unclean.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -118,29 +120,30 @@ type Settle struct {
 	Done    bool
 }
 
-// Close stops the Set: all sessions end, and OpExtend is refused (RefusedClosed) until
-// it is reopened. Owners stop at the latest when their leases do.
+// Close closes the Set. All sessions end, and OpExtend is rejected with RefusedClosed until the Set
+// is reopened. Owners stop serving when their leases expire, at the latest.
 type Close struct{ Reason string }
 
-// Reopen opens a closed Set and raises every counter by Margin, which must be more than
-// any key may have been issued that this state does not know. Whoever proposes it has
-// waited until no lease of before the Close can be left. Refused when the Set is open (RefusedOpen).
+// Reopen opens a closed Set and adds the restore margin, Margin, to every counter. Margin must
+// exceed the count of numbers that any key may have issued without this state's knowledge. The
+// proposer must first wait until all leases from before the Close have expired. Reopen is rejected
+// with RefusedOpen if the Set is open.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores are times to add to Meta.Recovery. If set, the cutover fence is not raised.
-	// The pointer keeps Reopen comparable.
+	// Restores are restore times to add to Meta.Recovery. If it is set, the margin is not applied
+	// to the cutover fence. It is a pointer so that Reopen stays comparable.
 	Restores *[]int64 `since:"3"`
 }
 
-// SetLease changes how long leases are. SettleLease says that none of another length is
-// out any more; it is refused (RefusedLease) if TTL is not the present length.
+// SetLease changes the lease duration. SettleLease records that no lease of another duration is
+// outstanding, and is rejected with RefusedLease if TTL is not the current duration.
 type (
 	SetLease    struct{ TTL time.Duration }
 	SettleLease struct{ TTL time.Duration }
 )
 
-// Compare changes nothing. It names a page of at most Limit keys after a key, which all stores
-// compare as it is after this very entry.
+// Compare makes all stores compare a page of at most Limit keys that follow After, as of this
+// entry. It does not change the state.
 type Compare struct {
 	After terms.Key
 	Limit uint32
@@ -148,14 +151,15 @@ type Compare struct {
 
 func (Compare) apply(*State, uint64, *Reply) Refusal { return OK }
 
-// Batch is an AllocSvr's group of operations under one fence.
+// Batch is a group of operations from one AllocSvr, which pass the session's fence together.
 type Batch struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
-	// Seq grows with each batch of a session, also across incarnations. A batch
-	// not above the last applied one is ignored (it is a delayed copy).
+	// Seq increases with each batch of a session, even across incarnations. A batch whose Seq is
+	// not above the last applied one is a delayed duplicate, and is ignored.
 	Seq terms.BatchSeq
-	// Acked is as in Resume; 0: the sender does not say, or has no answer yet.
+	// Acked is the last batch for which the sender received a reply, or 0 if there is none or it is
+	// not reported. See Resume.
 	Acked terms.BatchSeq
 	Ops   []Op
 }
@@ -164,27 +168,26 @@ type Batch struct {
 type OpKind uint8
 
 const (
-	// OpExtend acquires a key or raises its bound; the one way to get numbers.
+	// OpExtend is a range reservation: it acquires a key or increases its bound. It is the only way
+	// to obtain numbers in an ordinary space.
 	OpExtend OpKind = 1
-	// OpReturn hands one key back: Floor = Bound = Cur, Epoch = 0.
+	// OpReturn releases one key's unused range: Floor = Bound = Cur, and Epoch = 0.
 	OpReturn OpKind = 2
-	// OpRelease is the last step of handing a section back: it marks the epoch
-	// clean and frees the section, or assigns it to Next. The keys themselves
-	// went before it as OpReturn ops, in the same batch or earlier ones. It is
-	// refused with RefusedCur when a return of the section was so refused in the
-	// same batch: a hand-back that cannot be trusted must not end cleanly.
+	// OpRelease is the last step of releasing a section. It marks the epoch clean, and frees the
+	// section or assigns it to Next. The section's keys must have been released by OpReturn in the
+	// same or earlier batches. It is rejected with RefusedCur if an OpReturn for the section was
+	// rejected that way in the same batch, because an epoch with an inconsistent release must not
+	// end cleanly.
 	OpRelease OpKind = 3
-	// OpVacate says that the session has closed a frozen part and handed back every
-	// key of it that it knew of, in whichever sections; those went before it as
-	// OpReturn ops, in the same batch or earlier ones. It is of the whole session:
-	// Epoch is 0. Refused with RefusedOldPart unless that very part is frozen (or
-	// sealed), and with RefusedCur as OpRelease is.
+	// OpVacate reports that the session has stopped serving a frozen migration chunk and has
+	// released all its keys in that range, in all sections, by OpReturn in the same or earlier
+	// batches. It applies to the whole session, so Epoch is 0. It is rejected with RefusedOldPart
+	// unless that chunk is frozen or sealed, and with RefusedCur like OpRelease.
 	OpVacate OpKind = 4
-	// OpAdvance raises a key to To and never lowers it. If the sender holds the key, it
-	// is handed back at Cur first, as by OpReturn. The jump is declared in the ledger, and
-	// is the result's hole. The result has the key's value in Floor; with RefusedLower it
-	// was there already, or beyond, and has been handed back all the same. Allowed while
-	// the Set is closed.
+	// OpAdvance advances a key to To, and never lowers it. If the sender holds the key, it is first
+	// released at Cur, as by OpReturn. The skipped numbers are recorded as a gap and returned in
+	// the result, whose Floor is the key's value. RefusedLower means that the key was already at or
+	// above To; it has still been released. OpAdvance is allowed while the Set is closed.
 	OpAdvance OpKind = 5
 	// OpAlloc issues Step numbers of a key in an exact space, once per ID. It needs no
 	// ownership, and Epoch is 0. The numbers are those above the result's Floor, up to its Bound.
@@ -197,79 +200,81 @@ const (
 // encoded and must be zero.
 type Op struct {
 	Kind OpKind
-	// IfNone of an advance: only if no number may have been issued (else RefusedLower).
+	// IfNone makes an advance fail with RefusedLower if any number may have been issued.
 	IfNone bool
-	// Issued of an advance: another system issued the numbers up to To, so they are not a gap.
-	// It creates a key that does not exist, also with To 0.
+	// Issued marks an advance whose numbers up to To were issued by another system, and so are not
+	// a gap. Such an advance creates a key that does not exist, even if To is 0.
 	Issued bool `since:"2"`
-	// IfAbsent of such an advance: only if the key does not exist (else RefusedLower).
+	// IfAbsent makes an advance with Issued fail with RefusedLower if the key exists.
 	IfAbsent bool `since:"2"`
-	// Section of a release.
+	// Section is the section that an OpRelease releases.
 	Section terms.Section
 	Epoch   terms.Epoch
-	// Key of an extend, return or advance.
+	// Key is the key that the operation addresses. OpRelease and OpVacate have none.
 	Key terms.Key
-	// Cur is the last number that the owner issued (0: it has none in memory).
+	// Cur is the last number that the owner issued, or 0 if it does not have the key in memory.
 	Cur terms.Seq
-	// Step of an extend: how many numbers beyond the new floor are wanted, in [1, MaxSeq].
+	// Step is how many numbers an OpExtend reserves above the new floor, or an OpAlloc issues. It
+	// is in [1, MaxSeq].
 	Step terms.Seq
-	// To is the number that an advance makes the last one issued.
+	// To is the value to which an advance sets the counter.
 	To terms.Seq
-	// Next owner of a released section, filled in by the leader; 0 for none. One
-	// that may not get sections (see Assign) counts as none.
+	// Next is the next owner of a released section, or 0 for none. The leader fills it in. A
+	// session that is not eligible for sections (see Assign) counts as none.
 	Next terms.SessionID
-	// Move and Part that are vacated.
+	// Move and Part identify the migration chunk that an OpVacate releases.
 	Move sets.MoveID
 	Part sets.Part
 	// ID is the request ID of an OpAlloc.
 	ID [16]byte `since:"4"`
 }
 
-// MovesVersion grows when a Set must know another command of moves to take part in
-// one.
+// MovesVersion is the version of the migration protocol. It increases whenever a Set must support a
+// new command to take part in migrations.
 const MovesVersion = 2
 
-// ImportMax is the most records of one Import.
+// ImportMax is the maximum number of records in one Import.
 const ImportMax = 4096
 
-// SweepMax is the most keys of one Sweep.
+// SweepMax is the maximum number of keys in one Sweep.
 const SweepMax = 4096
 
-// AddSpace gives the cluster another space; its id is not looked at. One that is there
-// already changes nothing.
+// AddSpace adds a space to the cluster. The ID in Space is ignored. Adding a space that already
+// exists has no effect.
 type AddSpace struct{ Space terms.Space }
 
-// PutMap caches a newer map. An older one, or the same, changes nothing. The
-// directory Set refuses it (RefusedDirectory): it has the original.
+// PutMap caches the directory's map if it is newer than the cached one. The directory Set holds the
+// original, and rejects PutMap with RefusedDirectory.
 type PutMap struct{ Published sets.Published }
 
-// The source's side of a part. Every command may come late, twice, or for a part
-// that was never heard of here.
+// These commands run on the source Set of a migration chunk. Each may arrive late, twice, or for a
+// chunk that this Set has never seen.
 type (
-	// Freeze stops everything in a range that this Set owns: whoever owns a section
-	// then is in Waiting until it has vacated the range, or its session has ended.
+	// Freeze stops reservations and advances in a range that this Set owns. Every session that owns
+	// a section at that moment stays in Outgoing.Waiting until it releases the range or ends.
 	Freeze struct {
 		Move  sets.MoveID
 		Part  sets.Part
 		Range sets.Range
 		To    string
 	}
-	// Thaw lets the range be served here again. Without Forced it is the source's
-	// own decision, and refused once the part is sealed (RefusedSealed); Forced is
-	// the directory's verdict that the part was aborted. A part that was never
-	// frozen here never will be.
+	// Thaw unfreezes the range, so that this Set serves it again. Without Forced it is the source's
+	// own decision, and is rejected with RefusedSealed once the chunk is sealed. Forced carries the
+	// directory's decision to abort the chunk, and also prevents a chunk that is not frozen yet
+	// from being frozen later.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
 		Forced bool
 	}
-	// Seal gives up the right to thaw without the directory.
+	// Seal commits the source to keeping the range frozen until the directory commits or aborts the
+	// chunk.
 	Seal struct {
 		Move sets.MoveID
 		Part sets.Part
 	}
-	// Drop gives the range away. Published (or the map that is cached here) must
-	// say that it is another Set's.
+	// Drop removes the range from this Set. Published, or the cached map if it is newer, must
+	// assign the range to the target Set.
 	Drop struct {
 		Move      sets.MoveID
 		Part      sets.Part
@@ -277,45 +282,46 @@ type (
 	}
 )
 
-// The target's side of a part.
+// These commands run on the target Set of a migration chunk.
 type (
-	// Import takes records of a range that this Set does not own: of each key the
-	// higher floor wins, with its ledger. The first one of a part opens it; it may
-	// have no records.
+	// Import merges in records of a range that this Set does not own. For each key, the record with
+	// the higher floor wins, together with its gaps. A chunk's first Import opens the chunk, and
+	// may have no records.
 	Import struct {
 		Move    sets.MoveID
 		Part    sets.Part
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is where keys of the range stand that have no record: the source's
-		// Meta.Untouched, read no earlier than what was compared last.
+		// Untouched is the value of the range's keys that have no record. It is the source's
+		// Meta.Untouched, read no earlier than the last comparison.
 		Untouched terms.Seq
 	}
-	// Activate makes the range this Set's own. Published (or the map that is cached
-	// here) must say that it is: no other proof of the commit is taken.
+	// Activate makes this Set the owner of the range. Published, or the cached map if it is newer,
+	// must assign the range to this Set; no other proof of the commit is accepted.
 	Activate struct {
 		Move      sets.MoveID
 		Part      sets.Part
 		Published sets.Published
 	}
-	// Discard ends a part that was aborted. One that was never opened here never will be.
+	// Discard ends an aborted chunk, and prevents a chunk that is not open yet from being opened
+	// later.
 	Discard struct {
 		Move sets.MoveID
 		Part sets.Part
 	}
 )
 
-// EndMove forgets all moves up to Move: the directory says that they are over.
-// (It is sets.Directory.EndedThrough, so not always the move that ended last.)
+// EndMove removes all migrations up to Move, which the directory reports as ended. Move comes from
+// sets.Directory.EndedThrough, so it is not always the migration that ended last.
 type EndMove struct{ Move sets.MoveID }
 
-// Sweep forgets keys that are neither in own ranges nor in importing ones, and
-// is refused whole (RefusedRange) if one is.
+// Sweep deletes keys that are neither owned nor being imported by this Set. If any listed key is,
+// the whole command is rejected with RefusedRange.
 type Sweep struct{ Keys []terms.Key }
 
-// The directory's commands are methods of sets.Directory; their refusals are
-// RefusedDirectory, with the text in Reply.Detail.
+// These commands call the corresponding methods of sets.Directory. They are rejected with
+// RefusedDirectory, with the reason in Reply.Detail.
 type (
 	CreateSet struct {
 		Name   string
@@ -352,7 +358,8 @@ type (
 		Move  sets.MoveID
 		Part  sets.Part
 		NowMS int64
-		// Next also opens the following part. Only logs converted from store format 1 set it.
+		// Next, if set, also opens the following chunk. Only logs converted from store format 1 set
+		// it.
 		Next sets.Range `since:"2"`
 	}
 	AbortMove struct {

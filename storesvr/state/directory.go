@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// direct changes the directory, and says why not.
+// changeDirectory applies a change to the directory, and puts the reason for any rejection in rep.
 func direct(s *State, index uint64, rep *Reply, change func(*sets.Directory) error) Refusal {
 	d := s.Directory
 	if d == nil {
@@ -76,7 +76,7 @@ func (c EndPart) apply(s *State, index uint64, rep *Reply) Refusal {
 	return direct(s, index, rep, func(d *sets.Directory) error {
 		err := d.EndPart(c.Move, c.Part, c.NowMS)
 		if err == nil && c.Next != (sets.Range{}) {
-			_ = d.OpenPart(c.Move, c.Part+1, c.Next) // refused if the move was aborted meanwhile
+			_ = d.OpenPart(c.Move, c.Part+1, c.Next) // fails harmlessly if the migration was aborted meanwhile
 		}
 		return err
 	})
@@ -104,7 +104,7 @@ func (c PutMap) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// validMap: p is of this cluster's spaces.
+// validMap reports whether p is a valid map of this cluster's spaces.
 func (m *Meta) validMap(p sets.Published) bool {
 	if p.Validate() != nil {
 		return false
@@ -123,7 +123,8 @@ func startsWith(all, first []terms.Space) bool {
 	return len(all) >= len(first) && slices.EqualFunc(all[:len(first)], first, func(a, b terms.Space) bool { return a.Layout() == b.Layout() })
 }
 
-// learn keeps the newer map. The directory Set has none to learn.
+// cacheMap stores p if it is newer than the cached map. It does nothing in the directory Set, which
+// holds the original.
 func (m *Meta) learn(index uint64, p sets.Published) {
 	if m.Directory == nil && p.Map.Version > m.Published.Map.Version {
 		m.Published = p
@@ -131,7 +132,7 @@ func (m *Meta) learn(index uint64, p sets.Published) {
 	}
 }
 
-// newest is the newer one of p and the map that is known here.
+// newest returns p or the cached map, whichever is newer.
 func (m *Meta) newest(p sets.Published) *sets.Published {
 	if p.Map.Version > m.Published.Map.Version {
 		return &p
@@ -139,17 +140,18 @@ func (m *Meta) newest(p sets.Published) *sets.Published {
 	return &m.Published
 }
 
-// Users, and the cut-over that is on, are the directory's, and change by the first four of
-// these alone. Every other Set has a copy, so that its nodes know them while the directory
-// does not answer.
+// The directory holds the users and the running cutover, and only the first four of these commands
+// change them. Every other Set caches a copy, so that its nodes can use them while the directory is
+// unreachable.
 type (
-	// PutUser adds a user. Key is the nodes' key, taken if there is none yet.
+	// PutUser adds a user. Key becomes the nodes' shared key if there is none yet.
 	PutUser struct {
 		User access.User
 		Key  string
 	}
 	DropUser struct{ Name string }
-	// BeginCutover has the Redis ports ask another server for some keys. Key is as in PutUser.
+	// BeginCutover starts a cutover, during which the Redis ports consult another server for some
+	// keys. Key is as in PutUser.
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
@@ -157,11 +159,12 @@ type (
 		Reconnect bool `since:"2"`
 	}
 	EndCutover struct{ ID string }
-	// PutUsers caches a newer list. An older one, or the same, changes nothing.
+	// PutUsers caches the directory's user list if it is newer than the cached one.
 	PutUsers struct{ Users access.Users }
 )
 
-// changeUsers changes what the directory knows of users, and says why not.
+// changeUsers applies a change to the directory's users, and puts the reason for any rejection in
+// rep.
 func changeUsers(s *State, rep *Reply, change func(access.Users) (access.Users, error)) Refusal {
 	if s.Directory == nil {
 		return notTheDirectory(rep)
@@ -213,7 +216,7 @@ func (c PutUsers) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// checkKeysOf refuses a user who is narrowed to some keys and could have none.
+// checkKeysOf rejects a user whose space or prefix restriction cannot match any key.
 func checkKeysOf(u *access.User, spaces []terms.Space) error {
 	if u.Space == "" {
 		return nil
@@ -230,7 +233,7 @@ func checkKeysOf(u *access.User, spaces []terms.Space) error {
 	return fmt.Errorf("there is no space %q", u.Space)
 }
 
-// EncodedUsers is the list as it travels; nil if there never was a user.
+// EncodedUsers returns the wire encoding of the user list, or nil if there has never been a user.
 func (m *Meta) EncodedUsers() []byte {
 	if m.Users.Version == 0 {
 		return nil
@@ -238,36 +241,39 @@ func (m *Meta) EncodedUsers() []byte {
 	return m.Users.Encode(nil)
 }
 
-// Event is something that an operator may want to know of later.
+// Event is an entry in the cluster's event log for operators.
 type Event struct {
-	// TimeMS is when it happened by the clock of whoever noticed, in Unix ms.
+	// TimeMS is the time of the event on the reporting node's clock, in Unix milliseconds.
 	TimeMS int64
-	// Kind is what happened, as in "drain". Set is where, and About what it happened to.
+	// Kind is the type of event, such as "drain". Set is the Set in which it happened, and About is
+	// its subject.
 	Kind, Set, About string
-	// User who asked for it, and From where; empty: the cluster did it by itself.
+	// User is the user who requested the action, and From is the request's address. Both are empty
+	// for an automatic action.
 	User, From string
-	// Detail is what came of it; Failed: it was refused, or not completed.
+	// Detail describes the outcome. Failed is set if the action was rejected or did not complete.
 	Detail string
 	Failed bool
 }
 
 const (
-	// eventTextMax bounds each text of an event, in bytes.
+	// eventTextMax is the maximum length in bytes of each string in an event.
 	eventTextMax = 240
-	// EventsBytesMax bounds the log: with a full one, the oldest events make room.
+	// EventsBytesMax is the size limit of the event log, beyond which the oldest events are
+	// evicted.
 	EventsBytesMax = 64 << 10
 )
 
 // Events is the log of the newest events. The list is never changed in place.
 type Events struct {
-	// Total is how many there ever were; it is the number of the newest one.
+	// Total counts all events ever logged, and so is the number of the newest event.
 	Total uint64
-	// List has the newest ones, in order.
+	// List holds the most recent events, oldest first.
 	List []Event
 }
 
-// Note writes events into the directory's log. One that is there already, as after a reply
-// that was lost, is not written again.
+// Note appends events to the directory's log. It skips an event that is already there, so that a
+// retry after a lost reply is harmless.
 type Note struct{ Events []Event }
 
 func (c Note) apply(s *State, _ uint64, rep *Reply) Refusal {
@@ -294,7 +300,7 @@ func (c Note) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// After are the events with a higher number than that, in order, with their numbers.
+// After iterates in order over the events with a higher number than number.
 func (e *Events) After(number uint64) iter.Seq2[uint64, Event] {
 	return func(yield func(uint64, Event) bool) {
 		at := e.Total - uint64(len(e.List))
@@ -306,7 +312,7 @@ func (e *Events) After(number uint64) iter.Seq2[uint64, Event] {
 	}
 }
 
-// size is about how many bytes an event takes.
+// size returns the approximate encoded size of an event in bytes.
 func (e *Event) size() int {
 	const numbers = 16
 	return numbers + len(e.Kind) + len(e.Set) + len(e.About) + len(e.User) + len(e.From) + len(e.Detail)

@@ -7,8 +7,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// disaster: copies are taken of the stores and of arenas, and old ones are put back. The
-// Set is closed, by an operator or by who knows more than the stores, and reopened.
+// disaster takes one random step: it copies the stores or an arena, restores an old copy, closes
+// the Set, or reopens it.
 func (w *world) disaster() {
 	switch w.intn(12) {
 	case 0, 1, 2:
@@ -41,8 +41,9 @@ func (a arena) clone() arena {
 	return a
 }
 
-// putBackArena is what the state can find out: a batch was applied that the copy does
-// not know. The leader finds out the rest by heartbeats.
+// restoreOldArena restarts a node from an old copy of its arena. It picks only a copy that the
+// state machine can detect, because a later batch was applied. The leader detects other stale
+// arenas through heartbeats.
 func (w *world) putBackArena() {
 	if len(w.arenas) == 0 {
 		return
@@ -57,7 +58,8 @@ func (w *world) putBackArena() {
 	w.start(n)
 }
 
-// putBackStores is noticed by whoever has the answer to a later batch, or else the operator knows.
+// restoreOldStores replaces the stores' state with an old copy. A node that has the reply to a
+// later batch then closes the Set. If there is no such node, the operator closes it.
 func (w *world) putBackStores() {
 	if len(w.stores) == 0 {
 		return
@@ -86,8 +88,8 @@ func (w *world) mayLose(numbers terms.Seq) {
 	}
 }
 
-// reopen waits until leases of before the close have ended, and raises by what the
-// stores do not know at least.
+// reopen ends the leases from before the close, and reopens the Set with a margin that covers all
+// numbers unknown to the stores.
 func (w *world) reopen() {
 	if w.s.Meta.Closed == "" {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Whatever becomes of a Set, its state reads back as it was written, and is refused when
-// any of it is missing.
+// Every reachable meta state must survive encoding, and a truncated or padded encoding must be
+// rejected.
 func TestEveryStateReadsBack(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {

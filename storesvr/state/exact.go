@@ -12,13 +12,13 @@ import (
 
 // In an exact space the state machine issues the numbers itself (OpAlloc), for any session.
 //
-// A switch needs no coordination between nodes, because the two kinds exclude each other per
-// key: OpExtend is refused in an exact space, and OpAlloc is refused in an ordinary one and
-// while the key's owner holds a reservation. The owner releases such a key when it is called
-// for, or when the leader's scan has found it.
+// Switching a space needs no coordination between nodes, because the two modes exclude each other
+// for each key. OpExtend is rejected in an exact space. OpAlloc is rejected in an ordinary space,
+// and while the key's owner holds a reservation. The owner releases such a key when a client
+// requests it, or when the leader's scan finds it.
 
 type (
-	// SetExact switches a space. It is a command of the directory.
+	// SetExact switches a space between exact and ordinary. Only the directory Set accepts it.
 	SetExact struct {
 		Space string
 		Exact bool
@@ -100,13 +100,14 @@ func (m *Meta) exact(k terms.Key) bool {
 	return false
 }
 
-// Reserved reports whether a record belongs to the present owner of its section, who may
-// have issued numbers above its floor.
+// Reserved reports whether a record is held by the current owner of its section, which may have
+// issued numbers above the floor.
 func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }
 
-// admitExact is the fence of operations without an owner. It returns the key's record.
+// admitExact checks whether an operation that needs no ownership may use a key, and returns the
+// key's record.
 func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	if refusal := s.admitKey(k); refusal != OK {
 		return Record{}, refusal
@@ -138,7 +139,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if refusal != OK {
 		return OpResult{Refusal: refusal}
 	}
-	if s.Untouched != 0 { // writes the gap of a restore
+	if s.Untouched != 0 { // store the gap of any pending restore margin
 		rec = s.touch(op.Key)
 	}
 	lost, last := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec), rec.Floor

@@ -85,7 +85,7 @@ func TestAnySessionAllocatesAndRepeatsExactNumbers(t *testing.T) {
 	w.expect(1, allocOp(1, 2), OpResult{Bound: 3, Refusal: RefusedCount})
 	w.expect(1, allocOp(3, 0), OpResult{Refusal: RefusedInvalid})
 	w.key.Hi++
-	w.expect(1, allocOp(1, 1), OpResult{Bound: 1}) // an ID belongs to its key
+	w.expect(1, allocOp(1, 1), OpResult{Bound: 1}) // request IDs are scoped to their key
 
 	w.apply(Expire{Session: 1, Incarnation: 1})
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})

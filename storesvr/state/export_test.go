@@ -2,7 +2,8 @@ package state
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// The tests are outside of the package, since what they encode is encoded by one above it.
+// These internals are exported to package state_test. The tests are external because they import
+// codec, which imports this package.
 
 const (
 	SessionsSkipped = sessionsSkipped

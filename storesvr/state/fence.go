@@ -5,7 +5,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// session admits a command that speaks of one incarnation of a session.
+// session returns a session, and a refusal if it does not exist or has another incarnation.
 func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*SessionState, Refusal) {
 	ses, ok := m.Sessions[id]
 	if !ok {
@@ -17,9 +17,9 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 	return ses, OK
 }
 
-// admitBatch lets in a batch of the present incarnation that is newer than any
-// applied before, and makes every copy and predecessor of it old. Without it, a
-// delayed hand-back would lower a bound below numbers issued since.
+// admitBatch accepts a batch of the current incarnation that is newer than all applied batches, and
+// records its sequence number so that duplicates and earlier batches are rejected. Otherwise a
+// delayed release could lower a bound below numbers that were issued since.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
@@ -33,7 +33,7 @@ func (s *State) admitBatch(b *Batch) Refusal {
 	return OK
 }
 
-// admit lets in an op on a section by its owner in its present epoch.
+// admit accepts an op only from the section's owner in the current epoch.
 func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refusal {
 	switch {
 	case sec.Owner != session:
@@ -44,12 +44,12 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 	return OK
 }
 
-// Owns: the key is in one of this Set's own ranges.
+// Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak: this Set may say what the key's counter is. From the seal on it may
-// not: the next owner may be at work before this Set hears of it. Nor may it while it is
-// closed, since it may be an old copy.
+// MaySpeak reports whether this Set may answer reads of the key's counter. It may not once the
+// key's range is sealed, because the target Set may start serving before this Set learns of it. A
+// closed Set may not either, because its state may be stale.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false
@@ -58,8 +58,8 @@ func (m *Meta) MaySpeak(k terms.Key) bool {
 	return o == nil || o.Phase != OutSealed
 }
 
-// admitKey is the fence of ranges: only the Set that owns a position, and is not
-// giving it away, acquires, raises or advances a key there.
+// admitKey is the fence for ranges. A key can be acquired, reserved or advanced only in the Set
+// that owns its position, and only while its range is not frozen.
 func (m *Meta) admitKey(k terms.Key) Refusal {
 	switch {
 	case !m.Owns(k):

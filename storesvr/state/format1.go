@@ -14,8 +14,8 @@ func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Preload copies records of a migration before their part is opened. It is
-// replayed from converted logs and never proposed.
+// Preload copies records of a migration before their chunk is opened. It is replayed from converted
+// logs and never proposed.
 type Preload struct {
 	Move    sets.MoveID
 	Range   sets.Range

@@ -15,8 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// fuzzDecoder: whatever is accepted is stable under encoding, and whatever is
-// not is refused with a typed error.
+// fuzzDecoder checks that a decoder either rejects its input with a typed error or returns a value
+// with a stable encoding.
 func fuzzDecoder[T any](f *testing.F, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		v, err := dec(b)
@@ -92,9 +92,9 @@ func FuzzDecodeRecords(f *testing.F) {
 	fuzzDecoder(f, codec.EncodeRecords, codec.DecodeRecords)
 }
 
-// FuzzApply applies any list of commands, each preceded by its length in two
-// bytes, and checks the invariants after each, and that a replica which went
-// through the encoding of its state holds the same.
+// FuzzApply applies an arbitrary list of commands, each prefixed with a two-byte length. It checks
+// the invariants after each command, that a rejected command changes nothing, and that the replies
+// and the final state can be encoded and decoded.
 func FuzzApply(f *testing.F) {
 	var play []byte
 	for _, c := range fuzzPlay() {
@@ -134,7 +134,7 @@ func appendFramed(b []byte, c Command) []byte {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(e))), e...)
 }
 
-// fuzzPlay is a short life of a cluster with every kind of command in it.
+// sampleCommands returns a short cluster history that covers most kinds of command.
 func fuzzPlay() []Command {
 	key, name := uid(5), terms.Key{Space: 2, Hi: 1, Lo: 2}
 	part := sets.Range{Space: 1, Last: 511}

@@ -5,15 +5,17 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// InPhase is how far the target of a part is.
+// InPhase is the phase of a migration chunk in its target Set.
 type InPhase uint8
 
 const (
-	// InImporting: records come in; nothing of the range is served here.
+	// InImporting means that records are being imported, and this Set does not serve the range yet.
 	InImporting InPhase = 1
-	// InActive: the range became this Set's own (it may have moved on since).
+	// InActive means that this Set became the range's owner. The range may have migrated again
+	// since.
 	InActive InPhase = 2
-	// InDiscarded: the part is over for good; what came in is garbage.
+	// InDiscarded means that the chunk was abandoned permanently, and its imported records are
+	// garbage.
 	InDiscarded InPhase = 3
 )
 
@@ -21,22 +23,22 @@ func (p InPhase) String() string {
 	return nameOf("phase", uint8(p), []string{InImporting: "importing", InActive: "active", InDiscarded: "discarded"})
 }
 
-// Incoming is the newest part of a move that takes ranges in.
+// Incoming is the latest chunk of a migration into this Set.
 type Incoming struct {
 	Move sets.MoveID
 	Part sets.Part
-	// Range and From are zero of a part that was discarded before it was ever opened.
+	// Range and From are zero if the chunk was discarded before it was opened.
 	Range sets.Range
 	From  string
 	Phase InPhase
-	// Keys counts the records that changed something, as data for operators.
+	// Keys counts the imported records that changed the state. It is informational only.
 	Keys uint64
 }
 
-// Incomings are the newest parts of moves that take ranges in.
+// Incomings holds the latest chunk of each migration into this Set.
 type Incomings map[sets.MoveID]*Incoming
 
-// inAt is outAt for the target.
+// inAt returns the incoming chunk that a command addresses, by the same rules as outAt.
 func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refusal) {
 	if move == 0 || p == 0 {
 		return nil, RefusedInvalid
@@ -56,11 +58,10 @@ func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refus
 	return in, OK
 }
 
-// apply joins records into a range that is not served here. Of two
-// records of a key the one with the higher floor is the newer one, whichever
-// part, attempt or copy of a message it came with: floors only grow, and equal
-// floors have equal ledgers. What is left here of an earlier time is a record
-// too, and older; its bound and epoch mean nothing any more.
+// apply merges records into a range that this Set does not serve. Of two records of a key, the one
+// with the higher floor is newer, whichever chunk, attempt or duplicate message it came from,
+// because floors only increase and equal floors have equal gaps. A leftover record from an earlier
+// migration is merged the same way, and its bound and epoch are discarded.
 func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -100,7 +101,8 @@ func (all Incomings) overlap(r sets.Range) bool {
 	return false
 }
 
-// validImport: the records are as Effective makes them, and all of the range.
+// validImport reports whether all records lie in the range and have the form that Effective
+// produces.
 func (m *Meta) validImport(r sets.Range, from string, records []KeyedRecord) bool {
 	if !validText(from) || from == m.Genesis.Set || len(records) > ImportMax || !m.inSpaces(r) {
 		return false
@@ -118,8 +120,8 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 	return r.Lo <= r.Last && sets.CoverAll(sets.WholeSpaces(m.Spaces()), r)
 }
 
-// join keeps the newer record of a key; it answers whether anything changed. The source
-// has raised what it exports, and what is left here is older: neither is raised again.
+// mergeRecord keeps the newer record of a key, and reports whether anything changed. It applies no
+// restore margin, because the source has applied its own and any local leftover is older.
 func (s *State) join(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
@@ -127,7 +129,7 @@ func (s *State) join(kr *KeyedRecord) bool {
 		next.Raised = s.Meta.Raised
 	}
 	if known && old.Floor >= next.Floor && !s.Bugs.OverwriteFloors {
-		// What is left here has the same numbers behind it, or an older copy came late.
+		// Either the local leftover covers the same numbers, or an older copy has arrived late.
 		if s.Bugs.KeepLeftovers {
 			return false
 		}
@@ -148,9 +150,8 @@ func (s *State) join(kr *KeyedRecord) bool {
 	return true
 }
 
-// apply makes the range this Set's own. It takes nobody's word but the map's:
-// the newest one that is known must give the range to this Set, and no map after
-// the one that took it away last time does so without a commit.
+// apply makes this Set the owner of the range, but only if the newest known map assigns the range
+// to it. After a map has taken the range away, no later map assigns it back without a commit.
 func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -177,8 +178,8 @@ func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply gives up what came in for a part that was aborted, or that is over for all that
-// is known of it. What the newest map gives to this Set was committed, and is never given up.
+// apply abandons the import of a chunk that was aborted or has ended. It rejects a chunk whose
+// range the newest map assigns to this Set, because that chunk was committed.
 func (c Discard) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -198,7 +199,7 @@ func (c Discard) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply forgets moves that are over.
+// apply removes the state of migrations that have ended.
 func (c EndMove) apply(s *State, _ uint64, _ *Reply) Refusal {
 	m := &s.Meta
 	for id, o := range m.Out {
@@ -225,7 +226,7 @@ func (c EndMove) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply forgets what is left of ranges that went away.
+// apply deletes leftover records of ranges that have migrated away.
 func (c Sweep) apply(s *State, _ uint64, _ *Reply) Refusal {
 	if len(c.Keys) > SweepMax {
 		return RefusedInvalid

@@ -8,7 +8,6 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// What came in is given up on the directory's word, but never against its map.
 func TestWhatTheMapGivesToASetIsNotDiscarded(t *testing.T) {
 	spaces := []terms.Space{{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 999}}
 	d := sets.NewDirectory("a", spaces)

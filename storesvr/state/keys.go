@@ -2,8 +2,8 @@ package state
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// extend acquires a key or raises its bound. The bound in the reply is what the
-// owner may issue up to, and only once this is durable on a quorum.
+// extend makes a range reservation: it acquires a key or increases its bound. The owner may issue
+// numbers up to the returned bound once the entry is durable on a quorum.
 func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	switch {
 	case op.Step == 0 || op.Step > terms.MaxSeq:
@@ -39,7 +39,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
-// acquired is the record after the first touch of the key in this epoch.
+// acquired returns the record after the key's first reservation in this epoch.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -63,8 +63,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// raised is the record after a later extend in the same epoch. Cur 0 is an
-// owner that lost the reply to its first touch.
+// extendedRecord returns the record after a further reservation in the same epoch. Cur is 0 if the
+// owner lost the reply to its first reservation.
 func raised(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -80,8 +80,8 @@ func raised(rec Record, op *Op) (Record, Refusal) {
 	return rec, OK
 }
 
-// handBack ends the epoch's hold of one key at exactly the last number issued.
-// It is the only op that lowers a bound.
+// releaseKey releases a key at exactly the last number that the owner issued. It is the only
+// operation that lowers a bound.
 func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
@@ -93,10 +93,10 @@ func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
 	}
 	switch {
 	case rec.Epoch == 0 && last == rec.Floor:
-		// A retry: it was handed back already.
+		// This is a retry of a release that was already applied.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Moved && last < rec.Floor:
-		// A retry too: the range has been away since.
+		// This is a retry too, and the key has since been migrated, seeded or allocated exactly.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.saidAll(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
@@ -109,10 +109,10 @@ func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// beforeHole: between cur and the floor there is only the hole that ends at the
-// floor, so an owner at cur has issued all that there is. It has not heard of
-// the hole yet: its return was applied and the key advanced, say, and it lost
-// the replies. Any other cur below the floor is an owner that forgot what it issued.
+// onlyGapAbove reports whether all numbers between cur and the floor belong to the gap that ends at
+// the floor. An owner at cur is then consistent but has not learned of the gap, for example because
+// it lost the replies to a release and an advance. Any other cur below the floor means that the
+// owner has forgotten numbers that it issued.
 func beforeHole(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
@@ -121,7 +121,7 @@ func beforeHole(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	return from <= cur+1
 }
 
-// advance raises a key that the sender holds, or that nobody does.
+// advance increases the counter of a key that the sender holds or that no one holds.
 func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpResult {
 	if op.To > terms.MaxSeq {
 		return OpResult{Refusal: RefusedInvalid}
@@ -136,7 +136,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if rec.Epoch == op.Epoch || op.Cur != 0 {
 		back := *op
 		if op.Cur == 0 {
-			back.Cur = rec.Floor // it lost the reply to its first touch, and has issued nothing
+			back.Cur = rec.Floor // the owner lost the reply to its first reservation, and issued nothing
 		}
 		if res := s.handBack(session, &back); res.Refusal != OK {
 			return res
@@ -161,22 +161,22 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	return res
 }
 
-// Value is the highest number that may have been issued for a key, as far as
-// the durable tier knows: the last number issued, unless an owner holds the
-// key now (it knows better) or died holding it.
+// Value returns the highest number that may have been issued for a key, as far as the stores know.
+// That is the last number issued, unless an owner holds the key, in which case the owner may have
+// issued more, or an owner died while holding it.
 func (s *State) Value(k terms.Key) terms.Seq {
 	value, _ := s.Lookup(k)
 	return value
 }
 
-// lost: the record's epoch ended without a hand-back of the key, so what it may
-// have issued, up to Bound, is lost.
+// lost reports whether the record's epoch ended without a release of the key, so that any number up
+// to Bound may have been issued.
 func (s *State) lost(sec terms.Section, k terms.Key, rec Record) bool {
 	return !s.held(sec, rec.Epoch) && !s.endedClean(sec, rec.Epoch) && !s.Out.vacated(sec, rec.Epoch, k)
 }
 
-// endedClean says whether a record of epoch e, which is not the epoch of an
-// owner at work, stands at its floor.
+// endedClean reports whether epoch e, which must have no live owner, ended cleanly. The floor of a
+// record of such an epoch is its last issued number.
 func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	if s.Bugs.IgnoreCleanMark {
 		return e == 0
@@ -184,8 +184,8 @@ func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	return e == 0 || s.Clean(sec, e)
 }
 
-// declareLost puts what a lost owner may have issued, (Floor, Bound], into the
-// ledger and answers the record with nothing at risk. The caller stores it.
+// declareLost records a lost owner's reservation, (Floor, Bound], as a gap. It returns the record
+// with Floor = Bound, which the caller must store.
 func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
 	declare(s.Keys, k, s.lossOf(sec, rec))
 	rec.Floor = rec.Bound
@@ -193,14 +193,14 @@ func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
 	return rec
 }
 
-// lossOf is the hole that a lost epoch leaves.
+// lossOf returns the gap that a lost epoch leaves in a record.
 func (m *Meta) lossOf(sec terms.Section, rec Record) Gap {
 	return Gap{From: rec.Floor + 1, To: rec.Bound, Cause: CauseMachineLoss, Epoch: m.Sections[sec].Epoch}
 }
 
 func declare(keys Keys, k terms.Key, g Gap) { keys.PutGaps(k, withGap(keys.Gaps(k), g)) }
 
-// withGap is a ledger and one more hole, above all others.
+// withGap returns a copy of old with g appended. g must lie above all gaps in old.
 func withGap(old []Gap, g Gap) []Gap {
 	gaps := append(make([]Gap, 0, len(old)+1), old...)
 	if n := len(gaps); n > 0 && gaps[n-1].To+1 == g.From && gaps[n-1].Cause == g.Cause {
@@ -215,7 +215,8 @@ func withGap(old []Gap, g Gap) []Gap {
 	return gaps
 }
 
-// joined covers two holes; of two causes it keeps the one that promises less.
+// mergeGaps returns a gap that spans both a and b. If either was caused by machine loss, so is the
+// result.
 func joined(a, b Gap) Gap {
 	return Gap{From: a.From, To: b.To, Cause: graver(a.Cause, b.Cause), Epoch: b.Epoch, Merged: true}
 }
@@ -227,9 +228,9 @@ func graver(a, b Cause) Cause {
 	return b
 }
 
-// holeAt finds the hole that ends at floor: the newest one, with those before
-// it that it touches. Between holes that touch nothing is known to have been
-// issued, so a client may have been told of none of them.
+// gapEndingAt returns the newest gap if it ends at floor, extended by the earlier gaps that are
+// adjacent to it. No number is known to have been issued between adjacent gaps, so clients may not
+// have been told of any of them.
 func holeAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

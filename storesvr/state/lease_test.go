@@ -8,8 +8,9 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// leaseOutlives plays a leader that changes the length of leases and settles it when every
-// holder has the new one. It answers whether a lease was out that is longer than the longest.
+// leaseExceedsMax simulates a leader that changes the lease duration, and sends SettleLease once
+// every holder has the new duration. It reports whether an outstanding lease ever exceeded
+// LeaseMax.
 func leaseOutlives(seed uint64, bugs Bugs) bool {
 	r := rand.New(rand.NewPCG(seed, 5))
 	s := New(NewMapKeys())

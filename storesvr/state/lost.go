@@ -8,7 +8,8 @@ import (
 // LostNode is an AllocSvr whose last session expired.
 type LostNode struct{ Node, Addr string }
 
-// lostMax bounds Meta.Lost where node names are never reused. The oldest entry goes first.
+// lostMax limits Meta.Lost in clusters that never reuse node names. The oldest entry is dropped
+// first.
 const lostMax = 1000
 
 // RemoveLost deletes a lost AllocSvr's entry and its drain flag.

@@ -16,20 +16,21 @@ import (
 type State struct {
 	Meta
 	Keys Keys
-	// Applied is the index of the last command in it.
+	// Applied is the Raft index of the last applied command.
 	Applied uint64
-	// LostEpochs has, of each section, the last epoch that was seen to end without a
-	// hand-back. Unlike Unclean it outlives the settling. It is no part of the
-	// replicated state: a node remembers what it has applied since it started.
+	// LostEpochs holds, for each section, the last epoch that ended without a release. Unlike
+	// Unclean, it is kept after the epoch is settled. It is not replicated, and covers only what
+	// this node has applied since it started.
 	LostEpochs map[terms.Section]terms.Epoch
-	// Bugs switches mechanisms off, for fault-injection tests only. It is not
-	// part of the replicated state; the zero value is correct behaviour.
+	// Bugs disables safety mechanisms, for fault-injection tests only. It is not replicated. The
+	// zero value gives the correct behavior.
 	Bugs Bugs
-	// OnGrowth, if set, is called when a bound rises: by a jump, or else by a reservation.
+	// OnGrowth, if set, is called when a bound increases. jump is true for an advance or a restore
+	// margin, and false for a reservation or an allocation.
 	OnGrowth func(k terms.Key, by uint64, jump bool)
 }
 
-// New makes a state machine that is not founded yet: everything but Genesis is refused.
+// New returns a state machine that is not bootstrapped yet, and rejects every command but Genesis.
 func New(k Keys) *State { return &State{Keys: k, LostEpochs: map[terms.Section]terms.Epoch{}} }
 
 // Meta is all state that is not per key; it is small and kept whole in memory.
@@ -37,41 +38,45 @@ type Meta struct {
 	Genesis  Genesis
 	Sections []SectionState
 	Sessions map[terms.SessionID]*SessionState
-	// NextSession is the last SessionID given out.
+	// NextSession is the most recently assigned session ID.
 	NextSession terms.SessionID
 	Stores      map[string]StoreNode
-	// Draining nodes (by AllocSvr node name) get no sections.
+	// Draining holds the names of the AllocSvrs that are being drained, which get no sections.
 	Draining map[string]bool
-	// RouteVersion is of the last change that clients can see: its Raft index, or above.
+	// RouteVersion is the version of the last change that clients can see. It is at least that
+	// change's Raft index.
 	RouteVersion uint64
 
-	// Closed says why nobody acquires keys; empty: the Set is open.
+	// Closed is the reason why the Set is closed, or empty if it is open.
 	Closed string
-	// Raised is by how much all Reopens together have raised the counters. It only grows.
+	// Raised is the sum of the restore margins of all Reopen commands. It only increases.
 	Raised terms.Seq
-	// Untouched is where keys without a record stand: 1..Untouched is a declared hole of
-	// theirs. Untouched ≥ Raised; it is above when ranges came from a Set that was raised more.
+	// Untouched is the value of every key without a record; 1..Untouched is a gap for such a key.
+	// It is at least Raised, and is higher if ranges came from a Set with a larger total restore
+	// margin.
 	Untouched terms.Seq
-	// Lease is how long the leases are that are given now, LeaseMax the longest that may
-	// still be out. Lease ≤ LeaseMax. Both are 0 until a SetLease in a Set that was founded
-	// without: then nobody but the leader's configuration knows.
+	// Lease is the duration of newly granted leases, and LeaseMax is the longest duration of any
+	// lease that may be outstanding. Lease ≤ LeaseMax. If the Genesis had no duration, both are 0
+	// until the first SetLease, and the leader uses its own configuration.
 	Lease, LeaseMax time.Duration
 
-	// Ranges are this Set's own, in normal form: nothing else decides what it
-	// serves. No slice of ranges is changed in place.
+	// Ranges are the ranges that this Set owns, in normal form. They alone determine what it
+	// serves. Slices of ranges are never modified in place.
 	Ranges []sets.Range
-	// Published is the newest map heard of, for routing; its version only grows.
-	// In the directory Set it is the directory's.
+	// Published is the newest known map, and is used for routing. Its version only increases. In
+	// the directory Set it equals the directory's map.
 	Published sets.Published
-	// Directory is nil in every Set but one.
+	// Directory is nil except in the directory Set.
 	Directory *sets.Directory
-	// Out and In have, for each move that gives or takes a range, its newest part here.
+	// Out and In hold the latest chunk of each migration out of and into this Set.
 	Out Outgoings
 	In  Incomings
-	// Users is who may do what, as the directory says. Events is the log that the directory has.
+	// Users lists the users and their permissions, as set in the directory. Events is the
+	// directory's event log.
 	Users  access.Users
 	Events Events
-	// MovesEnded: all moves up to it are over. Nothing of them is in Out or In, or will be.
+	// MovesEnded is the ID up to which all migrations have ended. They never appear in Out or In
+	// again.
 	MovesEnded sets.MoveID
 	// Version is 0 until the first SetVersion, and only grows. Read it with ClusterVersion.
 	Version uint32 `since:"2"`
@@ -79,14 +84,15 @@ type Meta struct {
 	Lost []LostNode `since:"2"`
 	// Recovery tracks growth, backups and restores.
 	Recovery Recovery `since:"3"`
-	// Switched has, per space, the SwitchedMS of the last finished switch. It is never changed in place.
+	// Switched holds, for each space, the SwitchedMS of the last finished switch to exact. The map
+	// is never modified in place.
 	Switched map[terms.SpaceID]int64 `since:"4"`
 	// Requests has the request IDs of exact spaces. It is large, so the state file and
 	// snapshots store it beside the encoded Meta. Backups leave it out.
 	Requests requestlog.Log `since:"never"`
 }
 
-// Spaces of the cluster: those of its founding, and what was added since.
+// Spaces returns the cluster's spaces, including those added after bootstrap.
 func (m *Meta) Spaces() []terms.Space {
 	if len(m.Published.Spaces) > 0 {
 		return m.Published.Spaces
@@ -94,7 +100,7 @@ func (m *Meta) Spaces() []terms.Space {
 	return m.Genesis.Spaces
 }
 
-// StoreAddresses are where the Set's StoreSvrs are called, in the order of their ids.
+// StoreAddresses returns the RPC addresses of the Set's StoreSvrs, sorted by store ID.
 func (m *Meta) StoreAddresses() []string {
 	var out []string
 	for _, id := range slices.Sorted(maps.Keys(m.Stores)) {
@@ -109,11 +115,11 @@ func (m *Meta) StoreAddresses() []string {
 type SectionState struct {
 	// Owner is the session that may serve the section; 0 for none.
 	Owner terms.SessionID
-	// Epoch grows by one with each assignment; it stays when the owner goes.
+	// Epoch increases by one with each assignment, and is kept when the owner leaves.
 	Epoch terms.Epoch
-	// Unclean lists past epochs that ended without a complete hand-back and
-	// whose keys are not settled yet, ascending. An epoch < Epoch (or == Epoch
-	// with Owner == 0) that is not listed ended cleanly.
+	// Unclean lists, in ascending order, the past epochs that ended without a complete release and
+	// whose keys are not settled yet. Any other epoch below Epoch, or equal to it while Owner is 0,
+	// ended cleanly.
 	Unclean []terms.Epoch
 	// Changed is the RouteVersion of the last change of Owner or Epoch.
 	Changed uint64
@@ -123,7 +129,7 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the last incarnation of which a batch was applied; 0 for none. Acted ≤ Incarnation.
+	// Acted is the last incarnation from which a batch was applied, or 0. Acted ≤ Incarnation.
 	Acted terms.Incarnation
 	// LastBatch is the highest batch sequence applied.
 	LastBatch terms.BatchSeq
@@ -132,13 +138,13 @@ type SessionState struct {
 	RedisAddr string
 	HTTPAddr  string
 	Version   string
-	// Leaving: the process has asked to stop; it gets no sections.
+	// Leaving is set when the process has asked to stop. A leaving session gets no sections.
 	Leaving bool
 	// Changed is the RouteVersion of the last change that clients can see.
 	Changed uint64
 }
 
-// StoreNode is one StoreSvr as its peers and AllocSvrs reach it.
+// StoreNode holds the ID and addresses of one StoreSvr.
 type StoreNode struct {
 	ID       string
 	RaftAddr string
@@ -146,39 +152,40 @@ type StoreNode struct {
 	HTTPAddr string
 }
 
-// Keys holds the per-key part of the state. An implementation may be backed by
-// a disk; if it cannot read or write it must panic with its error, since an
-// apply that guesses would fork the replicas. A slice of gaps is never changed
-// after it was put, and whoever gets it must not change it.
+// Keys holds the per-key part of the state. A disk-backed implementation must panic with its error
+// if it cannot read or write, because continuing would make the replicas diverge. A slice of gaps
+// must not be modified once it has been passed to PutGaps or returned by Gaps.
 type Keys interface {
 	Get(terms.Key) (Record, bool)
 	Put(terms.Key, Record)
 	Gaps(terms.Key) []Gap
-	// PutGaps is for a key that has a record, or gets one in the same command.
+	// PutGaps replaces a key's gaps. The key must have a record, or get one in the same command.
 	PutGaps(terms.Key, []Gap)
-	// Delete forgets the record and the ledger of a key.
+	// Delete removes a key's record and gaps.
 	Delete(terms.Key)
 }
 
-// Record is what is durably known of a key. The zero Record is a key never touched.
+// Record is the durable state of a key. The zero Record is a key that has never been used.
 type Record struct {
-	// Floor: every number ≤ Floor was issued or is in the gap ledger. Floor ≤ Bound.
+	// Floor is the number up to which every number was issued or lies in a recorded gap. Floor ≤
+	// Bound.
 	Floor terms.Seq
-	// Bound: no number above it was issued.
+	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch is the section epoch in which the key was last acquired; 0 when it
-	// was handed back or advanced (then Floor == Bound).
+	// Epoch is the section epoch in which the key was last acquired. It is 0 after a release or an
+	// advance, and then Floor == Bound.
 	Epoch terms.Epoch
-	// Raised is Meta.Raised when the record was written; it counts as raised by what
-	// was added since (closed.go). Raised ≤ Meta.Raised, and equal while an owner has the key.
+	// Raised is the value of Meta.Raised when the record was written. Any restore margin added
+	// since is applied on access (closed.go). Raised ≤ Meta.Raised, and they are equal while an
+	// owner holds the key.
 	Raised terms.Seq
-	// HoleAtFloor: the newest hole of the ledger ends at Floor. Nothing was issued
-	// after it, so nobody has been told of it: the next extend answers it.
+	// HoleAtFloor is set if the key's newest gap ends at Floor. No number was issued after that
+	// gap, so no client has been told of it, and the next reservation reports it.
 	HoleAtFloor bool
-	// Moved: the record came here with its range and nobody has acquired it since
-	// (then Epoch is 0). An owner that still wants to hand the key back held it
-	// before the range had left, and left with it what it had to say.
-	// OpAlloc and an advance with Issued set it for the same reason: a return below the floor is a retry.
+	// Moved is set if the record was imported by a migration and has not been acquired since; Epoch
+	// is then 0. An owner that still tries to release the key held it before the range migrated
+	// away, and has already reported its value, so a release below the floor is treated as a retry.
+	// OpAlloc and an advance with Issued set Moved for the same reason.
 	Moved bool
 }
 
@@ -189,36 +196,37 @@ func (r Record) releasedAt(last terms.Seq) Record {
 	return r
 }
 
-// MostIssued is the highest number that may have been issued of a record's key at the
-// moment of the meta state, whoever held it. It is what a backup says of a key.
+// MostIssued returns the highest number that any owner may have issued for a record's key,
+// including any pending restore margin. Backups store this value.
 func (m *Meta) MostIssued(rec Record) terms.Seq {
 	return min(rec.Bound+(m.Raised-rec.Raised), terms.MaxSeq)
 }
 
-// Gap is a declared hole: numbers From..To (inclusive) may never have been issued. From ≤ To.
-// Holes of one cause that touch are one Gap, so a key that is lost again and
-// again without being used does not push older holes out of its ledger.
+// Gap is a recorded range of numbers, From..To inclusive, that may never have been issued. From ≤
+// To. Adjacent gaps with the same cause are combined, so that repeated losses of an unused key do
+// not push older gaps out of its list.
 type Gap struct {
 	From, To terms.Seq
 	Cause    Cause
-	// Epoch of the section when the hole was recorded.
+	// Epoch is the section's epoch when the gap was recorded.
 	Epoch terms.Epoch
-	// Merged: the bounded ledger joined several old holes; numbers between them were issued.
+	// Merged is set if several old gaps were combined to stay within GapsMax. The numbers between
+	// them were issued.
 	Merged bool
 }
 
-// GapsMax bounds the ledger of one key; past it the two oldest holes are joined.
+// GapsMax is the maximum number of gaps per key. Beyond it, the two oldest gaps are merged.
 const GapsMax = 32
 
-// Cause says why a hole exists.
+// Cause is the reason for a gap.
 type Cause uint8
 
 const (
-	// CauseMachineLoss: an owner's lease ran out without a hand-back.
+	// CauseMachineLoss means that an owner's lease expired before it released the key.
 	CauseMachineLoss Cause = 1
-	// CauseAdvance: an operator or an import raised the counter.
+	// CauseAdvance means that an operator or an import advanced the counter.
 	CauseAdvance Cause = 2
-	// CauseRestore: the Set was reopened with a margin.
+	// CauseRestore means that the Set was reopened with a restore margin.
 	CauseRestore Cause = 3
 )
 
@@ -226,25 +234,25 @@ func (c Cause) String() string {
 	return nameOf("cause", uint8(c), []string{CauseMachineLoss: "machine loss", CauseAdvance: "advance", CauseRestore: "restore"})
 }
 
-// KeyedRecord is a key's record and ledger on their way from one Set to another.
+// KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.
 type KeyedRecord struct {
 	Key terms.Key
-	// Floor and Bound are equal in an effective record: nothing of it is at risk.
+	// Floor and Bound are equal in a record that Effective returns for an owned key, because it has
+	// no reservation.
 	Floor, Bound terms.Seq
-	// Epoch is 0 in an effective record: epochs are each Set's own.
+	// Epoch is 0 in a record that Effective returns for an owned key, because epochs are local to
+	// each Set.
 	Epoch terms.Epoch
 	Gaps  []Gap
 }
 
-// Effective is what the record of a key stands for if nobody raises it any more:
-// what is exported. An epoch that was lost has its hole declared, exactly as
-// Settle or the next owner would do it. One that has an owner at work stands at
-// its floor: while the range is not frozen that is a lower bound of the truth,
-// and once every owner has vacated the range it is the truth.
+// Effective returns a key's record as it is exported, assuming that no further reservation is made.
+// If the record's epoch was lost, the gap is included exactly as Settle or the next owner would
+// record it. If a live owner holds the key, the result is the floor. That is a lower bound until
+// every owner has released the frozen range, and exact afterwards.
 //
-// Of a key that this Set does not own it is the record as it is: only if that
-// came with an import, whole, does it compare equal with the owner's. Of st it
-// looks at the meta state alone.
+// For a key that this Set does not own, Effective keeps the bound and epoch, so the result equals
+// the owning Set's only if it was fully imported. Effective reads only the meta state of st.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.raise(rec, true)
 	if hole.To != 0 {
@@ -263,13 +271,13 @@ func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	return kr
 }
 
-// record is what is kept of an effective record.
+// record converts an imported record to its stored form.
 func (kr *KeyedRecord) record() Record {
 	n := len(kr.Gaps)
 	return Record{Floor: kr.Floor, Bound: kr.Floor, HoleAtFloor: n > 0 && kr.Gaps[n-1].To == kr.Floor, Moved: true}
 }
 
-// check tells whether it may be imported.
+// check returns an error if the record is not valid for import.
 func (kr *KeyedRecord) check() error {
 	if kr.Epoch != 0 || kr.Floor != kr.Bound {
 		return fmt.Errorf("key %v: numbers of it are at risk", kr.Key)
@@ -277,7 +285,7 @@ func (kr *KeyedRecord) check() error {
 	return checkLedger(kr.record(), kr.Gaps)
 }
 
-// MapKeys is Keys in memory: for simulation, and as the oracle of other kinds.
+// MapKeys is an in-memory implementation of Keys, for simulations and as a reference in tests.
 type MapKeys struct {
 	records map[terms.Key]Record
 	gaps    map[terms.Key][]Gap
@@ -285,7 +293,7 @@ type MapKeys struct {
 
 var _ Keys = (*MapKeys)(nil)
 
-// NewMapKeys makes an empty one.
+// NewMapKeys returns an empty MapKeys.
 func NewMapKeys() *MapKeys {
 	return &MapKeys{records: map[terms.Key]Record{}, gaps: map[terms.Key][]Gap{}}
 }
@@ -298,7 +306,7 @@ func (m *MapKeys) Gaps(k terms.Key) []Gap { return m.gaps[k] }
 
 func (m *MapKeys) PutGaps(k terms.Key, g []Gap) { m.gaps[k] = g }
 
-// Delete forgets a key.
+// Delete removes a key's record and gaps.
 func (m *MapKeys) Delete(k terms.Key) {
 	delete(m.records, k)
 	delete(m.gaps, k)
@@ -307,7 +315,7 @@ func (m *MapKeys) Delete(k terms.Key) {
 // Len is the number of keys.
 func (m *MapKeys) Len() int { return len(m.records) }
 
-// Each visits the keys in order until f answers false. It sorts each time.
+// Each visits the keys in order until f returns false. It sorts the keys on every call.
 func (m *MapKeys) Each(f func(terms.Key, Record) bool) {
 	for _, k := range slices.SortedFunc(maps.Keys(m.records), terms.Key.Compare) {
 		if !f(k, m.records[k]) {
@@ -316,7 +324,7 @@ func (m *MapKeys) Each(f func(terms.Key, Record) bool) {
 	}
 }
 
-// Clone copies it; the ledgers are shared, since they are never changed in place.
+// Clone returns a copy. The gap slices are shared, because they are never modified in place.
 func (m *MapKeys) Clone() *MapKeys {
 	return &MapKeys{records: maps.Clone(m.records), gaps: maps.Clone(m.gaps)}
 }

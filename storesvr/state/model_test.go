@@ -37,7 +37,6 @@ func TestManySeededClustersKeepTheGuarantees(t *testing.T) {
 	}
 }
 
-// Each mechanism, switched off, breaks a guarantee in some of the same clusters.
 func TestEachMechanismIsMissedWhenSwitchedOff(t *testing.T) {
 	testenv.Slow(t)
 	for name, bugs := range map[string]Bugs{

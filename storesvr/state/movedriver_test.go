@@ -35,7 +35,8 @@ func (w *moveWorld) startMove() {
 	}
 }
 
-// resolve asks for the verdict of what comes in, as a Set does that has waited for long.
+// resolve fetches the directory's commit or abort decision for each chunk being imported, as a
+// target Set does after a timeout.
 func (w *moveWorld) resolve(set string) {
 	s, d := w.sets[set], w.dir.Meta.Directory
 	for _, id := range slices.Sorted(maps.Keys(s.Meta.In)) {
@@ -60,8 +61,8 @@ func (w *moveWorld) resolve(set string) {
 	}
 }
 
-// giveUp ends a move without the word of its target, and at times has so many others
-// come and go that the directory forgets it.
+// abandonTarget ends a migration without the target's acknowledgment. Sometimes it then runs enough
+// other migrations for the directory to forget this one.
 func (w *moveWorld) giveUp(m sets.Move) {
 	w.post(m.From, Thaw{Move: m.ID, Part: m.Part, Forced: true})
 	if out := w.sets[m.From].Meta.Out[m.ID]; out == nil || out.Part != m.Part || out.Phase != OutThawed {
@@ -79,17 +80,17 @@ func (w *moveWorld) giveUp(m sets.Move) {
 	}
 }
 
-// post sends a command once: it arrives now, later, twice or never.
+// post sends a command over an unreliable network, which may delay, duplicate or drop it.
 func (w *moveWorld) post(set string, c Command) Reply {
 	if w.intn(4) == 0 && len(w.flight) < 24 {
 		w.flight = append(w.flight, posted{set, c})
 	}
 	if w.intn(8) == 0 {
-		return Reply{Refusal: RefusedInvalid} // lost
+		return Reply{Refusal: RefusedInvalid} // the command is lost
 	}
 	r := w.apply(set, c)
 	if w.intn(8) == 0 {
-		return Reply{Refusal: RefusedInvalid} // its reply is
+		return Reply{Refusal: RefusedInvalid} // the reply is lost
 	}
 	return r
 }
@@ -106,7 +107,7 @@ func (w *moveWorld) deliver() {
 	w.apply(p.set, p.c)
 }
 
-// export is what a Set answers of a range.
+// export returns a Set's effective records in a range.
 func (w *moveWorld) export(set string, r sets.Range) (out []KeyedRecord) {
 	s := w.sets[set]
 	s.Keys.(*MapKeys).Each(func(k terms.Key, rec Record) bool {
@@ -127,7 +128,8 @@ func (w *moveWorld) digest(records []KeyedRecord) uint64 {
 	return codec.Digest(records)
 }
 
-// drive takes the next step of some move, from nothing but the states of the three.
+// drive takes the next step of a random migration, using only the states of the directory, the
+// source and the target.
 func (w *moveWorld) drive() {
 	d := w.dir.Meta.Directory
 	var running []sets.Move
@@ -196,13 +198,14 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		w.apply("a", AbortPart{Move: id, Part: p, Reason: "r"})
 	case len(o.Waiting) > 0 && !from.Bugs.SealWhileWaiting:
 	case o.Phase != OutSealed && w.intn(3) == 0:
-		// It is sealed and compared at once; the commit comes after both.
+		// The seal and the comparison run concurrently, and the commit waits for both.
 		w.post(m.From, Seal{Move: id, Part: p})
 	default:
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// An import that arrives makes them agree, and nothing changes afterwards.
+			// One delivered import must make the two Sets agree, because a frozen range does not
+			// change.
 			if w.differs[posting{id, p}]++; w.differs[posting{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
@@ -228,7 +231,8 @@ func (w *moveWorld) importOf(m *sets.Move, records []KeyedRecord) Import {
 	}
 }
 
-// standing are moves that are over, of which a Set waits for a verdict for ever.
+// stuckImports lists the ended migrations for which a target Set is still importing after it has
+// consulted the directory.
 func (w *moveWorld) standing() (out []string) {
 	for _, name := range w.names {
 		w.resolve(name)

@@ -14,37 +14,37 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// moveWorld is a directory, two more Sets, their owners and the driver of moves
-// in one thread. Every command of a move may be lost, late, twice or out of
-// order, the driver may die at any step (it keeps nothing but what the directory
-// has), and owners die with their memory. It knows every number issued.
+// moveWorld is a single-threaded simulation of two Sets, one of which holds the directory, with
+// their owners and the migration driver. Any migration command may be lost, delayed, duplicated or
+// reordered. The driver keeps no state outside the directory, so it may die at any step, and owners
+// may die and lose their memory. The simulation records every issued number.
 type moveWorld struct {
 	intn  func(int) int
 	index uint64
 	dir   *State
 	sets  map[string]*State
 	names []string
-	// owners, by Set.
+	// owners maps each Set's name to its AllocSvr.
 	owners map[string]*mover
-	// flight are commands on their way to a Set: copies, and late originals.
+	// flight holds the delayed and duplicated commands that are still in flight.
 	flight []posted
 	keys   []terms.Key
 	seen   map[terms.Key]*history
-	// said is the highest value that a Set has answered of a key.
+	// highestRead is the highest value that any Set has reported for each key.
 	said map[terms.Key]terms.Seq
-	// early and lax are what a wrong driver does: activate before the commit, and
-	// compare nothing but floors.
+	// early and lax simulate driver bugs: activating before the commit, and comparing only the
+	// floors.
 	early, lax bool
-	// differs counts how often the two sides of a part did not compare equal.
+	// differs counts, for each chunk, the comparisons in which source and target differed.
 	differs map[posting]int
 	moved   int
-	// raised is the sum of all margins.
+	// raised is the sum of all restore margins.
 	raised terms.Seq
-	// givenUp are parts that ended without the word of their target.
+	// givenUp counts the chunks that ended without their target's acknowledgment.
 	givenUp int
-	// forgotten are those that heard that they are over.
+	// forgotten counts the imports whose migration the directory had already forgotten.
 	forgotten int
-	// listed epochs have had all their keys settled.
+	// listed holds the epochs whose keys have all been settled.
 	listed map[settling]bool
 	wrong  error
 }
@@ -55,7 +55,7 @@ type settling struct {
 	epoch   terms.Epoch
 }
 
-// mover is the one AllocSvr of a Set.
+// setOwner is a Set's only AllocSvr.
 type mover struct {
 	session terms.SessionID
 	epoch   map[terms.Section]terms.Epoch
@@ -65,7 +65,7 @@ type mover struct {
 
 const moveSections = 2
 
-// neverServed is a key that nobody touches.
+// neverServed is a key for which no number is ever allocated.
 var neverServed = uid(terms.BlockSize + 1)
 
 func newMoveWorld(bugs Bugs, intn func(int) int) *moveWorld {
@@ -110,7 +110,7 @@ func (w *moveWorld) apply(set string, c Command) Reply {
 	return w.sets[set].Apply(w.index, c)
 }
 
-// register is a new AllocSvr with all sections.
+// register starts a new AllocSvr and assigns all sections to it.
 func (w *moveWorld) register(set string) {
 	r := w.apply(set, Register{Node: set, Addr: "x"})
 	m := &mover{session: r.Session.ID, epoch: map[terms.Section]terms.Epoch{}, cells: map[terms.Key]*cell{}}
@@ -141,7 +141,7 @@ func (w *moveWorld) run(steps int) {
 	}
 }
 
-// oneOwner: at no step may two Sets acquire a key.
+// checkSingleOwner verifies that no key can be acquired in both Sets.
 func (w *moveWorld) oneOwner() {
 	for _, k := range w.keys {
 		if w.sets["a"].AdmitKey(k) == OK && w.sets["b"].AdmitKey(k) == OK {
@@ -150,7 +150,7 @@ func (w *moveWorld) oneOwner() {
 	}
 }
 
-// neverBack: what a Set says of a key is no less than what any has said before.
+// checkMonotonicReads verifies that a key never reads lower than it did before in any Set.
 func (w *moveWorld) neverBack() {
 	for _, k := range append(w.keys, neverServed) {
 		for _, name := range w.names {
@@ -231,7 +231,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	if !heard || res[0].Refusal != OK {
 		return
 	}
-	// As it is here: an extend that is accepted is one that the range allows.
+	// The simulated owner has no range check of its own, so it serves from any reservation that the
+	// state accepts.
 	if c == nil || c.closed {
 		c = &cell{cur: cur}
 		m.cells[k] = c
@@ -242,7 +243,7 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch acquires keys that the owner does not know; the reply gets lost.
+// touch reserves the keys in r that the owner does not have in memory, and drops the replies.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
@@ -261,7 +262,7 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	case n != h.last+1 && (c.holeTo != n-1 || c.holeFrom > h.last+1):
 		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, c.holeFrom, c.holeTo)
 	case h.last == 0 && n-1 <= h.excusable+w.raised:
-		// Nobody had touched it, and it begins where its Set, or one before it, was raised to.
+		// An unused key may start above the restore margins of its current or earlier Sets.
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: set %s issues %d after %d, which loses more than the %d that faults excuse", k, set, n, h.last, h.excusable)
 	}
@@ -269,7 +270,7 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	c.holeFrom, c.holeTo = 0, 0
 }
 
-// evict closes a key and hands it back.
+// evict stops serving a random key and releases it.
 func (w *moveWorld) evict(set string) {
 	m := w.owners[set]
 	keys := slices.SortedFunc(maps.Keys(m.cells), terms.Key.Compare)
@@ -285,7 +286,7 @@ func (w *moveWorld) evict(set string) {
 	}
 }
 
-// closeOrReopen closes a Set, or reopens it above what it has issued.
+// closeOrReopen closes an open Set, or reopens a closed one with a random restore margin.
 func (w *moveWorld) closeOrReopen(set string) {
 	s := w.sets[set]
 	if s.Meta.Closed == "" {
@@ -300,7 +301,7 @@ func (w *moveWorld) closeOrReopen(set string) {
 	w.apply(set, Reopen{Margin: margin})
 }
 
-// lose excuses numbers of the keys that a Set has, or is about to have: their records are there.
+// allowGap lets each key that a Set owns or is importing skip that many more numbers.
 func (w *moveWorld) lose(set string, numbers terms.Seq) {
 	coming := func(k terms.Key) bool {
 		for _, in := range w.sets[set].Meta.In {
@@ -317,7 +318,8 @@ func (w *moveWorld) lose(set string, numbers terms.Seq) {
 	}
 }
 
-// vacate answers every freeze that the owner waits for, as often as it likes.
+// vacate releases every frozen range that is waiting for the owner, and sometimes repeats an
+// earlier release.
 func (w *moveWorld) vacate(set string) {
 	s, m := w.sets[set], w.owners[set]
 	for _, id := range slices.Sorted(maps.Keys(s.Meta.Out)) {
@@ -347,7 +349,7 @@ func (w *moveWorld) vacate(set string) {
 	}
 }
 
-// die loses the machine of a Set's owner; another one takes over.
+// die simulates the machine loss of a Set's owner, and registers a replacement.
 func (w *moveWorld) die(set string) {
 	m := w.owners[set]
 	w.lose(set, 6)
@@ -355,7 +357,8 @@ func (w *moveWorld) die(set string) {
 	w.register(set)
 }
 
-// settleAll takes each epoch's next step: its keys are listed first, and it is done some time later.
+// settleAll takes the next step for each unclean epoch. It settles the keys first, and marks the
+// epoch done in a later call.
 func (w *moveWorld) settleAll(set string) {
 	for sec := range terms.Section(moveSections) {
 		for _, e := range w.sets[set].Meta.Sections[sec].Unclean {
@@ -391,7 +394,7 @@ func (w *moveWorld) advance(set string) {
 
 func (w *moveWorld) sweep(set string) { w.apply(set, Sweep{Keys: w.keys[w.intn(len(w.keys)):][:1]}) }
 
-// thaw is the source's own decision.
+// thaw makes the source try to unfreeze its chunks without the directory's decision.
 func (w *moveWorld) thaw(set string) {
 	for _, id := range slices.Sorted(maps.Keys(w.sets[set].Meta.Out)) {
 		o := w.sets[set].Meta.Out[id]

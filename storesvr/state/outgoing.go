@@ -8,17 +8,18 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// OutPhase is how far the source of a part is.
+// OutPhase is the phase of a migration chunk in its source Set.
 type OutPhase uint8
 
 const (
-	// OutFrozen: nothing of the range is acquired or raised here any more.
+	// OutFrozen means that no key in the range can be acquired, reserved or advanced in this Set.
 	OutFrozen OutPhase = 1
-	// OutSealed: nothing but the directory's verdict changes that.
+	// OutSealed means that the range stays frozen until the directory commits or aborts the chunk.
 	OutSealed OutPhase = 2
-	// OutThawed: served here as ever; the part is over for good.
+	// OutThawed means that the chunk was abandoned permanently, and this Set serves the range
+	// again.
 	OutThawed OutPhase = 3
-	// OutGone: another Set's now.
+	// OutGone means that the range belongs to the target Set.
 	OutGone OutPhase = 4
 )
 
@@ -26,32 +27,32 @@ func (p OutPhase) String() string {
 	return nameOf("phase", uint8(p), []string{OutFrozen: "frozen", OutSealed: "sealed", OutThawed: "thawed", OutGone: "gone"})
 }
 
-// Outgoing is the newest part of a move that gives ranges away.
+// Outgoing is the latest chunk of a migration out of this Set.
 type Outgoing struct {
 	Move sets.MoveID
 	Part sets.Part
-	// Range and To are zero of a part that was thawed before it was ever frozen.
+	// Range and To are zero if the chunk was aborted before it was frozen.
 	Range sets.Range
 	To    string
 	Phase OutPhase
-	// Waiting are the sessions that owned a section at the freeze and have neither
-	// vacated nor ended, ascending. It is empty in every phase but frozen, and the
-	// part is not sealed before it is empty.
+	// Waiting lists, in ascending order, the sessions that owned a section at the freeze and have
+	// neither released the range nor ended. It is empty in every phase but OutFrozen, and must be
+	// empty before the chunk is sealed.
 	Waiting []terms.SessionID
-	// Vacated are the epochs that ended uncleanly after their session had vacated the
-	// part: they are clean as far as the range goes. Ascending by section, then epoch.
+	// Vacated lists the epochs that ended uncleanly after their session had released the range, and
+	// so count as clean for this range. It is sorted by section, then epoch.
 	Vacated []OwnedSection
 	// Frozen is the Raft index of the freeze.
 	Frozen uint64
 }
 
-// holds: the range is neither free here nor gone.
+// holds reports whether the chunk's range is frozen or sealed.
 func (o *Outgoing) holds() bool { return o.Phase == OutFrozen || o.Phase == OutSealed }
 
-// Outgoings are the newest parts of moves that give ranges away.
+// Outgoings holds the latest chunk of each migration out of this Set.
 type Outgoings map[sets.MoveID]*Outgoing
 
-// holding is the part that has frozen the key's range; nil if none has.
+// holding returns the frozen or sealed chunk that contains the key, or nil.
 func (out Outgoings) holding(k terms.Key) *Outgoing {
 	for _, o := range out {
 		if o.holds() && o.Range.Contains(k.Space, k.Position()) {
@@ -61,9 +62,9 @@ func (out Outgoings) holding(k terms.Key) *Outgoing {
 	return nil
 }
 
-// outAt finds the part in Out that a command is about. Refused when the move is
-// over, a later part has been here, or an earlier one has not ended; o is nil
-// when the part is new.
+// outAt returns the outgoing chunk that a command addresses, or nil if the chunk is new. It rejects
+// the command if the migration has ended, a later chunk has been seen, or an earlier chunk has not
+// ended.
 func (m *Meta) outAt(move sets.MoveID, p sets.Part) (o *Outgoing, refusal Refusal) {
 	if move == 0 || p == 0 {
 		return nil, RefusedInvalid
@@ -113,7 +114,7 @@ func (out Outgoings) overlap(r sets.Range) bool {
 	return false
 }
 
-// owners are the sessions that own a section.
+// owners returns the sessions that own a section, in ascending order.
 func (m *Meta) owners() []terms.SessionID {
 	var all []terms.SessionID
 	for i := range m.Sections {
@@ -170,8 +171,8 @@ func (c Seal) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply gives the range up. It takes nobody's word but the map's: a range that
-// the newest map gives to this Set is not given up.
+// apply removes the range from this Set, but only if the newest known map assigns it to the target
+// Set.
 func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	m := &s.Meta
 	o, refusal := m.outAt(c.Move, c.Part)
@@ -188,7 +189,7 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 		m.learn(index, c.Published)
 		return OK
 	case o.Phase == OutFrozen:
-		// Only what is sealed is ever committed.
+		// Only a sealed chunk can have been committed.
 		return RefusedWaiting
 	case !sets.CoverAll(m.newest(c.Published).Map.Owned(o.To), o.Range):
 		return RefusedDirectory
@@ -200,7 +201,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// vacateUnless refuses a vacation that comes with a return which cannot be trusted.
+// vacateUnless applies an OpVacate, unless the release of a key in its range was rejected in the
+// same batch. doubted lists the rejected keys.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {
@@ -212,7 +214,7 @@ func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, 
 	return out.vacate(session, op)
 }
 
-// vacate takes a session's word that it holds nothing of the part any more.
+// vacate records that a session has released all its keys in the chunk's range.
 func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	o := out[op.Move]
 	if o == nil || o.Part != op.Part || !o.holds() {
@@ -222,8 +224,8 @@ func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	return OK
 }
 
-// saidAll: the key is in a part at hand which the session has vacated, or of which
-// it never had anything: it issued nothing that the record does not show.
+// hasReleasedRange reports whether the key is in a frozen or sealed chunk that is not waiting for
+// the session. The session then cannot have issued a number that the record does not show.
 func (out Outgoings) saidAll(session terms.SessionID, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {
@@ -241,9 +243,9 @@ func (out Outgoings) stopWaiting(o *Outgoing, session terms.SessionID) {
 	}
 }
 
-// endWaiting is for a session that ends. What it had of a part that it has not
-// vacated is lost, as everything else of its epochs; what it had of one that it
-// has vacated was handed back, whatever becomes of the rest.
+// endWaiting updates the frozen and sealed chunks when a session ends. If the session had not
+// released a chunk's range, its reservations there are lost with the rest of its epochs. Otherwise
+// its epochs are recorded as clean for that range.
 func (s *State) endWaiting(session terms.SessionID) {
 	for _, o := range s.Meta.Out {
 		if !o.holds() {
@@ -268,8 +270,8 @@ func compareSections(a, b OwnedSection) int {
 	return cmp.Or(cmp.Compare(a.Section, b.Section), cmp.Compare(a.Epoch, b.Epoch))
 }
 
-// vacated: the key is in a part at hand that the owner of this epoch had vacated
-// before it ended.
+// vacated reports whether the key is in a frozen or sealed chunk whose range the owner of epoch e
+// released before the epoch ended.
 func (out Outgoings) vacated(sec terms.Section, e terms.Epoch, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {

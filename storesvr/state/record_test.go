@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// filledRecord has a value in every field, including those that are added later.
+// filledRecord returns a Record with every field nonzero. It uses reflection, so that new fields
+// are covered.
 func filledRecord(t *testing.T) (rec Record) {
 	for _, v := range reflect.ValueOf(&rec).Elem().Fields() {
 		switch {
@@ -45,7 +46,8 @@ func TestEveryRecordFieldIsStored(t *testing.T) {
 	}
 }
 
-// A new field fails this test wherever it does not survive, until it is carried over or listed.
+// A new Record field fails this test for each transition that drops it, until the transition
+// preserves the field or lists it in changes.
 func TestTransitionsChangeOnlyTheirRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		held    bool

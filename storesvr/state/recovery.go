@@ -21,7 +21,7 @@ const restoresKept = 16
 // Recovery is what a Set records about its backups and restores.
 type Recovery struct {
 	Growth growth.Reading
-	// Backup is the newest one that an operator downloaded.
+	// Backup describes the newest backup that an operator has downloaded.
 	Backup Coverage
 	// Restores are the times (Unix ms, ascending) at which Meta.Untouched rose, up to the
 	// value Floor. ID generators need them. The slice is never changed in place.
@@ -29,7 +29,7 @@ type Recovery struct {
 	Floor    terms.Seq
 }
 
-// Coverage identifies the state that a backup holds. Backup headings store it as JSON.
+// Coverage identifies the state that a backup holds. Backup headers store it as JSON.
 type Coverage struct {
 	MadeMS      int64  `json:"made_ms"`
 	BootstrapID string `json:"bootstrap_id"`
@@ -37,12 +37,13 @@ type Coverage struct {
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's ranges and the directory's switches of spaces, and Users is the version of the user list.
+	// Ranges is a checksum of the Set's ranges and, in the directory Set, of the times at which
+	// spaces were switched. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
 
-// Coverage is what a backup taken now would cover.
+// Coverage returns what a backup taken now would cover.
 func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	var ranges []byte
 	for _, own := range m.Ranges {
@@ -63,7 +64,7 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	return c
 }
 
-// Outdated says why a backup does not cover the present state; it is empty if it does.
+// Outdated returns the reason why a backup does not cover the current state, or "" if it does.
 func (c Coverage) Outdated(now Coverage) string {
 	grown := now.Growth - min(now.Growth, c.Growth)
 	margin := growth.Margin(c.PeakRate, time.Duration(now.MadeMS-c.MadeMS)*time.Millisecond)
@@ -71,7 +72,8 @@ func (c Coverage) Outdated(now Coverage) string {
 	case now.Floor > c.Floor:
 		return "a restore has advanced the counters"
 	case c.BootstrapID != now.BootstrapID && now.Growth == 0:
-		// An empty Set must not hurry to supersede the backups of the one it replaced.
+		// A newly bootstrapped, empty Set must not trigger a backup that would supersede those of
+		// the Set it replaced.
 		return ""
 	case c.BootstrapID != now.BootstrapID:
 		return "the newest one is from an earlier release or bootstrap"
@@ -90,7 +92,8 @@ type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS dates a floor that has no time yet: one that came with a move, or from an earlier release.
+	// NowMS is recorded as the restore time if Meta.Untouched has increased without one, as after a
+	// migration or an upgrade from an earlier release.
 	NowMS int64
 }
 
@@ -127,8 +130,9 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	})
 }
 
-// CutoverFence is the key in which a running cutover records its turn; zero without one.
-// It is not a sequence, so neither restore margins nor growth apply to it.
+// CutoverFence returns the key that fences a running cutover by recording its latest switch between
+// Redis and this cluster. It returns the zero Key if no cutover is running. The key is not a
+// sequence, so neither restore margins nor growth apply to it.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
 		for _, space := range m.Spaces() {

@@ -7,70 +7,77 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Refusal says why a command, a batch or an op had no effect.
+// Refusal is the reason why a command, a batch or an op had no effect.
 type Refusal uint8
 
 const (
 	OK Refusal = iota
-	// RefusedNotFounded: no Genesis yet. RefusedFounded: a second Genesis.
+	// RefusedNotFounded means that the Set is not bootstrapped yet, and RefusedFounded that it
+	// already is.
 	RefusedNotFounded
 	RefusedFounded
-	// RefusedSession: the session is unknown or has ended.
+	// RefusedSession means that the session is unknown or has ended.
 	RefusedSession
-	// RefusedIncarnation: not the session's present incarnation.
+	// RefusedIncarnation means that the sender is not the session's current incarnation.
 	RefusedIncarnation
-	// RefusedOldBatch: the batch sequence was applied already, or a later one was.
+	// RefusedOldBatch means that this batch or a later one has already been applied.
 	RefusedOldBatch
-	// RefusedNotOwner: another session (or none) owns the section.
+	// RefusedNotOwner means that the sender does not own the section.
 	RefusedNotOwner
-	// RefusedEpoch: the section is at another epoch.
+	// RefusedEpoch means that the section has another epoch.
 	RefusedEpoch
-	// RefusedCur: Cur is outside what the record allows; the sender's memory cannot be trusted.
+	// RefusedCur means that Cur is inconsistent with the record, so the sender's memory cannot be
+	// trusted.
 	RefusedCur
-	// RefusedExhausted: the key has no numbers left below MaxSeq.
+	// RefusedExhausted means that the key has reached MaxSeq.
 	RefusedExhausted
-	// RefusedHeld: the key or section is held by an owner, which must hand it back first.
+	// RefusedHeld means that an owner holds the key or section, and must release it first.
 	RefusedHeld
-	// RefusedLower: the command would lower a counter.
+	// RefusedLower means that the command would lower a counter.
 	RefusedLower
-	// RefusedInvalid: a field is out of its range.
+	// RefusedInvalid means that a field is out of range.
 	RefusedInvalid
-	// RefusedRange: the position is not (yet, or any more) of this Set's own
-	// ranges; of a move's command: its range is not what the command needs.
+	// RefusedRange means that this Set does not own the key's position. For a migration command, it
+	// means that the range's ownership does not allow the command.
 	RefusedRange
-	// RefusedFrozen: the key's range is frozen or sealed, on its way to another Set.
+	// RefusedFrozen means that the key's range is frozen or sealed for a migration.
 	RefusedFrozen
-	// RefusedSealed: the part is sealed; only the directory's verdict releases it.
+	// RefusedSealed means that the chunk is sealed, so only the directory's decision can unfreeze
+	// it.
 	RefusedSealed
-	// RefusedThawed: the part has thawed and never goes on.
+	// RefusedThawed means that the chunk was unfrozen and cannot continue.
 	RefusedThawed
-	// RefusedWaiting: sessions have not vacated the part yet.
+	// RefusedWaiting means that some sessions have not released the chunk's range yet.
 	RefusedWaiting
-	// RefusedOldPart: not the part of the move that is at hand here.
+	// RefusedOldPart means that the command does not address the migration's current chunk.
 	RefusedOldPart
-	// RefusedDirectory: the directory refuses; Reply.Detail says why.
+	// RefusedDirectory means that the directory rejected the command. Reply.Detail gives the
+	// reason.
 	RefusedDirectory
-	// RefusedClosed: the Set is closed; Reply.Detail says why. RefusedOpen: it is not.
+	// RefusedClosed means that the Set is closed, and Reply.Detail gives the reason. RefusedOpen
+	// means that it is not closed.
 	RefusedClosed
 	RefusedOpen
-	// RefusedOldArena: the sender's arena is an old copy: it must be put aside, and the
-	// process starts as after the loss of its machine.
+	// RefusedOldArena means that the sender's arena is stale. The sender must discard it, and start
+	// as after a machine loss.
 	RefusedOldArena
-	// RefusedOldStore: this state is an old copy, and has closed for it.
+	// RefusedOldStore means that the stores' state is stale, and the Set has therefore closed.
 	RefusedOldStore
-	// RefusedLease: leases have another length by now.
+	// RefusedLease means that the lease duration has changed since.
 	RefusedLease
-	// RefusedKind: the operation is for exact spaces and the key's is ordinary, or the reverse.
+	// RefusedKind means that the operation needs an exact space and the key's space is ordinary, or
+	// the reverse.
 	RefusedKind
-	// RefusedCount: the request ID was used with another count, which is Bound − Floor.
+	// RefusedCount means that the request ID was used with a different count. The original count is
+	// Bound − Floor.
 	RefusedCount
 )
 
-// Reply is what Apply answers.
+// Reply is the result of Apply.
 type Reply struct {
 	Refusal Refusal
-	// Session is the session's state after Register, Resume, and as it is when a
-	// Resume is refused with RefusedIncarnation.
+	// Session is the session's state after a Register or Resume, including a Resume that is
+	// rejected with RefusedIncarnation.
 	Session SessionState
 	// Owned lists the sections of a resumed session.
 	Owned []OwnedSection
@@ -78,9 +85,9 @@ type Reply struct {
 	Applied []Assignment
 	// Results has one entry per op of a batch.
 	Results []OpResult
-	// Move is what a StartMove started.
+	// Move is the ID of the migration that a StartMove started.
 	Move sets.MoveID
-	// Detail is the directory's refusal in words, or why the Set is closed.
+	// Detail explains a rejection by the directory, or why the Set is closed.
 	Detail string
 	// RequestsSinceMS is Meta.RequestsSinceMS after a batch with an OpAlloc.
 	RequestsSinceMS int64 `since:"4"`
@@ -94,25 +101,25 @@ type OwnedSection struct {
 	Epoch   terms.Epoch
 }
 
-// OpResult answers one op.
+// OpResult is the result of one op.
 type OpResult struct {
 	Refusal Refusal
-	// Floor and Bound of the key after an extend or an advance; after a return both are Cur, or
-	// the end of a hole that follows Cur and that the owner had not heard of.
+	// Floor and Bound are the key's values after a reservation or an advance. After a release both
+	// are Cur, or the end of a gap directly above Cur that the owner did not know of.
 	Floor, Bound terms.Seq
-	// Hole that ends at Floor and that no reply to a client can have declared
-	// yet, since nothing was issued after it; HoleTo is 0 when there is none.
-	// Repeating the extend answers it again until Cur has passed it. It spans
-	// holes of several causes when they touch.
+	// HoleFrom, HoleTo and HoleCause describe a gap that ends at Floor and that no client has been
+	// told of, because no number was issued after it. HoleTo is 0 if there is none. Each
+	// reservation reports the gap again until Cur has passed it. Adjacent gaps are reported as one,
+	// even if their causes differ.
 	HoleFrom, HoleTo terms.Seq
 	HoleCause        Cause
-	// SectionEpoch is the section's present epoch, also in a refusal, for a
-	// sender that lost a reply. After a release to nobody it is still the
-	// sender's, and the refusal is RefusedNotOwner.
+	// SectionEpoch is the section's current epoch. It is also set in a rejection, for a sender that
+	// lost a reply. After a release without a next owner it is still the sender's epoch, and a
+	// retry gets RefusedNotOwner.
 	SectionEpoch terms.Epoch
-	// Existed: the key of an advance with Issued existed before it.
+	// Existed reports whether the key existed before an advance with Issued.
 	Existed bool `since:"2"`
-	// Replayed: the numbers of an OpAlloc are those of an earlier one with the same ID.
+	// Replayed is set if an OpAlloc returned the numbers of an earlier request with the same ID.
 	Replayed bool `since:"4"`
 }
 
@@ -148,7 +155,8 @@ var refusalNames = [...]string{
 
 func (r Refusal) String() string { return nameOf("refusal", uint8(r), refusalNames[:]) }
 
-// nameOf is what a number is called; one that has no name may be of a newer program.
+// nameOf returns the name of an enumeration value. A value without a name may come from a newer
+// binary, and is formatted as a number.
 func nameOf(what string, n uint8, names []string) string {
 	if int(n) < len(names) && names[n] != "" {
 		return names[n]

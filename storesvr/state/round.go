@@ -8,8 +8,8 @@ const RoundVersion = 4
 // Round is one log entry with the batches that the leader has combined. They are
 // applied in order, and each passes or fails its own fence.
 type Round struct {
-	// NowMS is the leader's time (Unix ms), and RequestsMax how many request IDs its memory
-	// budget allows. They are in the entry so that all replicas forget the same IDs.
+	// NowMS is the leader's time in Unix milliseconds, and RequestsMax is how many request IDs its
+	// memory budget allows. They are part of the entry so that all replicas evict the same IDs.
 	NowMS       int64
 	RequestsMax uint64
 	Batches     []Batch

@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// script interprets the plays in testdata/*.txt. Keys are uids; with 4 sections
-// uids 0..255 are in section 0, 256..511 in section 1 and so on. Invariants are
-// checked after every command.
+// script interprets the data-driven tests in testdata/scripts. Keys are uids. With 4 sections, uids
+// 0..255 are in section 0, 256..511 in section 1, and so on. The invariants are checked after every
+// command.
 type script struct {
 	s     *State
 	index uint64
@@ -37,7 +37,7 @@ func TestScripts(t *testing.T) {
 
 func (sc *script) apply(c Command) Reply {
 	sc.index++
-	// Through the encoding, as in the log.
+	// Pass the command through its encoding, as the Raft log does.
 	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
 	if err != nil {
 		panic(err)
@@ -239,7 +239,7 @@ func (sc *script) key(k terms.Key) string {
 func (sc *script) section(sec terms.Section) string {
 	st := sc.s.Meta.Sections[sec]
 	var clean []terms.Epoch
-	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // those that the last Close left out are clean, too
+	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs that Close skipped
 		if sc.s.Clean(sec, e) {
 			clean = append(clean, e)
 		}

@@ -6,9 +6,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Clean: the epoch is over and nothing that it handed out is at risk, so a
-// record of it stands at its floor. An epoch that is still owned is neither
-// clean nor unclean.
+// Clean reports whether an epoch has ended with no reservation outstanding, so that the floor of
+// each of its records is the last issued number. An epoch that is still owned is neither clean nor
+// unclean.
 func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	if int(sec) >= len(m.Sections) {
 		return false
@@ -18,7 +18,7 @@ func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	return over && !slices.Contains(st.Unclean, e)
 }
 
-// held: the epoch is the section's present one and has an owner.
+// held reports whether e is the section's current epoch and has an owner.
 func (m *Meta) held(sec terms.Section, e terms.Epoch) bool {
 	st := &m.Sections[sec]
 	return st.Owner != 0 && st.Epoch == e
@@ -35,7 +35,7 @@ func (c Assign) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// give starts a new epoch of an unowned section.
+// give assigns an unowned section to a session, in a new epoch.
 func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = to
@@ -45,8 +45,8 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release ends the present epoch cleanly: what its owner did not hand back was
-// issued up to its floor and no further.
+// release ends the current epoch cleanly. For any key that the owner did not release, no number
+// above the floor was issued.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -56,13 +56,13 @@ func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	}
 }
 
-// lose ends the present epoch without a hand-back.
+// lose ends the current epoch uncleanly, without a release.
 func (s *State) lose(index uint64, sec terms.Section) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
 	s.LostEpochs[sec] = st.Epoch
 	if !slices.Contains(st.Unclean, st.Epoch) {
-		// Built anew: a snapshot may share the old one.
+		// Copy the slice, because a snapshot may share it.
 		st.Unclean = append(slices.Clone(st.Unclean), st.Epoch)
 	}
 	s.sectionChanged(index, st)
@@ -86,8 +86,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedEpoch
 	}
 	for _, k := range c.Keys {
-		// What is left of a range that went away says nothing any more, and must not
-		// seem newer than what its owner knows.
+		// Skip leftover records of ranges that have migrated away. Raising their floors would make
+		// them look newer than the owning Set's records.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
 			continue
 		}
@@ -95,7 +95,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		switch {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
-			// It stands at its floor, also if the part thaws before the epoch is settled.
+			// Store the record as released, so that it stays at its floor even if the chunk is
+			// unfrozen before the epoch is settled.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

@@ -2,7 +2,7 @@ package state
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// Lookup is Value, and also tells whether the key exists.
+// Lookup is like Value, and also reports whether the key exists.
 func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 	rec, exists := s.Keys.Get(k)
 	rec, _ = s.raise(rec, exists)
@@ -25,7 +25,8 @@ func (s *State) create(op *Op) OpResult {
 	return advanced(0, floor)
 }
 
-// advanced is the result of an advance; its hole reports the jump, declared or not.
+// advanced returns the result of an advance. Its gap fields report the skipped numbers, even if
+// they were not recorded as a gap.
 func advanced(from, to terms.Seq) OpResult {
 	if to == from {
 		return OpResult{Floor: to, Bound: to}

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// apply makes a new session. It takes nothing over from older sessions of
-// the same node: a process without its arena knows nothing of what they issued.
+// apply creates a new session. It inherits nothing from the node's earlier sessions, because a
+// process without its arena does not know what they issued.
 func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Node) || !validText(c.Addr) {
 		return RefusedInvalid
@@ -36,10 +36,10 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply starts the next incarnation, and so kills every batch of those before
-// that is still on its way. A From that was outgrown only by resumptions which
-// did nothing is one whose reply got lost: refusing it would cost the process
-// all its sections because a leader died at the wrong moment.
+// apply starts the next incarnation, which invalidates all in-flight batches of earlier ones. It
+// accepts an older From if no later incarnation has applied a batch, because the reply to an
+// earlier Resume was then lost. Rejecting it would cost the process all its sections whenever a
+// leader failed at that moment.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
@@ -77,7 +77,7 @@ func (c Expire) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// end is the end of a session that may own sections: their epochs are lost.
+// end removes a session, and ends the epochs of its sections uncleanly.
 func (s *State) end(index uint64, id terms.SessionID) {
 	s.endWaiting(id)
 	for i := range s.Meta.Sections {
@@ -109,7 +109,7 @@ func (c Leave) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Owned lists what a session owns, in order of the sections.
+// Owned returns the sections that a session owns, in ascending order.
 func (m *Meta) Owned(id terms.SessionID) []OwnedSection {
 	var owned []OwnedSection
 	for i := range m.Sections {
@@ -120,17 +120,18 @@ func (m *Meta) Owned(id terms.SessionID) []OwnedSection {
 	return owned
 }
 
-// Eligible: the session is alive and may get sections.
+// Eligible reports whether a session exists and may be assigned sections.
 func (m *Meta) Eligible(id terms.SessionID) bool {
 	ses, ok := m.Sessions[id]
 	return ok && !ses.Leaving && !m.Draining[ses.Node]
 }
 
-// leaseMost bounds a lease: nobody would wait longer for the sections of a lost AllocSvr.
+// maxLeaseDuration is the longest allowed lease, which is also how long a lost AllocSvr's sections
+// stay unavailable.
 const leaseMost = 24 * time.Hour
 
-// apply takes effect for the leases to come. Until SettleLease the longest
-// one that may still be out counts for all.
+// apply sets the duration of future leases. Until SettleLease, LeaseMax keeps the longest duration
+// that may still be outstanding.
 func (c SetLease) apply(s *State, _ uint64, rep *Reply) Refusal {
 	if c.TTL <= 0 || c.TTL > leaseMost {
 		rep.Detail = fmt.Sprintf("a lease of %v: the longest is %v", c.TTL, leaseMost)
@@ -151,12 +152,12 @@ func (c SettleLease) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// passBytes is the length of passes and permits.
+// passBytes is the length of the credentials that Pass and Permit return.
 const passBytes = 16
 
-// Pass is what a session shows with all that it asks for, so that nobody else can ask in
-// its name. It is made of the Set's key: also a leader whose data is an old copy, and that
-// has forgotten the session, knows a true one. It is nil in a Set without a key.
+// Pass returns the credential that a session presents with every request, so that no other caller
+// can act in its name. It is derived from the Set's key, so even a leader with stale data that has
+// no record of the session can verify it. It is nil in a Set without a key.
 func (g *Genesis) Pass(session terms.SessionID, node string) []byte {
 	if g.Key == "" {
 		return nil
@@ -164,13 +165,14 @@ func (g *Genesis) Pass(session terms.SessionID, node string) []byte {
 	return prove([]byte(g.Key), node, uint64(session))
 }
 
-// Shows tells whether a pass is the session's.
+// Shows reports whether pass is the session's valid credential.
 func (g *Genesis) Shows(pass []byte, session terms.SessionID, node string) bool {
 	return hmac.Equal(pass, g.Pass(session, node))
 }
 
-// Permit is what the owner of a section shows to the next one. The leader makes it of the
-// next one's pass, which also that one itself can; for one owner, one section and one epoch.
+// Permit returns the credential that a section's owner presents to the next owner during a
+// handover. It is valid for one owner, section and epoch. It is derived from the next owner's pass,
+// so both the leader and the next owner can compute it.
 func Permit(pass []byte, from terms.SessionID, sec terms.Section, epoch terms.Epoch) []byte {
 	if len(pass) == 0 {
 		return nil

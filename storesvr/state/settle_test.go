@@ -8,8 +8,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An owner vacates a frozen part and is lost; the part thaws while its epoch is being
-// settled, after the key was listed. What the key reads as does not go back.
+// An owner releases a frozen range and is then lost. The chunk is unfrozen after the key is settled
+// but before the epoch is done. The key's value must not decrease.
 func TestAValueStaysWhenAPartThawsWhileItsEpochIsSettled(t *testing.T) {
 	if fallsInSettling(t, Bugs{}) {
 		t.Error("the value went back")
@@ -29,7 +29,7 @@ func fallsInSettling(t *testing.T, bugs Bugs) (falls bool) {
 		Genesis{Cluster: "c", ClusterID: "id", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll(),
 		Register{Node: "a", Addr: "a:1"},
 		Assign{Assignments: []Assignment{{Section: 0, To: 1}}},
-		// Its reply is lost, so nothing is issued.
+		// The reply to this reservation is lost, so no number is issued.
 		Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 1, Key: k, Step: 100}}},
 		Freeze{Move: 1, Part: 1, Range: part, To: "t"},
 		Batch{Session: 1, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpVacate, Move: 1, Part: 1}}},
@@ -47,8 +47,8 @@ func fallsInSettling(t *testing.T, bugs Bugs) (falls bool) {
 	return falls
 }
 
-// The records of a frozen part were compared with their copies. Reopened with a margin the Set
-// has others: were the part sealed all the same, its keys would go on too low in the other Set.
+// A restore margin changes a frozen chunk's records after they were compared with the target's
+// copies. If the chunk were still sealed, its keys would continue too low in the target Set.
 func TestAPartThatWasComparedIsNotSealedOnceItsSetWasRaised(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())

@@ -55,7 +55,7 @@ func TestTheLogOfEventsIsBoundedAndReadsBack(t *testing.T) {
 	for i := range events {
 		e := Event{TimeMS: int64(i), Kind: "drain", Set: "s1", About: fmt.Sprintf("a%d", i), Detail: strings.Repeat("é", 200)}
 		s.Apply(uint64(i+2), Note{Events: []Event{e}})
-		s.Apply(uint64(i+2), Note{Events: []Event{e}}) // its reply was lost
+		s.Apply(uint64(i+2), Note{Events: []Event{e}}) // a retry after a lost reply
 	}
 	m, err := codec.DecodeMeta(codec.EncodeMeta(nil, &s.Meta))
 	if err != nil || !reflect.DeepEqual(m.Events, s.Meta.Events) {

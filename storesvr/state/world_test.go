@@ -9,27 +9,29 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// world is a small cluster in one thread: AllocSvrs that follow the protocol, a
-// network that delays, loses, copies and reorders batches, a leader that
-// assigns and expires, crashes of processes and machines. Everything random
-// comes from intn. It knows every number issued, so it can tell what is wrong.
+// world is a single-threaded simulation of a small cluster. It has AllocSvrs that follow the
+// protocol, a network that delays, drops, duplicates and reorders batches, a leader that assigns
+// sections and expires sessions, and process and machine crashes. All randomness comes from intn.
+// It records every issued number, so that it can detect violations.
 type world struct {
 	s     *State
 	index uint64
 	intn  func(n int) int
 	nodes []*node
-	// flight has the batches and resumptions under way; delivering one may leave a copy.
+	// flight holds the Batch and Resume commands in flight. Delivering one may leave a duplicate.
 	flight []letter
-	// patience of processes: the less, the more batches of one are under way.
+	// timeoutOdds makes a process time out on its batch with probability 1/timeoutOdds per delivery
+	// step. Lower values put more batches in flight.
 	patience int
-	// copies are old states of the stores and of arenas, which may be put back.
+	// stores and arenas hold old copies that may be restored. rewound is set once old stores have
+	// been restored.
 	stores  []storeCopy
 	rewound bool
 	arenas  []arenaCopy
 	seen    map[terms.Key]*history
 	keys    []terms.Key
-	// wrong is the first violation of a guarantee; alarm the first refusal that
-	// says that an owner's memory and the record disagree.
+	// wrong is the first violation of a guarantee. alarm is the first rejection that shows that an
+	// owner's memory and the record disagree.
 	wrong, alarm error
 }
 
@@ -37,18 +39,20 @@ type world struct {
 type history struct {
 	issued map[terms.Seq]bool
 	last   terms.Seq
-	// excusable numbers may be missing before the next one issued.
+	// excusable is how many numbers the injected faults allow to be skipped before the next issued
+	// number.
 	excusable terms.Seq
 }
 
-// node is a machine with an arena, and a process if alive.
+// node is a simulated machine with an arena, and with a running process if alive is set.
 type node struct {
 	name  string
 	alive bool
-	// leased: it may serve. The leader expires only those that are not.
+	// leased is set while the node holds a lease and may serve. The leader expires only nodes
+	// without one.
 	leased bool
 	seq    terms.BatchSeq
-	// awaits is the batch sent and not answered; 0 for none.
+	// awaits is the batch that is in flight, or 0 if there is none.
 	awaits terms.BatchSeq
 	arena  arena
 }
@@ -68,11 +72,11 @@ type letter struct {
 	c    Command
 }
 
-// arena is what survives the process.
+// arena is the state that survives a process crash.
 type arena struct {
 	session     terms.SessionID
 	incarnation terms.Incarnation
-	// sent is the last batch that has left, acked the last that was answered.
+	// sent is the last batch that was sent, and acked is the last that was answered.
 	sent, acked terms.BatchSeq
 	sections    map[terms.Section]*holding
 	cells       map[terms.Key]*cell
@@ -85,9 +89,9 @@ type holding struct {
 
 type cell struct {
 	cur, max terms.Seq
-	// closed cells are being handed back; wanted ones wait for an extend.
+	// closed is set while the key is being released, and wanted while it needs a reservation.
 	closed, wanted bool
-	// to is what it is to be advanced to; 0 for nothing.
+	// to is the target of a pending advance, or 0 if there is none.
 	to               terms.Seq
 	holeFrom, holeTo terms.Seq
 }
@@ -103,7 +107,7 @@ func newWorld(bugs Bugs, intn func(int) int) *world {
 	w.s.Bugs = bugs
 	w.patience = 2 + 6*intn(2)
 	for i := range uint64(4) {
-		k := uid(i << (terms.BlockShift - 1)) // two keys a section
+		k := uid(i << (terms.BlockShift - 1)) // two keys per section
 		w.keys = append(w.keys, k)
 		w.seen[k] = &history{issued: map[terms.Seq]bool{}}
 	}
@@ -124,7 +128,7 @@ func (w *world) violated(format string, args ...any) {
 	}
 }
 
-// run takes steps until something is wrong.
+// run takes the given number of steps, and stops at the first violation.
 func (w *world) run(steps int) {
 	for range steps {
 		w.step()
@@ -143,7 +147,7 @@ func (w *world) step() {
 		w.send(n)
 	case dice < 75:
 		if w.intn(w.patience) == 0 {
-			n.awaits = 0 // gives up waiting
+			n.awaits = 0 // the node times out waiting for its batch
 		} else {
 			w.deliver()
 		}
@@ -177,13 +181,13 @@ func (w *world) rare(n *node) {
 	case 0:
 		n.alive, n.leased, n.arena = false, false, arena{} // the machine dies
 	case 1:
-		n.leased = false // a pause beyond its deadline
+		n.leased = false // the process pauses until its lease expires
 	default:
 		w.operator()
 	}
 }
 
-// issue is a call of a client, which finds the node that serves the key, if any.
+// issue simulates a client call, which reaches any node that serves the key.
 func (w *world) issue(k terms.Key) {
 	for _, n := range w.nodes {
 		if h := n.arena.sections[k.Section(worldSections)]; n.alive && n.leased && h != nil && !h.closed {
@@ -227,7 +231,7 @@ func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
 	h.last, h.excusable = max(h.last, n), 0
 }
 
-// send puts one batch of everything that is to be said on its way.
+// send puts a batch with all the node's pending operations in flight.
 func (w *world) send(n *node) {
 	if !n.alive || n.awaits != 0 {
 		return
@@ -241,7 +245,7 @@ func (w *world) send(n *node) {
 			ops = append(ops, Op{Kind: OpAdvance, Epoch: h.epoch, Key: k, Cur: c.cur, To: c.to, IfNone: w.intn(4) == 0})
 		case h.closed || c.closed && !c.wanted:
 			if c.max == 0 {
-				continue // never acquired, as far as it knows
+				continue // the node never acquired this key
 			}
 			ops = append(ops, Op{Kind: OpReturn, Epoch: h.epoch, Key: k, Cur: c.cur})
 		case c.wanted:
@@ -265,7 +269,8 @@ func (w *world) send(n *node) {
 	}})
 }
 
-// deliver takes any batch under way; it may leave a copy, get lost, or lose its reply.
+// deliver picks a random in-flight command. It may leave a duplicate, drop the command, or drop the
+// reply.
 func (w *world) deliver() {
 	if len(w.flight) == 0 {
 		return
@@ -281,7 +286,7 @@ func (w *world) deliver() {
 	b, isBatch := c.(Batch)
 	if !isBatch {
 		w.apply(c)
-		return // a late resumption: whoever sent it has long given up
+		return // a delayed Resume, whose sender no longer waits for the reply
 	}
 	before := map[terms.Key]terms.Seq{}
 	for _, op := range b.Ops {
@@ -301,8 +306,8 @@ func (w *world) deliver() {
 	}
 }
 
-// knows: the leader does not take one node's session for another's. When old stores were
-// put back, the number of a session that they have forgotten may be given out again.
+// sessionMatches models the leader's check that a session ID belongs to the node that uses it.
+// After old stores are restored, a forgotten session's ID may be assigned to another node.
 func (w *world) knows(n *node) bool {
 	ses := w.s.Meta.Sessions[n.arena.session]
 	return ses == nil || ses.Node == n.name
@@ -312,11 +317,11 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 	switch reply.Refusal {
 	case OK:
 		n.arena.acked = max(n.arena.acked, b.Seq)
-	case RefusedSession, RefusedOldStore: // expired: it starts over
+	case RefusedSession, RefusedOldStore: // the session has ended, so the node registers again
 		n.arena, n.leased = arena{}, false
 		w.start(n)
 		return
-	case RefusedIncarnation: // a late resumption outgrew it: it resumes again, alive
+	case RefusedIncarnation: // a delayed Resume superseded this incarnation, so resume again
 		w.resume(n)
 		return
 	default:
@@ -324,7 +329,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 	}
 	for i, op := range b.Ops {
 		res := reply.Results[i]
-		if res.Refusal == RefusedCur { // its memory cannot be trusted: it stops for good
+		if res.Refusal == RefusedCur { // the node's memory is inconsistent, so it stops
 			w.alarm = fmt.Errorf("%+v refused: %+v", op, res)
 			n.alive, n.leased, n.arena = false, false, arena{}
 			return
@@ -346,7 +351,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		case op.Kind == OpExtend && !h.closed:
 			if c.closed {
 				c.to = 0
-				c.max = 0 // what it might issue before a hand-back counts no more
+				c.max = 0 // the reservation from before the release is void
 			}
 			c.cur, c.max = max(c.cur, res.Floor), max(c.max, res.Bound)
 			c.closed, c.wanted = false, false
@@ -362,7 +367,7 @@ func (n *node) forget(sec terms.Section) {
 	maps.DeleteFunc(n.arena.cells, func(k terms.Key, _ *cell) bool { return k.Section(worldSections) == sec })
 }
 
-// evict closes a key and hands it back.
+// evict stops serving a random key, so that the next batch releases it.
 func (w *world) evict(n *node) {
 	k := w.keys[w.intn(len(w.keys))]
 	if c := n.arena.cells[k]; n.alive && c != nil && !c.closed {
@@ -370,14 +375,14 @@ func (w *world) evict(n *node) {
 	}
 }
 
-// revoke makes a node hand a section back; closing is one-way.
+// revoke makes a node release a section. The node never resumes serving it in that epoch.
 func (w *world) revoke(n *node) {
 	if h := n.arena.sections[terms.Section(w.intn(worldSections))]; n.alive && h != nil {
 		h.closed = true
 	}
 }
 
-// heartbeat renews a lease and tells what is owned.
+// heartbeat renews a node's lease and updates the sections that it owns.
 func (w *world) heartbeat(n *node) {
 	if !n.alive {
 		return
@@ -400,7 +405,7 @@ func (w *world) heartbeat(n *node) {
 	}
 }
 
-// start is a process that comes up: it resumes what the arena has, or registers.
+// start simulates a process start, which resumes the arena's session or registers a new one.
 func (w *world) start(n *node) {
 	if n.alive && n.arena.session != 0 {
 		return
@@ -418,8 +423,8 @@ func (w *world) start(n *node) {
 	w.heartbeat(n)
 }
 
-// resume answers false when the session is over. Its command may arrive once
-// more later, and the process may die before it hears the reply.
+// resume returns false if the session has ended. The Resume may be delivered again later, and the
+// process may die before it gets the reply.
 func (w *world) resume(n *node) bool {
 	c := Resume{Session: n.arena.session, From: n.arena.incarnation, Addr: "x", Acked: n.arena.acked, Sent: n.arena.sent}
 	if !w.knows(n) {
@@ -435,7 +440,7 @@ func (w *world) resume(n *node) bool {
 		return false
 	case RefusedIncarnation:
 		if w.rewound {
-			return false // its session is of a time that the stores have forgotten
+			return false // the restored stores predate this incarnation
 		}
 		fallthrough
 	default:
@@ -452,7 +457,7 @@ func (w *world) resume(n *node) bool {
 	return true
 }
 
-// assign gives what nobody owns to random sessions.
+// assign assigns the unowned sections to random sessions.
 func (w *world) assign() {
 	var as []Assignment
 	for sec := range terms.Section(worldSections) {
@@ -466,7 +471,7 @@ func (w *world) assign() {
 	}
 }
 
-// expire ends sessions that do not serve.
+// expire ends a random subset of the sessions that hold no lease.
 func (w *world) expire() {
 	serving := map[terms.SessionID]bool{}
 	for _, n := range w.nodes {
@@ -505,7 +510,8 @@ func (w *world) settle(sec terms.Section) {
 	}
 }
 
-// advance closes a key where it is served and has it raised; a raise to below is refused.
+// advance makes a key's owner stop serving it and request an advance, whose target may be too low
+// to be accepted.
 func (w *world) advance(k terms.Key) {
 	for _, n := range w.nodes {
 		if h := n.arena.sections[k.Section(worldSections)]; !n.alive || h == nil || h.closed {
@@ -528,7 +534,8 @@ func (w *world) operator() {
 	case 1:
 		w.apply(SetDraining{Node: w.nodes[w.intn(len(w.nodes))].name, Draining: w.intn(4) == 0})
 	case 2, 3:
-		// A cold read, by the one owner that could hold the key and does not.
+		// Simulate a read of a cold key through the section's owner, which does not have the key in
+		// memory.
 		n := w.nodes[w.intn(len(w.nodes))]
 		h := n.arena.sections[k.Section(worldSections)]
 		if !n.alive || !n.leased || h == nil || h.closed || n.arena.cells[k] != nil || !w.s.MaySpeak(k) {

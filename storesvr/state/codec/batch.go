@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An op starts with its kind in the low bits, opFingerprint when its key has one, and
-// opIfNone.
+// An op's first byte holds its kind in the low bits, and flags in the high bits. opFingerprint is
+// set if the key has a fingerprint.
 const (
 	opKindMask    = 0x0f
 	opFingerprint = 0x10
@@ -18,7 +18,7 @@ const (
 	// opIssued and opIfAbsent exist from version 2 on.
 	opIssued   = 0x40
 	opIfAbsent = 0x80
-	// These are the fewest bytes that a batch, an op and a result take.
+	// The minimum encoded sizes of a batch, an op and a result.
 	batchBytesMin  = 5
 	opBytesMin     = 4
 	resultBytesMin = 4
@@ -30,7 +30,7 @@ func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
 	dst = binary.AppendVarint(append(dst, state.RoundVersion, tagRound), c.NowMS)
 	dst = pack.Len(pack.Uvarint(dst, c.RequestsMax), len(batches))
 	for _, b := range batches {
-		dst = append(dst, b[2:]...) // without its version and tag
+		dst = append(dst, b[2:]...) // strip the batch's version and tag
 	}
 	return dst
 }
@@ -133,7 +133,7 @@ func (r reader) op(op *state.Op) {
 	}
 }
 
-// A result starts with its refusal in the low bits, and resultHole when a hole follows.
+// A result's first byte holds its refusal in the low bits. resultHole is set if a gap follows.
 const (
 	resultRefusalMask = 0x1f
 	resultHole        = 0x20

@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// roundTrip decodes what was encoded, behind a prefix that must be kept, and
-// every truncation of it, which must be refused with a typed error.
+// roundTrip checks that enc appends to its buffer, that the result decodes to v, and that a
+// truncated or padded encoding is rejected with a typed error.
 func roundTrip[T any](t *rapid.T, v T, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
 	b := enc([]byte("prefix"), v)
 	if string(b[:6]) != "prefix" {
@@ -76,8 +76,8 @@ func TestDecodersRefuse(t *testing.T) {
 	reply := func(b []byte) error { _, err := DecodeReply(b); return err }
 	record := func(b []byte) error { _, _, err := DecodeRecord(b); return err }
 	meta := func(b []byte) error { _, err := DecodeMeta(b); return err }
-	emptyReply := EncodeReply(nil, state.Reply{}) // its results, move and detail are the last three bytes
-	// A Meta whose section is owned by a session that is not there.
+	emptyReply := EncodeReply(nil, state.Reply{}) // the last three bytes encode Results, Move and Detail
+	// Build a Meta with a section whose owning session does not exist.
 	s := state.New(state.NewMapKeys())
 	s.Apply(1, state.Genesis{Cluster: "c", ClusterID: "i", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll())
 	s.Meta.Sections[0].Owner = 7
@@ -120,8 +120,7 @@ func TestDecodersRefuse(t *testing.T) {
 	}
 }
 
-// A fixed encoding, so that a change of format cannot go unnoticed: old logs
-// and snapshots must stay readable.
+// The encodings are pinned because existing logs and snapshots must stay readable.
 func TestEncodingIsTheOneOnDisk(t *testing.T) {
 	b := EncodeCommand(nil, state.Batch{Session: 7, Incarnation: 2, Seq: 300, Ops: []state.Op{
 		{Kind: state.OpExtend, Epoch: 3, Key: terms.Key{Space: 1, Hi: 42}, Cur: 57, Step: 10_000},

@@ -8,10 +8,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Batches and rounds have hand-written encodings. These are their second bytes.
+// tagBatch and tagRound are the tags (the second byte) of the two commands with hand-written
+// encodings.
 const tagBatch, tagRound = 1, 49
 
-// commands are all that there are, by the second byte of their encoding. Never renumber: logs have them.
+// commands lists every command by its tag, the second byte of its encoding. Tags are stored in
+// logs, so they must never be renumbered.
 var commands = [...]state.Command{
 	tagBatch: state.Batch{}, 2: state.Genesis{}, 3: state.PutStore{}, 4: state.DropStore{},
 	5: state.Register{}, 6: state.Resume{}, 7: state.Expire{}, 8: state.Leave{},
@@ -117,7 +119,7 @@ func DecodeMeta(b []byte) (m state.Meta, err error) {
 		return m, err
 	}
 	if b[0] >= state.RoundVersion && b[0] > versionOf(reflect.ValueOf(m)) {
-		return DecodeMeta(EncodeMeta(nil, &m)) // from EncodeStoredMeta: unused fields stay nil, as on other replicas
+		return DecodeMeta(EncodeMeta(nil, &m)) // re-encode a stored value so that unused fields are nil, as on other replicas
 	}
 	if err := state.Check(&state.State{Meta: m}); err != nil {
 		return state.Meta{}, &pack.Error{What: "meta", Offset: len(b), Problem: err.Error()}

@@ -1,8 +1,8 @@
-// Package codec writes what package state knows: commands and replies on the wire and in the
-// Raft log, records and the rest of the state on disk, pages of records between Sets.
+// Package codec encodes the types of package state: commands and replies on the wire and in the
+// Raft log, records and the meta state on disk, and pages of records that migrate between Sets.
 //
-// What there are many of has an encoding of its own: batches (batch.go), records (record.go,
-// page.go). Everything else is written field by field as its type has them (fields.go).
-// version.go has the rules for adding a field or a command.
-// Decoders refuse what they do not know with a *pack.Error, and never panic.
+// High-volume types have hand-written encodings: batches (batch.go) and records (record.go,
+// page.go). All other types are encoded field by field through reflection (fields.go). version.go
+// has the rules for adding a field or a command. Decoders reject invalid input with a *pack.Error,
+// and never panic.
 package codec

@@ -12,21 +12,20 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Generators draw from the whole range of each type, ends included.
+// genNum generates numbers from 0 to most, inclusive.
 
 func genNum[T ~uint8 | ~uint16 | ~uint32 | ~uint64](most uint64) *rapid.Generator[T] {
 	return rapid.Map(rapid.Uint64Range(0, most), func(v uint64) T { return T(v) })
 }
 
 var (
-	genSeq     = genNum[terms.Seq](uint64(terms.MaxSeq))
-	genEpoch   = genNum[terms.Epoch](math.MaxUint64)
-	genSession = genNum[terms.SessionID](math.MaxUint64)
-	genSection = genNum[terms.Section](math.MaxUint32)
-	genInc     = genNum[terms.Incarnation](math.MaxUint32)
-	genBatch   = genNum[terms.BatchSeq](math.MaxUint64)
-	genText    = rapid.String()
-	// From nothing to the longest that there is.
+	genSeq      = genNum[terms.Seq](uint64(terms.MaxSeq))
+	genEpoch    = genNum[terms.Epoch](math.MaxUint64)
+	genSession  = genNum[terms.SessionID](math.MaxUint64)
+	genSection  = genNum[terms.Section](math.MaxUint32)
+	genInc      = genNum[terms.Incarnation](math.MaxUint32)
+	genBatch    = genNum[terms.BatchSeq](math.MaxUint64)
+	genText     = rapid.String()
 	genDuration = rapid.Map(rapid.Int64Range(0, math.MaxInt64), func(v int64) time.Duration { return time.Duration(v) })
 	genKey      = rapid.Custom(func(t *rapid.T) terms.Key {
 		k := terms.Key{Space: genNum[terms.SpaceID](math.MaxUint16).Draw(t, "space"), Hi: rapid.Uint64().Draw(t, "hi")}
@@ -162,7 +161,7 @@ var (
 	})
 )
 
-// someOf draws up to 5; none is nil, as the decoders have it.
+// someOf generates up to 5 values. It returns nil for an empty list, as the decoders do.
 func someOf[T any](t *rapid.T, g *rapid.Generator[T]) []T {
 	s := rapid.SliceOfN(g, 0, 5).Draw(t, "some")
 	if len(s) == 0 {
@@ -260,7 +259,7 @@ var (
 		u.Token[rapid.IntRange(0, 31).Draw(t, "at")] = rapid.Byte().Draw(t, "token")
 		return u
 	})
-	// Longer ones are cut.
+	// The state machine truncates event strings to 240 bytes.
 	genShortText = rapid.StringN(-1, -1, 240)
 	genEvent     = rapid.Custom(func(t *rapid.T) state.Event {
 		return state.Event{

@@ -13,15 +13,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Lists that have an encoding of their own.
+// Types that are encoded or validated specially.
 var (
 	seqType     = reflect.TypeFor[terms.Seq]()
 	recordsType = reflect.TypeFor[[]state.KeyedRecord]()
 	resultsType = reflect.TypeFor[[]state.OpResult]()
 )
 
-// putFields appends a value: of a struct its fields in order, of numbers the shorter the
-// smaller they are, and of texts, lists and maps their length first. Equal values have equal bytes.
+// putFields appends the encoding of a value. Struct fields are written in order, numbers as
+// varints, and strings, slices and maps with a length prefix. Equal values have equal encodings.
 func putFields(dst []byte, v reflect.Value, version byte) []byte {
 	switch v.Kind() {
 	case reflect.Bool:
@@ -71,7 +71,7 @@ func putItems(dst []byte, v reflect.Value, version byte) []byte {
 	return dst
 }
 
-// compareKeys is for texts and numbers.
+// compareKeys orders map keys, which are strings or unsigned integers.
 func compareKeys(a, b reflect.Value) int {
 	if a.Kind() == reflect.String {
 		return strings.Compare(a.String(), b.String())
@@ -79,7 +79,8 @@ func compareKeys(a, b reflect.Value) int {
 	return cmp.Compare(a.Uint(), b.Uint())
 }
 
-// fields reads what putFields wrote into v, which is zero. An empty list is nil, an empty map is not.
+// fields decodes the output of putFields into v, which must be zero. An empty slice decodes as nil,
+// and an empty map as non-nil.
 func (r reader) fields(v reflect.Value) {
 	switch t := v.Type(); v.Kind() {
 	case reflect.Bool:
@@ -133,7 +134,7 @@ func (r reader) items(v reflect.Value) {
 	}
 }
 
-// entries reads a map, whose keys ascend.
+// entries decodes a map, whose keys must be in ascending order.
 func (r reader) entries(v reflect.Value) {
 	t := v.Type()
 	v.Set(reflect.MakeMap(t))
@@ -156,7 +157,8 @@ func (r reader) entries(v reflect.Value) {
 	}
 }
 
-// leastBytes is how few a value can take, for bounding counts.
+// leastBytes returns the minimum encoded size of a type, which is used to reject impossible element
+// counts.
 func leastBytes(t reflect.Type) (n int) {
 	switch t.Kind() {
 	case reflect.Struct:
@@ -172,7 +174,7 @@ func leastBytes(t reflect.Type) (n int) {
 	return 1
 }
 
-// reader reads the terms of package state.
+// reader decodes the value types of package state.
 type reader struct {
 	*pack.Reader
 	// version selects the fields that are present.
@@ -186,8 +188,7 @@ func (r reader) seq(field string) terms.Seq {
 }
 func (r reader) epoch() terms.Epoch { return terms.Epoch(r.Uvarint("epoch")) }
 
-// putKey writes a key. Positions of names are hashes, so they are kept at full
-// width; those of uids are small.
+// putKey appends a key. A hashed position is written at full width, and a plain uid as a varint.
 func putKey(dst []byte, k terms.Key) []byte {
 	dst = pack.Uvarint(dst, k.Space)
 	if k.Lo != 0 {
@@ -207,12 +208,12 @@ func (r reader) key(fingerprint bool) terms.Key {
 	return k
 }
 
-// EncodePublished appends the encoding of what a directory publishes to dst.
+// EncodePublished appends the encoding of the directory's published map to dst.
 func EncodePublished(dst []byte, p *sets.Published) []byte {
 	return encode(dst, reflect.ValueOf(p).Elem())
 }
 
-// DecodePublished reads what EncodePublished wrote, and refuses what is not valid; its error is a *pack.Error.
+// DecodePublished decodes and validates the output of EncodePublished. Its error is a *pack.Error.
 func DecodePublished(b []byte) (p sets.Published, err error) {
 	if err = decode("set map", b, &p); err != nil {
 		return p, err
@@ -223,7 +224,7 @@ func DecodePublished(b []byte) (p sets.Published, err error) {
 	return p, nil
 }
 
-// decode reads a whole value, after the version.
+// decode decodes all of b, a version followed by a value, into v.
 func decode[T any](what string, b []byte, v *T) error {
 	r := newVersionedReader(what, b)
 	r.fields(reflect.ValueOf(v).Elem())

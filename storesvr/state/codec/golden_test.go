@@ -111,7 +111,8 @@ func (s *sampler) fill(v reflect.Value, path string) {
 	}
 }
 
-// sampleOf pins the layout of like's type and returns a filled value of it.
+// sampleOf checks the field layout of like's type against the golden file, and returns a value of
+// that type with every field set.
 func sampleOf[T any](g *golden.File, version int, like T) T {
 	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
 	s.fill(v, "")
@@ -199,7 +200,7 @@ func TestGoldenEnumerations(t *testing.T) {
 		state.RefusedClosed, state.RefusedOpen, state.RefusedOldArena, state.RefusedOldStore, state.RefusedLease))
 }
 
-// A key that maps to other bytes would restart at 1.
+// If a key's encoding changed, its counter would restart at 1.
 func TestGoldenKeys(t *testing.T) {
 	g := golden.Open(t, "keys")
 	uids, names := terms.Space{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 1 << 63}, terms.DefaultSpaces()[1]

@@ -8,17 +8,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A keyed record starts with flags.
+// An encoded KeyedRecord starts with a byte of these flags.
 const (
 	keyedFingerprint = 0x01
 	keyedGaps        = 0x02
-	// keyedRisk: a bound above the floor, or an epoch.
+	// keyedReserved is set if the record has a bound above its floor, or an epoch.
 	keyedRisk = 0x04
-	// keyedBytesMin is the fewest that one takes.
+	// keyedBytesMin is the minimum encoded size of a KeyedRecord.
 	keyedBytesMin = 4
 )
 
-// EncodeRecords appends the encoding of a page of an export to dst.
+// EncodeRecords appends the encoding of a page of exported records to dst.
 func EncodeRecords(dst []byte, records []state.KeyedRecord) []byte {
 	return encode(dst, reflect.ValueOf(records))
 }
@@ -61,7 +61,7 @@ func (r reader) keyedRecords() []state.KeyedRecord {
 	return out
 }
 
-// putKeyedHead is all but the ledger.
+// putKeyedHead appends a record without its gaps.
 func putKeyedHead(dst []byte, kr *state.KeyedRecord) []byte {
 	flags := byte(0)
 	if kr.Key.Lo != 0 {
@@ -94,9 +94,8 @@ func (r reader) keyedHead(kr *state.KeyedRecord) (hasGaps bool) {
 	return flags&keyedGaps != 0
 }
 
-// Digest is of a list of records: the sum of their hashes, so that the digests
-// of pages add up to that of the whole, however it was cut. In which epoch a hole
-// was recorded is left out: it says when, and each Set has its own.
+// Digest returns the sum of the records' hashes, so that the digests of pages add up to the same
+// total however the records are paged. It omits the epochs of gaps, which are local to each Set.
 func Digest(records []state.KeyedRecord) (sum uint64) {
 	var buf []byte
 	for i := range records {
@@ -110,7 +109,7 @@ func Digest(records []state.KeyedRecord) (sum uint64) {
 	return sum
 }
 
-// hash is FNV-1a with its bits mixed, since sums of it must not cancel out.
+// hash is FNV-1a with a final bit mix, so that sums of hashes are unlikely to cancel out.
 func hash(b []byte) uint64 {
 	const offset, prime = 14695981039346656037, 1099511628211
 	h := uint64(offset)

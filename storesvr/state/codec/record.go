@@ -9,15 +9,15 @@ import (
 const (
 	recordHoleAtFloor = 0x01
 	recordMoved       = 0x02
-	// recordRaised: by how much follows. recordGaps: there are holes.
+	// recordRaised is set if the record's Raised field follows, and recordGaps if its gaps follow.
 	recordRaised = 0x04
 	recordGaps   = 0x08
-	// gapBytesMin is the fewest that a hole takes.
+	// gapBytesMin is the minimum encoded size of a gap.
 	gapBytesMin = 5
 )
 
-// EncodeRecord appends what is kept of a key to dst: its record and its ledger. It has no
-// version: whatever has records has one.
+// EncodeRecord appends a key's record and gaps to dst. The encoding has no version byte, because
+// the enclosing file or stream has a version.
 func EncodeRecord(dst []byte, rec state.Record, gaps []state.Gap) []byte {
 	at := len(dst)
 	dst = pack.Uvarint(append(dst, 0), rec.Floor)
@@ -90,7 +90,8 @@ func (r reader) gaps() []state.Gap {
 	})
 }
 
-// HashRecord is of all that one replica keeps of a key, also what another Set would not be told.
+// HashRecord hashes everything that a replica stores for a key, including the fields that a
+// migration does not export.
 func HashRecord(k terms.Key, rec state.Record, gaps []state.Gap) uint64 {
 	return hash(EncodeRecord(putKey(make([]byte, 0, 64), k), rec, gaps))
 }

@@ -104,7 +104,8 @@ func versionOf(v reflect.Value) byte {
 	return version
 }
 
-// opsVersion and resultsVersion are versionOf without reflection, for the long lists of every commit.
+// opsVersion and resultsVersion compute versionOf without reflection, because every commit has long
+// lists of ops and results.
 func opsVersion(ops []state.Op) byte {
 	version := byte(1)
 	for i := range ops {
@@ -131,7 +132,8 @@ func resultsVersion(results []state.OpResult) byte {
 	return version
 }
 
-// unused treats nil and empty alike, because equal states must have equal bytes.
+// unused reports whether v is zero. It treats nil and empty alike, because equal states must have
+// equal encodings.
 func unused(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
