@@ -12,27 +12,28 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Target asks for a counter to be at To or beyond.
+// Target asks for a key's counter to be advanced to at least To.
 type Target struct {
 	Key Key
-	// To counts as the last number issued.
+	// To is treated as the last number issued.
 	To int64
-	// IfNone: only if the key has no number yet. That is decided together with the raise.
+	// IfNone advances the key only if it has no number yet. The check and the advance are atomic.
 	// The seeded numbers are not a gap.
 	IfNone bool
-	// Hash stands for the name of a Key in a space of names, as backups have it; then
-	// only the space of Key counts. Zero for none.
+	// Hash, if not zero, identifies a named key by the hash of its name, as stored in backups. Only
+	// the space of Key is then used.
 	Hash [16]byte
-	// Issued says that another system issued the numbers up to To, so they are not a gap. It
-	// creates a missing key, also at 0. With IfNone, a key that exists at 0 is left alone too.
+	// Issued means that another system issued the numbers up to To, so they are not a gap. A
+	// missing key is created, even if To is 0. With IfNone, a key that exists at 0 is also left
+	// alone.
 	Issued bool
 }
 
-// Advanced is what came of a Target.
+// Advanced is the result of advancing one Target.
 type Advanced struct {
 	Key Key
-	// Before is what the key was at, and Current what it is at now; 0 for no number.
-	// They are equal if the key was not raised.
+	// Before and Current are the key's counter before and after the call, or 0 if it had no number.
+	// They are equal if the key was not advanced.
 	Before, Current int64
 	// Err is set in results of AdvanceMany only.
 	Err error
@@ -40,14 +41,14 @@ type Advanced struct {
 	presence terms.Presence
 }
 
-// Existed reports whether the key existed before a Target with Issued.
+// Existed reports whether the key existed before the call. It applies to Targets with Issued set.
 func (a *Advanced) Existed() bool { return a.presence.Exists(terms.Seq(a.Before)) }
 
-// Raised tells whether this call has raised the key.
+// Raised reports whether this call advanced the key.
 func (a *Advanced) Raised() bool { return a.Current > a.Before }
 
-// Advance raises the counter of a key, so that its next number is above to. It never
-// lowers one, so that it can be repeated. The numbers in between are a declared hole.
+// Advance increases a key's counter so that its next number is above to. It never lowers a counter,
+// so it is safe to retry. The skipped numbers are recorded as a gap.
 func (c *Client) Advance(ctx context.Context, key Key, to int64) (Advanced, error) {
 	out, err := c.AdvanceMany(ctx, []Target{{Key: key, To: to}})
 	if err != nil {
@@ -60,8 +61,8 @@ func (c *Client) Advance(ctx context.Context, key Key, to int64) (Advanced, erro
 	return out[0], nil
 }
 
-// AdvanceMany raises many counters; see Advance, and AllocMany for errors. Thousands at
-// a time are best.
+// AdvanceMany advances many counters, and is most efficient with thousands per call. See Advance,
+// and see AllocMany for errors.
 func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced, error) {
 	if err := c.enter(); err != nil {
 		return nil, err
@@ -108,10 +109,10 @@ func (t *Target) resolve(table *Table) (terms.Key, *terms.Space, error) {
 	return terms.Key{}, nil, invalid(t.Key, "the cluster has no space of names %q, only %s", t.Key.space, spaceNames(table))
 }
 
-// raiseBatch is the most keys of one request.
+// advanceBatchMax is the maximum number of keys in one Advance request.
 const raiseBatch = 4096
 
-// raisingConn is a Conn that can raise counters.
+// advancingConn is a Conn that can advance counters.
 type raisingConn interface {
 	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
 }

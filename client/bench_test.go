@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// instant answers every Alloc at once, so that what is measured is the client.
+// instant answers every Alloc immediately, so that benchmarks measure only the client.
 type instant struct{ *fakeCluster }
 
 type instantConn struct{ client.Conn }
@@ -87,8 +87,6 @@ func BenchmarkAllocMany(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/key")
 }
 
-// A guard against work per key that creeps back: no allocation is made for a
-// single key of a large call, here or there.
 func TestAllocManyAllocatesNothingPerKey(t *testing.T) {
 	c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(instant{newFake("a:1", "b:1")}))
 	if err != nil {

@@ -10,51 +10,53 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// call is one call of the API: its ops, and the loop that sees each of them to
-// its end. The loop runs in the caller's goroutine and alone touches the ops
-// that are at home.
+// call is one API call: its ops, and the loop that drives each of them to completion. The loop runs
+// in the caller's goroutine, and only the loop may touch ops in state opIdle.
 type call struct {
 	c   *Client
 	ctx context.Context
-	// deadline is the context's, or the budget's end.
+	// deadline is the context's deadline or, if it has none, the end of the budget.
 	deadline time.Time
-	// ownTimer: the context has no deadline, so the call must see to it.
+	// ownTimer is set if the context has no deadline, so that the call must enforce deadline
+	// itself.
 	ownTimer bool
 	timer    *time.Timer
-	// seen is the table by which ops that are away were last checked.
+	// seen is the route table against which the outstanding ops were last checked.
 	seen *router.Table
-	// back has room for every op that is away, which bounds them.
+	// completed receives ops whose attempt has ended. Its capacity limits the number of outstanding
+	// ops, so a send never blocks.
 	back chan *op
 
-	ready   []*op // to be submitted
-	delayed []*op // in back-off
+	ready   []*op // ops waiting to be submitted
+	delayed []*op // ops waiting for their back-off to end
 	crowds  []crowd
-	// away has, by index, the ops that were submitted; nil elsewhere.
+	// outstanding holds the ops that are queued at a node or in flight, by their index in the call.
+	// All other entries are nil.
 	away  []*op
 	nAway int
-	left  int // not finished
-	// strandedAt is when to look for ops that were sent to a node that has lost
-	// the key since, and do not come back; zero if there are none.
+	left  int // number of unfinished ops
+	// strandedAt is when to check for unanswered ops that were sent to a node that has since lost
+	// their key. It is zero if there are no such ops.
 	strandedAt time.Time
-	// dirty: an op was left behind, so neither it nor the call may be used again.
+	// dirty is set once an op has been abandoned. Neither the op nor the call may then be reused.
 	dirty bool
-	// finish takes the final outcome of an op: err is nil or an *Error.
+	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
 }
 
-// awayMax is how many ops of one call may be away at a time at one Set, so that a
-// large call does not keep small ones waiting.
+// outstandingMax is the maximum number of outstanding ops per call and Set. The limit keeps a large
+// call from delaying small ones.
 func awayMax(opts *options) int { return 4 * opts.maxBatch }
 
-// crowd is what of a call is away at one Set, and what waits until some of that is
-// back. Each Set has its own, so that one that does not answer holds up no other.
+// setBacklog counts a call's outstanding ops for one Set, and holds the ops that exceed
+// outstandingMax. Each Set has its own, so that an unresponsive Set does not block the others.
 type crowd struct {
 	set  string
 	away int
-	held []*op // in their order
+	held []*op // in submission order
 }
 
-// crowd of a Set; it is good until the next call of crowd.
+// backlog returns the setBacklog of a Set. The pointer is valid until backlog is called again.
 func (k *call) crowd(set string) *crowd {
 	for i := range k.crowds {
 		if k.crowds[i].set == set {
@@ -65,10 +67,9 @@ func (k *call) crowd(set string) *crowd {
 	return &k.crowds[len(k.crowds)-1]
 }
 
-// room is how many more ops may go out.
+// capacity returns how many more ops may be submitted.
 func (k *call) room() int { return cap(k.back) - k.nAway }
 
-// begin sets the deadline.
 func (k *call) begin(ctx context.Context) {
 	k.ctx = ctx
 	d, ok := ctx.Deadline()
@@ -111,8 +112,8 @@ func (k *call) run() {
 	}
 }
 
-// submit sends the ready ops on their way, grouped by node, and before them those
-// that had to wait. Of these none is sent so late that nobody hears what came of it.
+// submit groups the ready ops by node and enqueues them. Held ops go first, but are not sent after
+// the deadline, when the caller could no longer receive their result.
 func (k *call) submit() {
 	for i := range k.crowds {
 		c := &k.crowds[i]
@@ -139,7 +140,8 @@ func (k *call) submit() {
 	}
 }
 
-// hold keeps an op back if enough is away at its Set, or others wait for that already.
+// hold defers an op, and returns true, if its Set has reached outstandingMax or already has held
+// ops.
 func (k *call) hold(o *op) bool {
 	c := k.crowd(o.set)
 	if c.away < awayMax(k.c.opts) && len(c.held) == 0 {
@@ -149,8 +151,8 @@ func (k *call) hold(o *op) bool {
 	return true
 }
 
-// submitMany sends ops on their way in the order of the first of each node's,
-// and each node's in their own order. Those whose turn it is are not held.
+// submitMany enqueues ops, grouped by node. Nodes are served in order of their first op, and each
+// node's ops keep their order. If turn is set, the ops were held before and are not held again.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node
@@ -189,7 +191,7 @@ func (k *call) submitMany(batch []*op, turn bool) {
 	}
 }
 
-// out and in keep the books of what is away.
+// track records an op as outstanding; untrack reverses that.
 func (k *call) out(o *op) {
 	k.away[o.index] = o
 	k.nAway++
@@ -217,8 +219,8 @@ func (k *call) enqueue(n *node, ops []*op) {
 	}
 }
 
-// aim finds the node to send an op to; prev, if not nil, is one that was found a
-// moment ago. It returns nil if there is none now; the op is then finished or delayed.
+// route returns the node to send an op to. If there is none, it finishes or delays the op and
+// returns nil. prev, if not nil, is the node of the previous op, and saves a pool lookup.
 func (k *call) aim(o *op, prev *node) *node {
 	r, exact, err := k.c.routes.lookupOp(k.c.routes.hub.Load(), o)
 	if err != nil {
@@ -241,7 +243,8 @@ func (k *call) aim(o *op, prev *node) *node {
 	return o.node
 }
 
-// home takes an op back, and others that are back too.
+// collect settles a list of completed ops, and any others that are already in the completed
+// channel.
 func (k *call) home(o *op) {
 	for {
 		for o != nil {
@@ -258,7 +261,7 @@ func (k *call) home(o *op) {
 	}
 }
 
-// settle finishes an op, or plans its next attempt.
+// settle finishes an op or schedules its next attempt.
 func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_OK {
 		k.left--
@@ -297,7 +300,8 @@ func (k *call) settle(o *op, r *reply) {
 	}
 }
 
-// fail finishes an op with its last failure; giveUp is why there is no further attempt, if that was not the failure itself.
+// fail finishes an op with its last failure. giveUp, if not nil, is a further reason for not
+// retrying, such as the deadline.
 func (k *call) fail(o *op, giveUp error) {
 	kind, cause := Kind(o.code), o.cause
 	if o.code == 0 {
@@ -317,28 +321,29 @@ func (k *call) fail(o *op, giveUp error) {
 	k.finish(o, e)
 }
 
-// single is a call of one key, with what it needs beside it, for reuse.
+// singleCall is a reusable single-key call, together with its storage.
 type single struct {
 	call
 	op    op
-	slots [2]*op // backing of ready and away
+	slots [2]*op // backing array of ready and outstanding
 	err   error
 	final *op
 }
 
-// bulk is a call of many keys, with what it needs beside it, for reuse: the ops
-// of a thousand keys are half a megabyte.
+// bulk is a reusable multi-key call, together with its storage. Reuse matters because the ops for a
+// thousand keys take half a megabyte.
 type bulk struct {
 	call
 	ops []op
-	// slots is the backing of ready and away.
+	// slots is the backing array of ready and outstanding.
 	slots []*op
 }
 
-// bulkKeysMax is the most keys of a bulk that is kept for reuse.
+// bulkKeysMax is the size, in keys, of the largest bulk that is kept for reuse.
 const bulkKeysMax = 4096
 
-// bulk has room for a call of n keys. Its ready and away are as long, and empty.
+// bulk returns storage for a call of n keys. Its ready and outstanding slices hold n nil entries
+// each.
 func (c *Client) bulk(n int) *bulk {
 	b, _ := c.bulks.Get().(*bulk)
 	if b == nil || cap(b.ops) < n {
@@ -353,13 +358,13 @@ func (c *Client) bulk(n int) *bulk {
 	return b
 }
 
-// recycle keeps a finished call for the next one. A call that left an op behind
-// is not used again, since a worker may still write to it.
+// recycle keeps a finished call for reuse. A call that abandoned an op is discarded, because a
+// worker may still write to that op.
 func (c *Client) recycle(b *bulk) {
 	if b.dirty || len(b.ops) > bulkKeysMax {
 		return
 	}
-	// Nothing of the caller's is held on to, but what its keys refer to.
+	// Drop the references to the caller's data. Only the strings in its keys stay reachable.
 	b.ctx, b.finish, b.seen, b.delayed, b.crowds = nil, nil, nil, nil, b.crowds[:0]
 	b.strandedAt = time.Time{}
 	clear(b.slots)

@@ -15,31 +15,31 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// Client calls a cluster. It is for use by many goroutines at once; one is
-// enough for a process, and lets its calls ride together.
+// Client is a connection to a cluster. It is safe for concurrent use. Share one Client per process,
+// so that concurrent calls are batched together.
 type Client struct {
 	opts   *options
 	routes *routes
 	pool   *pool
 
-	// calls are those under way; closed refuses new ones.
+	// mu guards closed. Once closed is set, new calls are rejected; calls counts those in flight.
 	mu     sync.RWMutex
 	closed bool
 	calls  sync.WaitGroup
 
-	// stop ends base, and with it the background goroutines and what is left of RPCs.
+	// stop cancels base, which ends the background goroutines and any remaining RPCs.
 	base       context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup
 
-	singles sync.Pool // of *single
-	bulks   sync.Pool // of *bulk
+	singles sync.Pool // holds *singleCall
+	bulks   sync.Pool // holds *bulk
 }
 
-// Dial makes a client of the cluster that the servers belong to. They are
-// AllocSvr addresses, host:port; one that answers is enough, the others are
-// learned from it. Dial waits for the first table of routes until ctx ends (the
-// budget, if it has no deadline), unless a route cache has one.
+// Dial returns a client for the cluster that the servers belong to. Each server is the host:port of
+// an AllocSvr. One reachable server is enough, because the client discovers the others from it.
+// Unless the route cache has a table, Dial waits for the first route table until ctx ends, or for
+// the budget if ctx has no deadline.
 func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error) {
 	o := defaults()
 	for _, opt := range opts {
@@ -86,7 +86,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	return c, nil
 }
 
-// firstRoutes fetches until a server gives its table.
+// firstRoutes retries until a server returns a route table.
 func (c *Client) firstRoutes(ctx context.Context) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -108,12 +108,12 @@ func (c *Client) firstRoutes(ctx context.Context) error {
 	}
 }
 
-// Alloc gives the next number of a key.
+// Alloc allocates the next number of a key.
 func (c *Client) Alloc(ctx context.Context, key Key, opts ...CallOption) (Result, error) {
 	return c.AllocN(ctx, key, 1, opts...)
 }
 
-// AllocN gives the next n numbers of a key, consecutive.
+// AllocN allocates the next n consecutive numbers of a key.
 func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOption) (Result, error) {
 	req := Request{Key: key, N: n}
 	if len(opts) > 0 {
@@ -132,11 +132,10 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 	return c.one(ctx, methodAlloc, req)
 }
 
-// AllocMany gives numbers of many keys, which travel together as far as they
-// have the same owner. The results are in the order of the requests. If some
-// keys failed the error is a *PartialError, their results have an Err, and the
-// other results are good. If a request is invalid nothing is sent, and there
-// are no results.
+// AllocMany allocates numbers for many keys, batching the keys that have the same owner. The
+// results are in request order. If some keys fail, the error is a *PartialError, their results have
+// Err set, and the other results are valid. If any request is invalid, nothing is sent and no
+// results are returned.
 func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error) {
 	out := make([]Result, len(reqs))
 	failed, err := c.many(ctx, methodAlloc, reqs, func(o *op, err error) {
@@ -152,7 +151,7 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error
 	return out, partial(failed, len(reqs), func(i int) error { return out[i].Err })
 }
 
-// Current is the last number given for a key, by anybody; 0 for none yet. It
+// Current returns the last number issued for a key to any caller, or 0 if there is none. It
 // allocates nothing, and is linearizable.
 func (c *Client) Current(ctx context.Context, key Key) (int64, error) {
 	r, err := c.one(ctx, methodCurrent, Request{Key: key, N: 1})
@@ -238,7 +237,7 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func
 	return failed, nil
 }
 
-// partial is the error of results of which some failed.
+// partial returns a *PartialError, or nil if no key failed.
 func partial(failed, total int, errOf func(int) error) error {
 	if failed == 0 {
 		return nil
@@ -251,9 +250,9 @@ func partial(failed, total int, errOf func(int) error) error {
 	return nil
 }
 
-// Route tells where a key is served. It asks no server while the client knows
-// an owner; else it waits for one until ctx ends (the budget, if it has no
-// deadline), and then returns the route without an owner.
+// Route reports where a key is served. If the client knows the owner, it contacts no server.
+// Otherwise it waits for an owner until ctx ends (or for the budget, if ctx has no deadline), and
+// then returns the route without an owner.
 func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 	if err := c.enter(); err != nil {
 		return Route{}, ofRead(err)
@@ -290,15 +289,14 @@ func publicRoute(r router.Route) Route {
 	}
 }
 
-// Table is the routes of a cluster at one version. It must not be changed.
+// Table is one version of a cluster's route table. It must not be modified.
 type Table = router.Table
 
-// Routes is the newest table that the client has.
+// Routes returns the client's newest route table.
 func (c *Client) Routes() *Table { return c.routes.hub.Load() }
 
-// Watch calls f with the present routes and then with each newer table, until
-// ctx ends or the client is closed. While f runs, changes are not queued: the
-// next table is the newest.
+// Watch calls f with the current route table and then with each newer one, until ctx ends or the
+// client is closed. Changes are not queued while f runs: the next call gets the newest table.
 func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	if err := c.enter(); err != nil {
 		return ofRead(err)
@@ -315,8 +313,8 @@ func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	}
 }
 
-// Close refuses new calls, waits for those under way, and closes all
-// connections. Calls end by their contexts or the budget at the latest.
+// Close rejects new calls, waits for the calls in flight, and closes all connections. The wait is
+// bounded by the calls' contexts or the budget.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -331,7 +329,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// enter counts a call in; leave counts it out.
+// enter registers a call in flight, or fails if the client is closed. The caller must then call
+// leave.
 func (c *Client) enter() error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -344,7 +343,7 @@ func (c *Client) enter() error {
 
 func (c *Client) leave() { c.calls.Done() }
 
-// bounded is ctx with the budget for a deadline if it has none.
+// withBudget returns ctx, with the budget as its timeout if it has no deadline.
 func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}

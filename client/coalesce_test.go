@@ -93,7 +93,8 @@ func TestBatchesUnderWayAreLimited(t *testing.T) {
 	})
 }
 
-// late is when what is under way keeps nobody else waiting any more.
+// late exceeds the client's lateAfter, so a batch in flight for this long no longer delays the next
+// one.
 const late = 3 * time.Millisecond
 
 func TestASecondBatchGoesOnlyWhenItIsFullOrTheFirstIsLate(t *testing.T) {
@@ -187,10 +188,10 @@ func TestACancelledCallDoesNotDisturbItsBatch(t *testing.T) {
 		}
 		sentCtx, cancelSent := context.WithCancel(t.Context())
 		queuedCtx, cancelQueued := context.WithCancel(t.Context())
-		sent := start(sentCtx)       // under way alone
-		queued := start(queuedCtx)   // in the next batch
-		stays := start(t.Context())  // with this one
-		stays2 := start(t.Context()) // and this
+		sent := start(sentCtx)
+		queued := start(queuedCtx)
+		stays := start(t.Context())
+		stays2 := start(t.Context())
 
 		cancelSent()
 		cancelQueued()
@@ -201,7 +202,7 @@ func TestACancelledCallDoesNotDisturbItsBatch(t *testing.T) {
 			t.Errorf("never sent: %v", e.err)
 		}
 		close(stuck)
-		// The sent call got number 1, the queued one none.
+		// The call that was sent consumed number 1. The canceled call in the queue consumed none.
 		if e := <-stays; e.err != nil || e.r.First != 2 {
 			t.Errorf("%+v", e)
 		}
@@ -222,8 +223,8 @@ func TestACancelledCallDoesNotDisturbItsBatch(t *testing.T) {
 	})
 }
 
-// What a call uses is used again by later ones. The reply to a call that was
-// given up must not be taken for theirs: that would be another key's number.
+// The client reuses call objects. A late reply to an abandoned call must not reach a later call,
+// which would then return another key's number.
 func TestALateReplyIsNotTakenForAnotherCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
@@ -326,7 +327,7 @@ func TestKeysThatWaitForTheDurableTierHoldNobodyUp(t *testing.T) {
 		c := dial(t, f)
 		synctest.Wait()
 		var wg sync.WaitGroup
-		for i := range 20 { // one after the other, so that no batch is free of them
+		for i := range 20 { // stagger the calls so that every batch contains a cold key
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 50 * time.Millisecond)
 				if _, err := c.Alloc(t.Context(), client.UID(uint64(1+i))); err != nil {
@@ -345,7 +346,7 @@ func TestKeysThatWaitForTheDurableTierHoldNobodyUp(t *testing.T) {
 	})
 }
 
-// Keys become cold and warm one after the other while their section moves.
+// This simulates a section move, during which keys become warm one at a time.
 func TestAKeyThatHasNumbersAgainWaitsForNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
@@ -403,7 +404,7 @@ func TestAFullQueueIsBusy(t *testing.T) {
 		synctest.Wait()
 		stuck := f.block("a:1")
 		var wg sync.WaitGroup
-		for range 6 { // one under way, five wait
+		for range 6 { // one call is in flight and five are queued
 			wg.Go(func() { succeeds(c.Alloc(t.Context(), client.UID(1)))(t) })
 			synctest.Wait()
 		}
@@ -553,7 +554,7 @@ func TestCloseDrains(t *testing.T) {
 		close(stuck)
 		wg.Wait()
 		<-closed
-		c.Close() // again does no harm
+		c.Close() // a second Close is harmless
 		if f.nodes["a:1"].open != 0 {
 			t.Error("a connection is left open")
 		}

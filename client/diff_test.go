@@ -69,7 +69,7 @@ func TestDiffCountsTheMissingThatLieInDeclaredHoles(t *testing.T) {
 		if asked != 3 {
 			t.Errorf("%d calls for 4 uids and 2 names that are behind, by twos", asked)
 		}
-		// Without the stores a reader still learns what it lacks.
+		// Diff still reports Missing when the gaps cannot be read.
 		f.change(func() {
 			for _, n := range f.nodes {
 				n.noGaps = true

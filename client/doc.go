@@ -1,63 +1,63 @@
-// Package client is the SDK: numbers of streams, from any process.
+// Package client is the Go SDK for seqsvr. It allocates and reads per-key sequence numbers.
 //
 //	c, err := client.Dial(ctx, []string{"127.0.0.1:7100"})
 //	r, err := c.Alloc(ctx, client.UID(42))
-//	// r.First is the number; r.Prev the one before it
+//	// r.First is the new number; r.Prev is the one before it
 //
-// # What a caller has
+// # Guarantees
 //
-//   - Unique and ordered: a number is given once, and a call that began after
-//     another returned gets a higher number of the same key.
-//   - Contiguous: Prev is First-1, and was issued, unless Discontinuity is set.
-//     Gaps lists the holes of the past.
-//   - A moved key is followed. Planned operations of the cluster (drain,
-//     restart, upgrade, rebalancing) fail no call; they delay some by milliseconds.
-//   - WatchKeys pushes the newest numbers of many keys, and follows them too.
-//   - A call ends by its context's deadline, or within the budget (WithBudget)
-//     if it has none. All attempts and waits are within it.
-//   - A call is repeated only where that cannot give a second number: when the
-//     first attempt surely was not executed, or when the call has a request id. The
-//     loss of a machine takes what it remembered of those: see Result.Repeated.
-//   - Concurrent calls to a node share RPCs, with no added delay: what queues
-//     while batches are under way is the next batch. Order of arrival is kept,
-//     and a large AllocMany goes in parts, so that it does not block others.
-//   - Queues are bounded (WithQueue). At a full one a call backs off, and fails
-//     with Busy at its deadline.
-//   - Close refuses new calls and waits for those under way.
+//   - Numbers are unique and ordered. Each number is issued once, and a call that starts after
+//     another has returned gets a higher number for the same key.
+//   - Numbers are contiguous. Prev is First-1, and was issued unless Discontinuity is set. Gaps
+//     lists a key's past gaps.
+//   - The client follows a key to its new owner. Planned operations (drain, restart, upgrade,
+//     rebalancing) fail no calls, although they delay some by milliseconds.
+//   - WatchKeys pushes the latest numbers of many keys, and also follows owner changes.
+//   - A call ends by its context's deadline or, if there is none, within the budget (WithBudget).
+//     That time includes all attempts and back-offs.
+//   - A call is retried only if the retry cannot issue a second number: either the first attempt
+//     was certainly not executed, or the call has a request ID. A machine loss also loses that
+//     machine's deduplication cache; see Result.Repeated.
+//   - Concurrent calls to a node share RPCs with no added delay: calls that queue while a batch is
+//     in flight form the next batch. Arrival order is preserved, and a large AllocMany is split so
+//     that it does not block other calls.
+//   - Queues are bounded (WithQueue). When a queue is full, a call backs off, and fails with Busy
+//     at its deadline.
+//   - Close rejects new calls and waits for the calls in flight.
 //
-// # What an error means
+// # Errors
 //
-// errors.Is(err, client.ErrBusy) and so on; errors.As to *Error for the key and
-// the node. With all but UnknownResult, nothing was allocated. The kinds marked
-// "retried" come out only when they lasted to the deadline.
+// Test the kind with errors.Is(err, client.ErrBusy) and so on. Use errors.As with *Error to get the
+// key and the node. With every kind except UnknownResult, nothing was allocated. The kinds marked
+// "retried" are returned only if they persist until the deadline.
 //
-//	InvalidArgument  the call is wrong                       correct it; never retried
-//	Exhausted        the key has reached 2^63-1              use another key; never retried
-//	Unauthorized     the credentials do not allow it         check them; never retried
-//	UnknownResult    sent, and no answer came: a number may  read Current; or call with
-//	                 have been issued to nobody              WithRequestID, and repeat it
-//	NotOwner         the owner was not found                 retried
-//	StaleEpoch       the owner was just replaced             retried
-//	LeaseExpired     the owner lost touch with its cluster   retried
-//	NotReady         the key's owner waits for the durable   retried
-//	                 tier, or there is no owner yet
-//	Busy             a queue is full, here or there          retried; call less at once
-//	Unavailable      the node could not be reached, or the   retried
+//	InvalidArgument  the call is invalid                 correct it; never retried
+//	Exhausted        the key has reached 2^63-1          use another key; never retried
+//	Unauthorized     the credentials do not allow it     check them; never retried
+//	UnknownResult    sent but not answered: a number     read Current, or use
+//	                 may have been issued and lost       WithRequestID and retry
+//	NotOwner         the owner was not found             retried
+//	StaleEpoch       the owner was just replaced         retried
+//	LeaseExpired     the owner cannot reach the stores   retried
+//	NotReady         the owner is waiting for the        retried
+//	                 stores, or there is no owner yet
+//	Busy             a client or server queue is full    retried; reduce concurrency
+//	Unavailable      the node is unreachable, or the     retried
 //	                 client is closed (ErrClosed)
 //
-// A call that hangs in a node is not waited for to its deadline once its key has
-// moved away: half a second later it ends with UnknownResult, or is repeated
-// elsewhere if that is harmless.
+// If a key changes owner while a call hangs on the old owner, the client does not wait for the
+// deadline. After half a second it retries the call on the new owner if the call is idempotent, and
+// otherwise fails it with UnknownResult.
 //
-// A context that ends is reported the same way, with its error wrapped:
-// UnknownResult if the call was under way, else what the last attempt failed with.
+// When the context ends, the error wraps the context's error. Its kind is UnknownResult if the call
+// was in flight, and otherwise the kind of the last failed attempt.
 //
 // # Tests
 //
-// Package clienttest is a cluster in the memory of a test, for real clients.
+// Package clienttest provides an in-memory cluster for testing code that uses real clients.
 //
-// # What it does not do
+// # Limitations
 //
-// It does not hedge, cache numbers, or read ahead: every number is the owner's
-// answer to this call.
+// The client does not hedge requests, cache numbers or prefetch them. Every number is the owner's
+// answer to the call that returns it.
 package client

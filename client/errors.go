@@ -9,11 +9,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Kind says what went wrong, and so what the caller can do; doc.go has the table.
-// A Kind is an error itself, so that errors.Is(err, ErrBusy) works.
+// Kind classifies a failure, and determines what the caller can do about it; see the table in the
+// package comment. Kind implements error, so that errors.Is(err, ErrBusy) works.
 type Kind uint8
 
-// The values are those of the protocol's codes.
+// Each Kind has the value of the corresponding protocol code.
 const (
 	KindNotOwner        = Kind(seqpb.Code_CODE_NOT_OWNER)
 	KindStaleEpoch      = Kind(seqpb.Code_CODE_STALE_EPOCH)
@@ -27,7 +27,7 @@ const (
 	KindUnavailable     = Kind(seqpb.Code_CODE_UNAVAILABLE)
 )
 
-// For errors.Is.
+// These sentinel errors are for use with errors.Is.
 var (
 	ErrNotOwner        error = KindNotOwner
 	ErrStaleEpoch      error = KindStaleEpoch
@@ -41,12 +41,12 @@ var (
 	ErrUnavailable     error = KindUnavailable
 )
 
-// ErrClosed is wrapped by calls on a closed Client, with KindUnavailable.
+// ErrClosed is wrapped in the KindUnavailable error that calls on a closed Client return.
 var ErrClosed = errors.New("the client is closed")
 
 func (k Kind) Error() string { return status.CodeText(seqpb.Code(k)) }
 
-// outcome is what became of a call that was to allocate, for the error's text.
+// outcome returns the part of the error message that states whether a number was allocated.
 func (k Kind) outcome() string {
 	switch {
 	case k == KindUnknownResult:
@@ -57,7 +57,7 @@ func (k Kind) outcome() string {
 	return ""
 }
 
-// Remedy is what the caller can do.
+// Remedy describes what the caller can do about the error.
 func (k Kind) Remedy() string {
 	switch k {
 	case KindNotOwner, KindStaleEpoch, KindLeaseExpired, KindNotReady, KindUnavailable:
@@ -78,21 +78,22 @@ func (k Kind) Remedy() string {
 
 const unknownKind = "this client does not know the error; a newer one might"
 
-// Error is what a call fails with, for one key. errors.Is finds its kind's
-// sentinel (ErrBusy …) and what it wraps (context.DeadlineExceeded …).
+// Error is the failure of a call for one key. errors.Is matches both the sentinel of its kind, such
+// as ErrBusy, and its cause, such as context.DeadlineExceeded.
 type Error struct {
 	Kind Kind
-	// Key is zero when the failure is not of one key.
+	// Key is zero if the failure is not specific to one key.
 	Key Key
 	// Owner is the address that answered or was called last, if any.
 	Owner string
-	// Epoch of the key's section as last heard of, with the routing kinds.
+	// Epoch is the last known epoch of the key's section. It is relevant to routing errors.
 	Epoch uint64
 	// Err is the cause.
 	Err error
-	// reads: the call was not to allocate anything, so that nothing need be said of it.
+	// reads is set if the call was read-only. The message then omits whether a number was
+	// allocated.
 	reads bool
-	// watch: it is a watch that goes on.
+	// watch is set if the error comes from a watch that keeps retrying.
 	watch bool
 }
 
@@ -111,7 +112,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Detail is what went wrong, without the outcome and the remedy.
+// Detail describes what went wrong, without the outcome and the remedy.
 func (e *Error) Detail() string {
 	var b strings.Builder
 	if e.Key != (Key{}) {
@@ -127,7 +128,7 @@ func (e *Error) Detail() string {
 	return b.String()
 }
 
-// cause is the text of Err, without the kind if it only repeats it.
+// cause returns the text of Err, omitting the kind if that would repeat e.Kind.
 func (e *Error) cause() string {
 	//nolint:errorlint // only the outermost error repeats the kind
 	if r, ok := e.Err.(*status.Failure); ok && Kind(r.Code) == e.Kind {
@@ -136,10 +137,11 @@ func (e *Error) cause() string {
 	return e.Err.Error()
 }
 
-// SeqCode has a server that passes the error on answer with its kind.
+// SeqCode returns the kind as a protocol code, so that a server that forwards the error replies
+// with it.
 func (e *Error) SeqCode() seqpb.Code { return seqpb.Code(e.Kind) }
 
-// Unwrap gives the kind, as a sentinel, and the cause.
+// Unwrap returns the kind, as a sentinel, and the cause.
 func (e *Error) Unwrap() []error {
 	if e.Err == nil {
 		return []error{e.Kind}
@@ -168,8 +170,8 @@ func invalid(k Key, format string, args ...any) error {
 	return &Error{Kind: KindInvalidArgument, Key: k, Err: fmt.Errorf(format, args...)}
 }
 
-// kindOfRead is the kind of a code that a call heard which was to read: it has no
-// result that could be lost.
+// kindOfRead converts a code to a Kind for a read-only call. A read has no result to lose, so
+// UnknownResult becomes Unavailable.
 func kindOfRead(code seqpb.Code) Kind {
 	if code == seqpb.Code_CODE_UNKNOWN_RESULT {
 		return KindUnavailable
@@ -177,7 +179,7 @@ func kindOfRead(code seqpb.Code) Kind {
 	return Kind(code)
 }
 
-// ofRead marks the error of a call that was to read.
+// asReadError marks err as the error of a read-only call.
 func ofRead(err error) error {
 	//nolint:errorlint // one of this call, so that nothing is around it
 	if e, ok := err.(*Error); ok {
@@ -186,7 +188,7 @@ func ofRead(err error) error {
 	return err
 }
 
-// both joins two errors in one line; either may be nil.
+// joinErrors wraps two errors in a one-line message; either may be nil.
 func both(a, b error) error {
 	switch {
 	case a == nil:

@@ -9,27 +9,28 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// Any AllocSvr of a Set serves the keys of exact spaces. The client sends them all to one
-// node, so that they share batches, and moves on to another when that one fails or is silent.
-// Each allocation has a request ID, so it can be repeated there.
+// Any AllocSvr of a Set can serve the keys of exact spaces. The client sends them all to one node
+// so that they share batches, and switches to another node if that one fails or stops responding.
+// Each allocation has a request ID, so it is safe to retry on the new node.
 
 const (
-	// silentAfter is how long a batch may stay unanswered before it is repeated on another
-	// node. It doubles with each repetition, up to silentDoublings times, for slow disks.
+	// silentAfter is how long a batch may stay unanswered before it is retried on another node. To
+	// allow for slow disks, it doubles with each retry, up to silentDoublings times.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// A node is avoided for avoidFailed if it did not reply at all, and for avoidSlow if
-	// it replied, but could not commit. In an election that happens to all nodes.
+	// A node is avoided for avoidFailed if it did not reply at all, and for avoidSlow if it replied
+	// but could not commit. During a leader election, no node can commit.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
 
-// exactNodes chooses each Set's node for exact spaces.
+// exactNodes chooses, for each Set, the node that receives the calls for exact spaces.
 type exactNodes struct {
 	ids *terms.IDSource
 
 	mu sync.Mutex
-	// chosen is by Set; avoided has, by address, until when other nodes are preferred.
+	// chosen maps a Set to its node's address. avoided maps an address to the time until which
+	// other nodes are preferred.
 	chosen  map[string]string
 	avoided map[string]time.Time
 }
@@ -62,7 +63,7 @@ func (e *exactNodes) of(set *router.SetRoutes, random *lockedRand) router.Node {
 	return best
 }
 
-// avoid makes the Set's calls leave a node.
+// avoid steers a Set's exact-space calls away from the node at addr for the duration d.
 func (e *exactNodes) avoid(set, addr string, d time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -80,7 +81,7 @@ func (e *exactNodes) avoid(set, addr string, d time.Duration) {
 	}
 }
 
-// prefer follows a node's advice to use another one, unless that one is being avoided.
+// prefer switches to the node that a server recommended, unless that node is being avoided.
 func (e *exactNodes) prefer(set, addr string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -99,8 +100,9 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	return nil
 }
 
-// lookup is Table.Lookup, except that in an exact space the Owner is the Set's chosen node.
-// A caller's own request ID goes to the real owner shortly after a switch, since that node may know it.
+// lookup is Table.Lookup, except that in an exact space the Owner is the Set's chosen node. Shortly
+// after a space becomes exact, a call with a caller-supplied request ID still goes to the section's
+// owner, which may have the ID in its deduplication cache.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)
@@ -113,12 +115,12 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 	return route, true, nil
 }
 
-// lookupOp is lookup for an op.
 func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
 	return r.lookup(t, o.id, o.callersID)
 }
 
-// leaveFailed chooses another node for a Set's exact spaces if a failure says that this one cannot serve them.
+// avoidIfFailed switches a Set's exact spaces to another node if code shows that the node at addr
+// cannot serve them.
 func (r *routes) leaveFailed(set, addr string, code seqpb.Code) {
 	switch code {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
@@ -126,7 +128,7 @@ func (r *routes) leaveFailed(set, addr string, code seqpb.Code) {
 	}
 }
 
-// silentAt is when a batch for an exact space is given up; zero for other batches.
+// silentAt returns when to stop waiting for an exact-space batch, or zero for other batches.
 func silentAt(batch []*op, sent time.Time) time.Time {
 	doublings, exact := 0, true
 	for _, o := range batch {
@@ -138,7 +140,7 @@ func silentAt(batch []*op, sent time.Time) time.Time {
 	return sent.Add(silentAfter << doublings)
 }
 
-// leaveSilent moves the calls for exact spaces away from a node that has not answered a batch.
+// avoidSilent moves the calls for exact spaces away from a node that has not answered a batch.
 func (n *node) leaveSilent(set string, replied bool) {
 	d := avoidFailed
 	if replied {

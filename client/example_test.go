@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// demo stands for the servers of the examples: without it, Dial calls real ones.
+// demo connects the examples to a fake cluster. Omit it to dial real servers.
 func demo() client.Option { return client.WithTransport(newFake("127.0.0.1:7100")) }
 
 func Example() {
@@ -50,8 +50,7 @@ func ExampleClient_AllocN() {
 	// Output: 1 to 100
 }
 
-// The receivers of one message, each with an own stream: one round trip for
-// all that live on the same node.
+// Each recipient of a message has its own counter. Keys on the same node share one round trip.
 func ExampleClient_AllocMany() {
 	ctx := context.Background()
 	c, _ := client.Dial(ctx, []string{"127.0.0.1:7100"}, demo())
@@ -78,7 +77,7 @@ func ExampleClient_AllocMany() {
 	// uid/9 1 2
 }
 
-// How much a device has missed that has seen everything up to 3.
+// This example counts the messages missed by a device that has seen everything up to number 3.
 func ExampleClient_Current() {
 	ctx := context.Background()
 	c, _ := client.Dial(ctx, []string{"127.0.0.1:7100"}, demo())
@@ -94,8 +93,8 @@ func ExampleClient_Current() {
 	// Output: missing: 5
 }
 
-// A call with the id of its message can be repeated, by the client itself when
-// a reply is lost, and by a caller who is not sure that he has made it.
+// Using the message's ID as the request ID makes a call safe to retry, both for the client after a
+// lost reply and for the application.
 func ExampleWithRequestID() {
 	ctx := context.Background()
 	c, _ := client.Dial(ctx, []string{"127.0.0.1:7100"}, demo())

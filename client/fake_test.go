@@ -20,53 +20,54 @@ import (
 
 const fakeSections = 16
 
-// fakeCluster is a cluster with connections that go wrong as the test wants. It is the
-// client's Transport too.
+// fakeCluster is a fake cluster with fault injection. It also implements client.Transport.
 type fakeCluster struct {
 	*fake.Cluster
-	nodes map[string]*fakeNode // by address
+	nodes map[string]*fakeNode
 }
 
-// fakeNode is a node with its connections. Its fields are changed by change.
+// fakeNode is a fake node and its connections. Modify its fields only inside fakeCluster.change.
 type fakeNode struct {
 	*fake.Node
 	c *fakeCluster
-	// What is wrong with it:
-	down    bool          // refuses connections
-	stuck   chan struct{} // not nil: calls hang until it is closed or their context ends
-	mute    bool          // executes, and loses the reply
-	held    chan struct{} // not nil: executes, and holds the reply back until it is closed
-	silent  bool          // its subscriptions to routes tell nothing more, and do not end
+	// The following fields inject faults.
+	down    bool          // the node refuses connections
+	stuck   chan struct{} // if not nil, calls block until it is closed or their context ends
+	mute    bool          // the node executes calls but drops the replies
+	held    chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
+	silent  bool          // subscriptions stay open but send nothing after the first message
 	latency time.Duration
-	// fail, if it returns a code, fails a key.
+	// fail fails a key by returning a code other than OK.
 	fail func(key string) seqpb.Code
-	// cold keys wait for the durable tier, until the request's time is over.
+	// cold reports whether a key is waiting for the stores. Such a key waits until the request
+	// times out.
 	cold func(key string) bool
-	// released: it answers a request as a whole, so all that rides with a cold key waits too.
+	// wholeBatches makes the node answer each batch as a whole, like an older server, so that one
+	// cold key delays the rest.
 	released bool
-	// refuse, if it returns an error, refuses a whole request.
+	// refuse rejects a whole request by returning an error.
 	refuse func(keys []string) error
-	// deny has it say "not owner" to everything.
+	// deny makes the node answer NOT_OWNER for every key.
 	deny bool
-	// noGaps: it has no ledgers.
+	// noGaps makes Gaps calls fail with NOT_OWNER.
 	noGaps bool
-	// hint overrides the hint of "not owner".
+	// hint overrides the owner address in NOT_OWNER replies.
 	hint *string
 
-	arrivals   int   // Allocs that were sent, executed or not
-	batches    []int // keys of each Alloc or Current
+	arrivals   int   // Alloc requests received, whether executed or not
+	batches    []int // number of keys in each Alloc or Current request
 	timeouts   []uint32
 	fetches    []time.Time
 	watches    int
 	gapsAsked  int
 	keyWatches int
 	keysOpen   int
-	open       int // connections
-	// streams has what ends each that is open.
+	open       int // number of open connections
+	// streams holds the cancel function of each open stream.
 	streams map[*context.CancelCauseFunc]struct{}
 }
 
-// newFake has the given nodes, which share the sections.
+// newFake returns a cluster whose sections are spread over the given nodes.
 func newFake(addrs ...string) *fakeCluster {
 	c := &fakeCluster{fake.New("demo", fakeSections), map[string]*fakeNode{}}
 	c.ID = "id-1"
@@ -89,7 +90,7 @@ func (c *fakeCluster) add(addr string) *fakeNode {
 	return n
 }
 
-// change runs f under the lock, for the test to break things.
+// change runs f under the cluster's lock, and then ends the streams of nodes that are down.
 func (c *fakeCluster) change(f func()) {
 	c.Change(func() {
 		f()
@@ -103,14 +104,14 @@ func (c *fakeCluster) change(f func()) {
 	})
 }
 
-// block has the calls to a node hang until what it answers is closed.
+// block makes calls to a node hang until the returned channel is closed.
 func (c *fakeCluster) block(addr string) chan struct{} {
 	stuck := make(chan struct{})
 	c.change(func() { c.nodes[addr].stuck = stuck })
 	return stuck
 }
 
-// succeeds tells the test of a call's error.
+// succeeds returns a function that fails the test if err is not nil.
 func succeeds(_ any, err error) func(*testing.T) {
 	return func(t *testing.T) {
 		if err != nil {
@@ -119,7 +120,8 @@ func succeeds(_ any, err error) func(*testing.T) {
 	}
 }
 
-// assign gives a section to a node, "" for nobody. Watchers hear of it with Push.
+// assign gives a section to a node, or unassigns it if addr is "". Watchers are notified only by
+// Push.
 func (c *fakeCluster) assign(s terms.Section, addr string) {
 	if addr == "" {
 		c.Assign(s, nil)
@@ -128,23 +130,22 @@ func (c *fakeCluster) assign(s terms.Section, addr string) {
 	c.Assign(s, c.nodes[addr].Node)
 }
 
-// moveAll gives every section to a node.
 func (c *fakeCluster) moveAll(addr string) {
 	for i := range c.Sections {
 		c.assign(terms.Section(i), addr)
 	}
 }
 
-// remove takes a node out of the table; it may still answer.
+// remove drops a node from the route table. The node still answers calls.
 func (c *fakeCluster) remove(addr string) {
 	c.Version++
 	c.nodes[addr].Session = 0
 }
 
-// inSection is a uid that lies in a section.
+// inSection returns a uid that belongs to section s.
 func inSection(s terms.Section) uint64 { return uint64(s) * terms.BlockSize }
 
-// Dial makes the cluster a client.Transport.
+// Dial implements client.Transport.
 func (c *fakeCluster) Dial(addr string) (client.Conn, error) {
 	n := c.nodes[addr]
 	if n == nil {
@@ -156,7 +157,7 @@ func (c *fakeCluster) Dial(addr string) (client.Conn, error) {
 
 const stillCold = "there is no leader"
 
-// fails is what the node says of a key.
+// fails returns the failure that the node reports for a key, or nil.
 func (n *fakeNode) fails(key string, f *seqpb.Failure) *seqpb.Failure {
 	_, key, _ = strings.Cut(key, "/")
 	if n.fail != nil {
@@ -191,7 +192,7 @@ func (f *fakeConn) Close() error {
 	return nil
 }
 
-// arrive is what every call goes through before it is executed.
+// arrive applies the node's connection faults and latency before a call is executed.
 func (f *fakeConn) arrive(ctx context.Context) error {
 	var n fakeNode
 	closed := false
@@ -208,7 +209,7 @@ func (f *fakeConn) arrive(ctx context.Context) error {
 	return pause(ctx, n.latency)
 }
 
-// await waits for c to be closed; nil is.
+// await waits until c is closed. It returns immediately if c is nil.
 func await(ctx context.Context, c chan struct{}) error {
 	if c == nil {
 		return nil
@@ -243,7 +244,6 @@ func texts(uids []uint64, names []string) []string {
 	return keys
 }
 
-// taken notes a batch, or refuses it.
 func (f *fakeConn) taken(keys []string) (err error) {
 	f.n.c.change(func() {
 		f.n.batches = append(f.n.batches, len(keys))
@@ -254,7 +254,7 @@ func (f *fakeConn) taken(keys []string) (err error) {
 	return err
 }
 
-// lost is why an answer does not come.
+// lost returns a connection error if the node is set to drop replies.
 func (f *fakeConn) lost() (err error) {
 	f.n.c.change(func() {
 		if f.n.mute {
@@ -297,7 +297,8 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 	})
 }
 
-// answerLater tells the answers of rep, and tries the cold keys again each millisecond until the request's time is over.
+// answerLater sends the answers in rep as a partial reply, and retries the cold keys every
+// millisecond until the request times out.
 func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep *seqpb.AllocReply, told func(*seqpb.AllocReply, error)) (*seqpb.AllocReply, error) {
 	index, uids := make([]uint32, len(req.Uids)), req.Uids
 	for i := range index {
@@ -423,8 +424,8 @@ type fakeStream[M any] struct {
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	in     chan *M
-	begun  bool          // a message was sent
-	over   chan struct{} // closed when err is why there is no more
+	begun  bool          // set after the first message
+	over   chan struct{} // closed when the stream has ended and err is set
 	err    error
 	closed func()
 }
@@ -484,8 +485,8 @@ func (s *fakeStream[M]) Close() error {
 	return nil
 }
 
-// dial makes a client of the cluster that is closed with the test; closing it
-// proves that nothing is left open.
+// dial returns a client of the cluster. At the end of the test it closes the client, and checks
+// that no connection is left open.
 func dial(t *testing.T, c *fakeCluster, opts ...client.Option) *client.Client {
 	t.Helper()
 	servers := slices.Sorted(maps.Keys(c.nodes))
@@ -508,8 +509,8 @@ func dial(t *testing.T, c *fakeCluster, opts ...client.Option) *client.Client {
 	return cl
 }
 
-// dial2 is dial with one bootstrap server, so that routes are asked of and
-// watched at the others only once they are known.
+// dialOne is like dial, but gives the client only one server's address, so that it must discover
+// the others.
 func dial2(t *testing.T, c *fakeCluster, server string, opts ...client.Option) *client.Client {
 	t.Helper()
 	cl, err := client.Dial(t.Context(), []string{server}, append([]client.Option{client.WithTransport(c), client.WithSeed(1)}, opts...)...)
@@ -525,7 +526,7 @@ func (n *fakeNode) rpcs() (made int) {
 	return made
 }
 
-// liar answers every Alloc with the same reply.
+// fixedReplyTransport answers every Alloc with the same reply.
 type liar struct {
 	*fakeCluster
 	rep *seqpb.AllocReply
@@ -548,7 +549,7 @@ func (l liarConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func(*seqp
 
 var errDeadline = context.DeadlineExceeded
 
-// watches are the streams of keys that a node has been asked for.
+// watches returns the number of WatchKeys requests that a node has received.
 func (c *fakeCluster) watches(addr string) (n int) {
 	c.change(func() { n = c.nodes[addr].keyWatches })
 	return n

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Gaps lists the declared holes of a key, ascending: for a reader who was away
-// and finds numbers missing. Of very old ones several may be joined to one.
+// Gaps lists the recorded gaps of a key in ascending order. A reader that was offline can use them
+// to explain missing numbers. Very old gaps may be merged.
 func (c *Client) Gaps(ctx context.Context, key Key) ([]Gap, error) {
 	out, err := c.GapsMany(ctx, []Key{key})
 	if out == nil {
@@ -55,7 +55,7 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
 }
 
-// gapsTimeout is for one node to answer; then the owner might be another one.
+// gapsTimeout limits the wait for one node, after which the key may have another owner.
 const gapsTimeout = time.Second
 
 // sendGaps makes one request, and stores its results in out.
@@ -82,8 +82,8 @@ func sendGaps(ctx context.Context, conn Conn, batch []*retryKey, out []KeyGaps) 
 	return nil
 }
 
-// anyOf is an AllocSvr of a Set; "" if none is known. In a cluster of one Set any
-// server will do.
+// anyOf returns the address of any AllocSvr of a Set, or "" if none is known. In a single-Set
+// cluster, any server qualifies.
 func (r *routes) anyOf(set string) string {
 	t := r.hub.Load()
 	if len(t.Sets) == 1 {
@@ -95,24 +95,25 @@ func (r *routes) anyOf(set string) string {
 	return ""
 }
 
-// Mark says how far a reader is: it has everything of a key up to Last, 0 for nothing.
+// Mark is a reader's position in a key: the reader has every number up to Last, or none if Last is
+// 0.
 type Mark struct {
 	Key  Key
 	Last int64
 }
 
-// Difference is what a Mark's reader lacks.
+// Difference describes how far a reader's Mark is behind the key's counter.
 type Difference struct {
 	Mark
 	// Current is the last number issued for the key.
 	Current int64
 	// Missing is Current-Last: how many numbers came after Last.
 	Missing int64
-	// InHoles is how many of the Missing lie in declared holes (see Gaps): most were never
-	// issued, and some may have been sent all the same. −1: the stores could not say just now.
+	// InHoles is how many of the Missing numbers lie in gaps (see Gaps). Most of them were never
+	// issued, but some may have been. It is -1 if the gaps could not be read from the stores.
 	InHoles int64
-	// Ahead is Last-Current where the reader claims to have what was never
-	// issued: it has confused two keys, or two clusters. Then Missing is 0.
+	// Ahead is Last-Current if the reader claims a number that was never issued, which means that
+	// it has confused two keys or two clusters. Missing is then 0.
 	Ahead int64
 	// Err is why the key could not be read.
 	Err error
@@ -120,8 +121,9 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports that the cluster knows of no use of the key, although a restore has put
-// Current above 0. Missing still counts that gap: the key may have been used after the backup.
+// Unused reports whether the cluster has no record of the key being used, although a restore has
+// put Current above 0. Missing still counts that gap, because the key may have been used after the
+// backup.
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread is how many of the missing numbers are known to have been issued: those outside
@@ -137,7 +139,8 @@ func (d Difference) Unread() (n int64, ok bool) {
 // of the missing numbers lie in gaps, and may or may not have been issued.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
-// Diff tells for each mark how much its reader has missed; see CurrentMany, also for errors.
+// Diff reports, for each mark, how many numbers its reader has missed. It reads the keys, and
+// returns errors, as CurrentMany does.
 func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	keys := make([]Key, len(marks))
 	for i, m := range marks {
@@ -163,8 +166,8 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	return out, err
 }
 
-// countHoles sets InHoles. It waits no longer for the stores than gapsTimeout: what a
-// reader lacks is known without them.
+// countInGaps sets InHoles. It waits at most gapsTimeout for the stores, because the other fields
+// of a Difference are valid without the gaps.
 func (c *Client) countHoles(ctx context.Context, ds []Difference) {
 	var keys []Key
 	var behind []*Difference
@@ -189,7 +192,7 @@ func (c *Client) countHoles(ctx context.Context, ds []Difference) {
 	}
 }
 
-// within is how many of the missing numbers lie in holes.
+// within returns how many of the missing numbers lie in the given gaps.
 func (d *Difference) within(holes []Gap) (n int64) {
 	for _, g := range holes {
 		n += max(0, min(g.To, d.Current)-max(g.From, d.Last+1)+1)

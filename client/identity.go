@@ -7,16 +7,16 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status.
-// A restore changes the ID, so such a client does not follow one. Without this option, the
-// client stays with the first cluster that answers for as long as any of its nodes does.
+// WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status. A
+// restore changes the ID, so such a client does not follow a restore. Without this option, the
+// client stays with the first cluster that answers for as long as any of its nodes responds.
 func WithClusterID(id string) Option { return WithClusterIDSource(func() string { return id }) }
 
 // WithClusterIDSource is WithClusterID for an ID that may change. id must not block.
 // While it returns "", the option has no effect.
 func WithClusterIDSource(id func() string) Option { return func(o *options) { o.clusterID = id } }
 
-// clusterTransport is a Transport that can keep calls from nodes of other clusters.
+// clusterTransport is a Transport that can prevent calls from running on nodes of other clusters.
 type clusterTransport interface {
 	// ForCluster returns a Transport whose calls, except those for routes, run only in the cluster that id names.
 	ForCluster(id func() string) Transport
@@ -27,7 +27,7 @@ func (t framesTransport) ForCluster(id func() string) Transport {
 	return t
 }
 
-// pinnedID is the cluster ID that the user demands; empty for none.
+// pinnedID returns the cluster ID set with WithClusterID, or "" if there is none.
 func (o *options) pinnedID() string {
 	if o.clusterID == nil {
 		return ""
@@ -35,7 +35,8 @@ func (o *options) pinnedID() string {
 	return o.clusterID()
 }
 
-// expectedID is the cluster in which calls must run; empty before the first routes arrive.
+// expectedID returns the ID of the cluster in which calls must run. Unless the ID is pinned, it is
+// empty until the first route table arrives.
 func (r *routes) expectedID() string {
 	if id := r.opts.pinnedID(); id != "" {
 		return id
@@ -43,7 +44,7 @@ func (r *routes) expectedID() string {
 	return r.hub.Load().ClusterID
 }
 
-// foreignError is the answer of a node that has another cluster ID than the expected one.
+// foreignError reports that a node belongs to a cluster with an unexpected ID.
 type foreignError struct {
 	addr     string
 	table    *router.Table
@@ -54,11 +55,12 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor returns the routes of the cluster that has replaced the client's, or nil.
-// The caller has asked every known node, and none has answered for the old cluster.
+// successor returns the routes of the cluster that has replaced the client's, or nil. The caller
+// has queried every known node, and none has answered for the old cluster.
 //
-// That alone may be a network fault, while a stranger has taken over one address. So the
-// new cluster must also have been restored since, or hold most of the addresses given to Dial.
+// That could also be a network fault while an unrelated cluster has taken over one address. The new
+// cluster must therefore have been restored more recently than the old one, or hold a majority of
+// the addresses given to Dial.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil
@@ -76,7 +78,8 @@ func (r *routes) successor(answers []*foreignError) *router.Table {
 	return nil
 }
 
-// lastRestore is in Unix ms; 0 for never.
+// lastRestore returns the time of the cluster's latest restore in Unix milliseconds, or 0 if there
+// was none.
 func lastRestore(t *router.Table) (ms int64) {
 	for _, s := range t.Sets {
 		for _, at := range s.Restores.TimesMS {

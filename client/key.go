@@ -11,8 +11,8 @@ import (
 // DefaultSpace is the space of UID keys.
 const DefaultSpace = terms.DefaultSpace
 
-// Key names a stream: a uid or a name in a space. The zero Key is invalid.
-// Keys can be compared.
+// Key identifies one counter: a uid or a name in a space. The zero Key is invalid. Keys are
+// comparable.
 type Key struct {
 	space string
 	// text is the name, or the text of a uid that is still to be parsed.
@@ -27,16 +27,17 @@ const (
 	formNone form = iota
 	formUID       // uid is set
 	formName      // text is a name
-	formText      // text is what the kind of the space says
+	formText      // text is a uid or a name, depending on the space's kind
 )
 
-// UID is the key of a uid in the default space.
+// UID returns the key of a uid in the default space.
 func UID(uid uint64) Key { return Key{space: DefaultSpace, uid: uid, form: formUID} }
 
-// Name is the key of a name in a name space.
+// Name returns the key of a name in a space of names.
 func Name(space, name string) Key { return Key{space: space, text: name, form: formName} }
 
-// In is a key by its text: a decimal uid or a name, by the kind of the space.
+// In returns the key for text, which is a decimal uid or a name, depending on the kind of the
+// space.
 func In(space, text string) Key { return Key{space: space, text: text, form: formText} }
 
 // Space is the name of the key's space.
@@ -53,7 +54,8 @@ func (k Key) Text() string {
 // String is SPACE/TEXT.
 func (k Key) String() string { return k.space + "/" + k.Text() }
 
-// resolve validates the key against the spaces of a table, and finds its identity.
+// resolve validates the key against the table's spaces, and returns its internal form and its
+// space.
 func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 	var space *terms.Space
 	for i := range t.Spaces {
@@ -83,7 +85,8 @@ func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 	return id, space, nil
 }
 
-// ask puts a key into the lists of a request, each of which has one kind.
+// appendTo appends the key to a request's list of uids or of names, depending on the kind of its
+// space.
 func (k *Key) ask(id terms.Key, space *terms.Space, uids *[]uint64, names *[]string) {
 	if space.Kind == terms.KindUID {
 		*uids = append(*uids, id.UID())
@@ -106,39 +109,39 @@ func spaceNames(t *router.Table) string {
 // Request asks for N consecutive numbers of a key.
 type Request struct {
 	Key Key
-	// N ≥ 1.
+	// N must be at least 1.
 	N int64
-	// RequestID makes the call repeatable; zero for none. See WithRequestID.
+	// RequestID, if not zero, makes the request safe to retry. See WithRequestID.
 	RequestID [16]byte
 }
 
-// Result is what one key was given: the numbers First … First+Count-1.
+// Result is the range of numbers allocated for one key, from First to First+Count-1.
 type Result struct {
 	Key   Key
 	First int64
 	Count int64
-	// Prev is the number before First: First-1. It was issued, unless
-	// Discontinuity says otherwise.
+	// Prev is First-1. It was issued, unless Discontinuity is set.
 	Prev int64
-	// Discontinuity is a hole that ends at Prev; nil in all but the first
-	// reply after a loss.
+	// Discontinuity is the gap that ends at Prev. It is nil except in the first reply after the gap
+	// was created, for example by a machine loss.
 	Discontinuity *Hole
-	// Replayed: the numbers are those of an earlier call with this request id.
+	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
 	Replayed bool
-	// Repeated: the client repeated the call after an attempt whose outcome is not
-	// known. If the numbers are not Replayed and the window began after the call
-	// did, that attempt may have taken numbers that are nobody's now.
+	// Repeated is set if the client retried the call after an attempt with an unknown outcome. If
+	// Replayed is false and WindowSince is later than the start of the call, that attempt may have
+	// allocated numbers that no caller received.
 	Repeated bool
-	// WindowSince is since when the owner remembers request ids; zero without one.
+	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
+	// It is zero if the call had no request ID.
 	WindowSince time.Time
-	// Err is set in results of AllocMany only, and then the rest is zero but Key.
+	// Err is set only in results of AllocMany. All other fields except Key are then zero.
 	Err error
 }
 
-// Last is the last number given.
+// Last returns the last number allocated.
 func (r *Result) Last() int64 { return r.First + r.Count - 1 }
 
-// Hole declares that numbers From … To (inclusive) may never have been issued.
+// Hole is a gap: the numbers From to To (inclusive) may never have been issued.
 type Hole struct{ From, To int64 }
 
 // Reading is the last number issued for a key, 0 for none yet.
@@ -155,11 +158,11 @@ type Reading struct {
 // Current > 0 for a key seeded with 0, and after a restore for keys that the backup did not contain.
 func (r Reading) Exists() bool { return r.presence.Exists(terms.Seq(r.Current)) }
 
-// Gap is a declared hole in the past of a key: numbers From … To (inclusive)
-// may never have been issued.
+// Gap is a recorded gap in a key's history: the numbers From to To (inclusive) may never have been
+// issued.
 type Gap struct {
 	From, To int64
-	// Cause is for people: "machine loss".
+	// Cause is a human-readable reason, such as "machine loss".
 	Cause string
 }
 
@@ -170,6 +173,6 @@ type Route struct {
 	Epoch   uint64
 	// Owner is the node's name, and Addr its address; both are empty while nobody owns the section.
 	Owner, Addr string
-	// Version of the Set's routes.
+	// Version is the version of the Set's routes.
 	Version uint64
 }

@@ -13,22 +13,23 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// silentMax is how long a stream may say nothing: a node shows every second that it lives.
+// silentMax is how long a stream may be silent before it is closed. A live node sends a message
+// every second.
 const silentMax = 3 * time.Second
 
-// keyStream is one subscription of a keyWatch with one node. Everything in it but
-// its own goroutine's things is under the watch's lock.
+// keyStream is a keyWatch's subscription to one node. Fields that are shared with other goroutines
+// are guarded by keyWatch.mu.
 type keyStream struct {
 	streamTo
 	w    *keyWatch
 	node *node
 	ctx  context.Context
 	stop context.CancelFunc
-	keys []int // indices in the watch, in the order of the request
-	left int   // of them, those that are still in this stream
+	keys []int // indices into keyWatch.keys, in request order
+	left int   // number of keys still attached to this stream
 }
 
-// start makes a stream of keys that have none. It needs the watch's lock.
+// start opens a stream for keys that have none. The caller must hold w.mu.
 func (w *keyWatch) start(to streamTo, keys []int) {
 	s := &keyStream{streamTo: to, w: w, node: w.c.pool.get(to.addr), keys: keys, left: len(keys)}
 	s.ctx, s.stop = context.WithCancel(w.ctx)
@@ -42,7 +43,7 @@ func (w *keyWatch) start(to streamTo, keys []int) {
 	w.wg.Go(func() { s.run(req) })
 }
 
-// run takes messages until the stream ends; then its keys are without one.
+// run receives messages until the stream ends, and then detaches the stream's keys.
 func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 	defer s.stop()
 	silent := time.AfterFunc(silentMax, s.stop)
@@ -67,7 +68,8 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 	s.ended(err)
 }
 
-// take believes all of a message or nothing. Values count whoever has the key by now.
+// apply validates a whole message before it applies any of it. Values are accepted even for keys
+// that have since moved to another stream.
 func (s *keyStream) take(m *seqpb.KeyValues) error {
 	if len(m.Index) != len(m.Current) {
 		return fmt.Errorf("%w: %d values of %d keys", errMalformed, len(m.Current), len(m.Index))
@@ -118,7 +120,7 @@ func (s *keyStream) take(m *seqpb.KeyValues) error {
 	return nil
 }
 
-// ended has the keys that are left look for another stream.
+// ended detaches the stream's remaining keys and schedules them for a new stream.
 func (s *keyStream) ended(err error) {
 	w := s.w
 	if w.ctx.Err() != nil {

@@ -11,7 +11,7 @@ type logger interface {
 	Warn(msg string, keysAndValues ...any)
 }
 
-// sugaredLogger is the same part of *zap.SugaredLogger.
+// sugaredLogger is the part of *zap.SugaredLogger that the client uses.
 type sugaredLogger interface {
 	Infow(msg string, keysAndValues ...any)
 	Warnw(msg string, keysAndValues ...any)
@@ -31,8 +31,8 @@ func loggerOf(l any) logger {
 	if l, ok := l.(*slog.Logger); ok {
 		return l
 	}
-	// Naming the result type of (*zap.Logger).Sugar would link zap into every program
-	// that uses the client, so the method is called by reflection.
+	// Naming the result type of (*zap.Logger).Sugar would link zap into every binary that uses the
+	// client, so the method is called by reflection.
 	if sugar := v.MethodByName("Sugar"); sugar.IsValid() && sugar.Type().NumIn() == 0 && sugar.Type().NumOut() == 1 {
 		if l, ok := sugar.Call(nil)[0].Interface().(sugaredLogger); ok {
 			return zapLogger{l}

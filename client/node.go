@@ -11,64 +11,66 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// node is one AllocSvr: its connection, and the ops that wait for it.
+// node holds the connection to one AllocSvr and the ops queued for it.
 //
-// Coalescing: an op that finds no batch under way is sent at once; one that finds
-// one rides with all others that queue until that is back. So a batch grows with
-// the load, and a lone caller waits for no timer. A further batch goes beside it
-// when it is full, or when the one under way is late: then something in it may be
-// waiting for the durable tier. Two small ones would cost twice the system calls.
+// An op is sent immediately if no batch is in flight. Otherwise it queues, and all queued ops form
+// the next batch when the reply arrives. Batches therefore grow with the load, and a lone caller
+// never waits for a timer. A further batch is sent concurrently only if it is full, or if the batch
+// in flight is late, which suggests that it is waiting for the stores. Two small batches would cost
+// twice the system calls.
 //
-// Nobody has to wait for a batch: whoever enqueues sends it, and whoever reads the
-// answer hands it to the callers and sends the next one; see trip.go.
+// No goroutine waits for a batch. The goroutine that enqueues an op sends it, and the goroutine
+// that reads the reply delivers the results and sends the next batch; see batch.go.
 //
-// The server answers a batch's warm keys at once, and each cold key after its commit. A
-// batch stops counting as under way with its first reply, so cold keys hold up no other call.
+// The server answers a batch's warm keys at once, and each cold key after its commit. A batch stops
+// counting as in flight with its first reply, so cold keys delay no other call.
 type node struct {
 	pool *pool
 	addr string
-	// stalled counts batches that have had no answer for long.
+	// stalled counts the batches that have been unanswered for longer than stalledAfter.
 	stalled atomic.Int32
 
-	mu    sync.Mutex // guards what is below
+	mu    sync.Mutex // guards the fields below
 	lanes map[laneKey]*lane
 	conn  Conn
-	// refs counts workers, subscriptions and single calls; while it is not 0
-	// the connection stays open.
+	// refs counts workers, subscriptions and unbatched calls. The connection stays open while it is
+	// above 0.
 	refs int
-	// retired: no longer in the pool; closes with its last reference.
+	// retired is set once the node has left the pool. The connection then closes with the last
+	// reference.
 	retired bool
-	// trips are the batches under way, and timer sees to them. It is set to due, unless that is zero.
+	// batches holds the batches in flight. timer runs checkBatches at due; due is zero while the
+	// timer is not set.
 	trips []*trip
 	timer *time.Timer
 	due   time.Time
-	// unhook has the end of the client give up no trips of this node any more.
+	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool
 }
 
-// laneKey: what can ride in one request.
+// laneKey identifies the ops that can share a request.
 type laneKey struct {
 	method method
 	space  terms.SpaceID
 }
 
-// lane is the queue of one kind of request.
+// lane is a node's queue for one method and space.
 type lane struct {
 	method method
 	space  terms.Space
-	// queue is in order of arrival, bounded by options.queue. Abandoned ops
-	// stay in it until a worker passes them or the queue is full.
+	// queue is in arrival order, and is bounded by options.queue. Abandoned ops stay in it until a
+	// worker skips them or the queue is full.
 	queue []*op
-	// workers ≤ options.inFlight, each with at most one batch that has had no reply. None is a
-	// goroutine as long as the connection needs none.
+	// workers is at most options.inFlight. A worker is a slot for one batch that has had no reply
+	// yet; it has no goroutine of its own.
 	workers int
-	// last is how many ops the last batch had, and sent when it left.
+	// last is the size of the previous batch, and sent is when that batch was sent.
 	last int
 	sent time.Time
 }
 
-// enqueue takes ops of one call, and returns those that found the queue full.
-// It also returns them all if the node was retired meanwhile.
+// enqueue queues ops of one call, and returns those that did not fit. If the node has been retired,
+// it returns all of them.
 func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	var room [4]*lane
 	start := room[:0]
@@ -98,7 +100,7 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	return refused, false
 }
 
-// takes tells whether the op is of the lane's kind.
+// accepts reports whether the op has the lane's method and space.
 func (l *lane) takes(o *op) bool {
 	return l.method == o.method && l.space.ID == o.space.ID
 }
@@ -113,7 +115,8 @@ func (n *node) lane(o *op) *lane {
 	return l
 }
 
-// bounce takes back the queued ops that are to go elsewhere by now.
+// bounce removes the queued ops for which elsewhere is true, and returns them to their calls for
+// rerouting.
 func (n *node) bounce(elsewhere func(*op) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -132,9 +135,9 @@ func (n *node) bounceLocked(elsewhere func(*op) bool) {
 	}
 }
 
-// deadlines are the first and the last of a batch. The server works until the
-// first, so that it issues no number to a caller that has gone; a number that
-// does not have to wait is not affected.
+// deadlines returns the earliest and the latest deadline in a batch. The server waits only until
+// the earliest, so that it issues no number to a caller that has given up. Keys that can be served
+// without waiting are not affected.
 func deadlines(batch []*op) (first, last time.Time) {
 	for i, o := range batch {
 		d := o.call.deadline
@@ -148,8 +151,8 @@ func deadlines(batch []*op) (first, last time.Time) {
 	return first, last
 }
 
-// answerSlackMax is how much sooner than the caller the server gives up, so
-// that its definite answer arrives in time.
+// answerSlackMax is the maximum time by which the server's timeout precedes the caller's deadline,
+// so that a definite answer arrives in time.
 const answerSlackMax = 50 * time.Millisecond
 
 func timeoutMillis(left time.Duration) uint32 {
@@ -157,7 +160,8 @@ func timeoutMillis(left time.Duration) uint32 {
 	return uint32(min(max(left.Milliseconds(), 1), 1<<31))
 }
 
-// connect is the node's connection, made if there is none. The caller holds a reference.
+// connect returns the node's connection, and dials if there is none. The caller must hold a
+// reference.
 func (n *node) connect() (Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -171,17 +175,18 @@ func (n *node) connect() (Conn, error) {
 	return n.conn, nil
 }
 
-// retire closes the node once nobody uses it; its queued ops go elsewhere.
+// retire reroutes the node's queued ops, and closes its connection once the last reference is
+// released.
 func (n *node) retire() {
 	n.mu.Lock()
 	n.retired = true
 	n.bounceLocked(func(*op) bool { return true })
-	n.refs++ // for the release below, which closes if it is the last
+	n.refs++ // the release below closes the connection if this is the last reference
 	n.mu.Unlock()
 	n.release()
 }
 
-// acquire takes a reference; false if the node is closed or closing.
+// acquire takes a reference. It returns false if the node is retired.
 func (n *node) acquire() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -192,14 +197,14 @@ func (n *node) acquire() bool {
 	return true
 }
 
-// release gives a reference back.
+// release drops a reference.
 func (n *node) release() {
 	if conn := n.unref(); conn != nil {
-		_ = conn.Close() // nothing is in flight, and nobody is left to tell
+		_ = conn.Close() // nothing is in flight, and no caller could act on the error
 	}
 }
 
-// unref returns the connection if it is to be closed.
+// unref drops a reference, and returns the connection if the caller must close it.
 func (n *node) unref() Conn {
 	n.mu.Lock()
 	n.refs--
@@ -215,14 +220,14 @@ func (n *node) unref() Conn {
 	return conn
 }
 
-// pool has one node per address. A node that is in no table and that nobody
-// uses is closed.
+// pool holds one node per address. A node is closed once it is unused and no longer in the route
+// table.
 type pool struct {
-	base   context.Context // ends when the client has drained
+	base   context.Context // canceled by Close after all calls have ended
 	opts   *options
 	routes *routes
-	// workers are counted while they have a batch under way, goroutines or not; all
-	// end once the queues are empty and the calls under way are over.
+	// workers counts the workers that have a batch in flight. It reaches zero once the queues are
+	// empty and all RPCs have ended.
 	workers sync.WaitGroup
 
 	mu    sync.Mutex
@@ -233,7 +238,7 @@ func newPool(base context.Context, opts *options, r *routes) *pool {
 	return &pool{base: base, opts: opts, routes: r, nodes: make(map[string]*node)}
 }
 
-// get is the node at an address; it connects when it is first used.
+// get returns the node for an address, creating it if needed. The node connects on first use.
 func (p *pool) get(addr string) *node {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -246,7 +251,8 @@ func (p *pool) get(addr string) *node {
 	return n
 }
 
-// stalls is 1 for an address from which calls get no answer just now, and else 0.
+// stalls returns 1 if the node at addr has a stalled batch, and 0 otherwise. It is used as a sort
+// key.
 func (p *pool) stalls(addr string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -270,8 +276,8 @@ func (p *pool) use(addr string, f func(Conn) error) error {
 	return f(conn)
 }
 
-// follow makes the pool fit a table: nodes that are in it no longer are
-// retired, and ops that wait for a node that has lost their section are sent on.
+// follow updates the pool for a new route table. It retires the nodes that are no longer listed,
+// and reroutes queued ops whose section has another owner.
 func (p *pool) follow(t *router.Table) {
 	listed := make(map[string]bool)
 	for _, s := range t.Sets {

@@ -20,46 +20,47 @@ const (
 	methodCurrent
 )
 
-// opState says who may touch an op. It changes by compare-and-swap, since a
-// caller gives up while a worker sends.
+// opState determines which goroutine may touch an op. It changes by compare-and-swap, because a
+// caller can give up while a worker is sending the op.
 type opState = uint32
 
 const (
-	// opHome: the call's own loop has it.
+	// opIdle means that the op belongs to its call's loop.
 	opHome opState = iota
-	// opQueued: in a node's queue. A worker or the caller may take it out.
+	// opQueued means that the op is in a node's queue. A worker or the caller may remove it.
 	opQueued
-	// opSent: a worker has it, and will write its reply.
+	// opSent means that a worker holds the op and will write its reply.
 	opSent
-	// opAbandoned: nobody waits for it. It goes nowhere any more.
+	// opAbandoned means that the caller has stopped waiting. The op is neither sent nor delivered.
 	opAbandoned
 )
 
-// op is one key of a call, on its way through attempts.
+// op tracks one key of a call across all its attempts.
 type op struct {
 	call  *call
-	index int // of the key in the call
-	// What is asked; it does not change.
+	index int // position of the key in the call
+	// The following fields describe the request, and do not change between attempts.
 	key    Key
 	id     terms.Key
-	space  *terms.Space // of a table
+	space  *terms.Space // points into a route table
 	method method
 	n      uint32
-	// callersID: reqID is the caller's. Otherwise the op gets one when it is first sent to an exact space.
+	// callersID is set if the caller supplied reqID. Otherwise the client generates an ID when it
+	// first sends the op to an exact space.
 	callersID bool
 	reqID     [16]byte
 	hasID     bool
 
 	state atomic.Uint32
-	// next is an op of the same call that is handed back together with this one.
+	// next links the ops of one call that are delivered together.
 	next *op
-	// reply is written by the worker while the op is sent, and read at home.
+	// reply is written by the worker in state opSent, and read by the call's loop in state opIdle.
 	reply reply
 
 	attempt
 }
 
-// init makes an op of a request, or refuses it. Nothing is sent yet.
+// init validates a request and initializes the op from it. It sends nothing.
 func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) error {
 	if req.N < 1 || req.N > math.MaxUint32 {
 		return invalid(req.Key, "%d numbers asked for, want 1 to %d", req.N, uint32(math.MaxUint32))
@@ -82,10 +83,10 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	return nil
 }
 
-// idempotent: doing it twice is harmless.
+// idempotent reports whether the op is safe to execute twice.
 func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
 
-// again is a fresh copy of an op that is stuck in a worker.
+// clone returns a fresh copy of an op, for retrying while a worker still holds the original.
 func (o *op) again() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
@@ -93,35 +94,36 @@ func (o *op) again() *op {
 	}
 }
 
-// attempt is what the call's loop knows of an op's attempts so far.
+// attempt is the routing and retry state of an op. It belongs to the call's loop.
 type attempt struct {
-	// node of the last submission, and the Set it was routed by.
+	// node and set are the target of the last attempt.
 	node *node
 	set  string
-	// epoch is the section's then.
+	// epoch is the section's epoch at the last attempt.
 	epoch terms.Epoch
-	// exact: the key's space was exact then.
+	// exact is set if the key's space was exact at the last attempt.
 	exact bool
 	history
 }
 
-// history of an op is zero unless something went wrong.
+// history records an op's failed attempts. It is zero if nothing has gone wrong.
 type history struct {
-	// hint is an owner that a node named; see attempt.aim.
+	// hint is the owner named in a node's rejection; see attempt.route.
 	hint      hint
-	redirects int // since the last back-off
-	waits     int // back-offs
-	denied    int // answers of "not owner", since routes were doubted last
+	redirects int // redirects followed since the last back-off
+	waits     int // number of back-offs
+	denied    int // NOT_OWNER replies since the last forced refresh of the routes
 	// unknown counts the attempts with an unknown outcome.
 	unknown int
-	// maybe: an attempt's outcome is unknown, so no later failure is definite.
+	// maybeAllocated is set once an allocation attempt has an unknown outcome. No later failure is
+	// then definite.
 	maybe bool
-	// last failure: its code and cause.
+	// code and cause describe the last failure.
 	code  seqpb.Code
 	cause error
-	// due is when to try again, while delayed.
+	// due is when a delayed op is retried.
 	due time.Time
-	// moved is since when the key is known to be elsewhere, while sent.
+	// moved is when the client learned that the key of a sent op has another owner.
 	moved time.Time
 }
 
@@ -172,21 +174,21 @@ func keysOf(l *lane, batch []*op) (uids []uint64, names []string) {
 	return nil, names
 }
 
-// reply is the outcome of one attempt. One of success has neither cause nor hint.
+// reply is the outcome of one attempt. On success, cause and hint are empty.
 type reply struct {
 	code  seqpb.Code
 	cause error
 	hint  hint
 
-	value       terms.Seq // first number, or current
+	value       terms.Seq // first number allocated, or the counter for a read
 	hole        *Hole
 	replayed    bool
-	presence    terms.Presence // of a read
+	presence    terms.Presence // set for reads only
 	windowSince uint64
 }
 
-// reset clears a reply. Most have no more than a number, and clearing all of it
-// would cost a call of many keys more than taking the numbers.
+// reset clears a reply. Most replies hold only a number, so it clears only the fields in use.
+// Zeroing the whole struct would dominate the cost of a multi-key call.
 func (r *reply) reset() {
 	if r.code != seqpb.Code_CODE_OK || r.hole != nil {
 		*r = reply{}
@@ -195,8 +197,8 @@ func (r *reply) reset() {
 	r.value, r.replayed, r.windowSince = 0, false, 0
 }
 
-// allocReplies writes a reply's entries into the ops. It believes all of it or
-// nothing: after an error what it wrote is not to be used.
+// allocReplies validates a reply and writes its entries into the ops. After an error, the caller
+// must discard all the results.
 func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 	if err := failures(batch, len(rep.First), rep.Failures); err != nil {
 		return err
@@ -248,7 +250,7 @@ func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
 	return nil
 }
 
-// failures clears the replies of a batch and fills those in that failed.
+// failures clears the replies of a batch, and fills in those of the keys that failed.
 func failures(batch []*op, answered int, list []*seqpb.Failure) error {
 	n := len(batch)
 	if answered != n {
@@ -270,11 +272,11 @@ func hintOf(f *seqpb.Failure) hint {
 	return hint{owner: f.OwnerAddr, set: f.OwnerSet, epoch: terms.Epoch(f.Epoch)}
 }
 
-// errMalformed: a reply that cannot be believed. Its request may have been executed.
+// errMalformed reports an invalid reply. The request may have been executed.
 var errMalformed = errors.New("malformed reply")
 
-// deliver hands a sent or queued op, with its reply, back to its call. The
-// channel has room for all ops of the call that are away.
+// deliver returns a sent or queued op, with its reply, to its call. It never blocks, because the
+// channel can hold all outstanding ops of the call.
 func (o *op) deliver(from opState, r reply) {
 	o.reply = r
 	if o.state.CompareAndSwap(from, opHome) {
@@ -283,8 +285,8 @@ func (o *op) deliver(from opState, r reply) {
 	}
 }
 
-// deliverAll hands a sent batch back, whose replies are written. Neighbours of
-// one call go as one list: a channel operation a key would cost more than all else.
+// deliverAll returns a batch of answered ops to their calls. Adjacent ops of one call are delivered
+// as a linked list, because one channel send per key would dominate the cost.
 func deliverAll(batch []*op) {
 	var first, last *op
 	for _, o := range batch {
@@ -307,7 +309,7 @@ func deliverAll(batch []*op) {
 	}
 }
 
-// result puts what an op was given into r, which is zero.
+// result writes the op's allocation into r, which must be zero.
 func (o *op) result(r *Result) {
 	r.Key, r.First, r.Count, r.Prev = o.key, int64(o.reply.value), int64(o.n), int64(o.reply.value)-1
 	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybe

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// Ops are used again, and init clears only what may have been written.
+// Ops are reused, and init clears only the fields that may have been written.
 func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 	table := &router.Table{Spaces: terms.DefaultSpaces()}
 	trouble := history{

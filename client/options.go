@@ -27,7 +27,7 @@ const (
 
 type options struct {
 	relay     RelayMode
-	transport Transport // nil: frames
+	transport Transport // nil selects the frames transport
 	frames    framesTransport
 	cluster   string
 	clusterID func() string
@@ -54,15 +54,15 @@ func defaults() options {
 	}
 }
 
-// WithTransport replaces the connections, in tests and simulations.
+// WithTransport replaces the network transport, for tests and simulations.
 func WithTransport(t Transport) Option { return func(o *options) { o.transport = t } }
 
-// WithToken logs in at clusters that have users (docs/operate/security.md). Keep tokens in files
-// or the environment, not in code. Whitespace around the token is ignored.
+// WithToken authenticates to clusters that have users (docs/operate/security.md). Keep tokens in
+// files or the environment, not in code. Whitespace around the token is ignored.
 func WithToken(token string) Option { return WithTokenSource(func() string { return token }) }
 
-// WithTokenSource is WithToken for a token that may change: it is asked for each
-// call, so it must answer at once.
+// WithTokenSource is WithToken for a token that may change. The function is called for every
+// request, so it must not block.
 func WithTokenSource(token func() string) Option {
 	return func(o *options) {
 		if o.frames.token = token; token != nil {
@@ -71,9 +71,9 @@ func WithTokenSource(token func() string) Option {
 	}
 }
 
-// WithTLS secures the connections, as servers with certificates want it. RootCAs must
-// have the cluster's authority; Certificates are for users who log in by one. Unless
-// ServerName is set, each server's certificate must be for the host in its address.
+// WithTLS enables TLS, which servers with certificates require. RootCAs must contain the cluster's
+// certificate authority. Set Certificates to authenticate with a client certificate. Unless
+// ServerName is set, each server's certificate must match the host in its address.
 func WithTLS(c *tls.Config) Option {
 	return func(o *options) {
 		o.frames.secure = func(conn net.Conn, addr string) (net.Conn, error) {
@@ -91,28 +91,28 @@ const tlsTimeout = 2 * time.Second
 // unique; see WithClusterID.
 func WithCluster(name string) Option { return func(o *options) { o.cluster = name } }
 
-// WithBudget is how long a call whose context has no deadline may take in all
-// its attempts, and how long WatchKeys tries to have a key watched before it tells.
+// WithBudget limits the total time, over all attempts, of a call whose context has no deadline. It
+// is also how long WatchKeys retries a key before reporting it as unwatched.
 func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d } }
 
-// WithMaxBatch is how many keys may ride in one RPC.
+// WithMaxBatch sets the maximum number of keys in one RPC.
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
-// WithInFlight is how many batches of one space may be under way to a node at a
-// time. More than one are only if they are full, or take long. A batch counts until its
-// first reply, so keys that wait for a commit do not count.
+// WithInFlight sets how many batches per space may be in flight to a node. An additional batch is
+// sent only if it is full or the previous batch is slow. A batch counts until its first reply, so
+// keys that wait for a commit do not count.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
 
-// WithQueue is how many keys of one space may wait for a node. Past it calls
-// back off, and fail with Busy at their deadline.
+// WithQueue sets how many keys per space may be queued for a node. Beyond that limit, calls back
+// off, and fail with Busy at their deadline.
 func WithQueue(keys int) Option { return func(o *options) { o.queue = keys } }
 
 // WithRouteCache keeps the routes in a file, so that a client can start while
 // no server answers. A file that cannot be read is logged and replaced.
 func WithRouteCache(path string) Option { return func(o *options) { o.cache = path } }
 
-// WithLogger has the client log what it cannot return: lost subscriptions,
-// unusable cache files. Without it nothing is logged.
+// WithLogger logs the problems that the client cannot return as errors, such as lost subscriptions
+// and unusable cache files. By default nothing is logged.
 //
 // l is a *slog.Logger or a *zap.Logger. Dial rejects nil and other types.
 func WithLogger(l any) Option { return func(o *options) { o.logger = loggerOf(l) } }
@@ -151,18 +151,18 @@ type callOptions struct {
 	badRequestID error
 }
 
-// WithRequestID makes a call repeatable: within the server's window (20 minutes
-// by default) the same id for the same key gets the same numbers, with Replayed
-// set. With another count it is refused. An id belongs to its key: for another key
-// it is another request, so that one id may serve for all keys of an AllocMany. The
-// client then also repeats the call itself when its outcome is unknown.
-// Use the UUID of what the number is for; it must not be zero. For other identifiers,
+// WithRequestID makes a call safe to retry. While the ID is in the server's deduplication cache (20
+// minutes by default), a call with the same ID and key gets the same numbers, with Replayed set. A
+// call with a different count is rejected. IDs are scoped to a key, so one ID can be used for all
+// keys of an AllocMany. The client also retries the call itself when its outcome is unknown.
+//
+// Use the UUID of the object that is being numbered; it must not be zero. For other identifiers,
 // see WithRequestIDText.
 func WithRequestID(id [16]byte) CallOption {
 	return func(o *callOptions) { o.requestID, o.hasRequestID, o.badRequestID = id, true, nil }
 }
 
-// lockedRand is a source of randomness for several goroutines.
+// lockedRand is a random number generator that is safe for concurrent use.
 type lockedRand struct {
 	mu sync.Mutex
 	r  *rand.Rand
@@ -180,25 +180,25 @@ func (l *lockedRand) float() float64 {
 	return l.r.Float64()
 }
 
-// Transport connects to AllocSvrs. The default speaks lean frames (docs/reference/frames.md).
+// Transport connects to AllocSvrs. The default uses the frames protocol (docs/reference/frames.md).
 type Transport interface {
-	// Dial makes a connection without waiting for it to be up.
+	// Dial returns a connection without waiting for it to be established.
 	Dial(addr string) (Conn, error)
 }
 
-// Conn is one connection, used by many goroutines at once. It comes up, and
-// again after a loss, by itself.
+// Conn is a connection to one node. It must be safe for concurrent use, and must connect and
+// reconnect automatically.
 //
-// What decides whether a call is repeated is its error:
-//   - with a method SeqCode() seqpb.Code (NotSent, status.Failure): the call was
-//     not executed, unless the code is CODE_UNKNOWN_RESULT;
-//   - without one: it may have been executed. When in doubt, have no code.
+// A call's error determines whether the client may retry it:
+//   - If the error has a method SeqCode() seqpb.Code (NotSent, status.Failure), the call was not
+//     executed, unless the code is CODE_UNKNOWN_RESULT.
+//   - Otherwise the call may have been executed. When in doubt, return an error without a code.
 type Conn interface {
-	// StartAlloc and StartCurrent send a request; they do not wait. told gets the
-	// outcome, once, from another goroutine, perhaps before they return. It does not
-	// wait, and does not close the connection. The deadline is when nobody waits for
-	// the answer any more. If req.Incremental is set, told may first get replies
-	// with More set; a Conn that ignores it and returns one reply is correct too.
+	// StartAlloc and StartCurrent send a request without blocking. The callback told receives the
+	// final outcome exactly once, on another goroutine, possibly before the method returns. It does
+	// not block or close the connection. After the deadline, no caller waits for the answer. If
+	// req.Incremental is set, told may first receive replies with More set; a Conn may also ignore
+	// that flag and deliver a single reply.
 	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
 	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
 	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)
@@ -209,13 +209,15 @@ type Conn interface {
 	Close() error
 }
 
-// Started is a call under way.
+// Started is a call in flight.
 type Started interface {
-	// Cancel ends it as its deadline would; the outcome is told soon.
+	// Cancel ends the call as its deadline would. The callback receives the outcome soon
+	// afterwards.
 	Cancel()
 }
 
-// RouteStream is a subscription; it ends with its context, with Close, or by the server.
+// RouteStream is a subscription to route changes. It ends when its context ends, when Close is
+// called, or when the server ends it.
 type RouteStream interface {
 	Recv() (*seqpb.RouteTable, error)
 	Close() error
@@ -227,17 +229,17 @@ type KeyStream interface {
 	Close() error
 }
 
-// NotSent wraps the error of a call that surely reached no server: the dial
-// failed, or the server said that it took nothing.
+// NotSent wraps the error of a call that was certainly not executed: either the dial failed, or the
+// server reported that it did not accept the call.
 type NotSent = status.NotSent
 
-// framesTransport is the default.
+// framesTransport is the default Transport.
 type framesTransport struct {
 	dialer *relay.Dialer
-	// secure puts TLS on a new connection to an address; nil: there is none. Programs
-	// without it so do not carry TLS.
+	// secure performs the TLS handshake on a new connection, and is nil without TLS. It is a
+	// function so that binaries that do not use WithTLS do not link TLS code.
 	secure func(c net.Conn, addr string) (net.Conn, error)
-	// token is what to log in with; nil: nothing.
+	// token returns the login token. It is nil if the client does not log in.
 	token func() string
 	// cluster returns the ID of the cluster in which calls must run.
 	cluster func() string
@@ -253,7 +255,7 @@ func (t framesTransport) Dial(addr string) (Conn, error) {
 	return framesConn{c}, nil
 }
 
-// framesConn has the results as Conn's interfaces.
+// framesConn adapts the result types of frames.Client to the Conn interface.
 type framesConn struct{ *frames.Client }
 
 func (c framesConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started {

@@ -9,25 +9,25 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// codeBounced is the client's own: the op was taken back from a queue before it was sent.
+// codeBounced is a client-internal code for an op that was removed from a queue before it was sent.
 const codeBounced seqpb.Code = -1
 
 const (
 	// redirectsMax is how many redirects are followed without back-off.
 	redirectsMax = 3
-	// deniedMax is how many times a key may be denied before the client doubts
-	// that versions only grow, and fetches a table to replace its own.
+	// deniedMax is the number of NOT_OWNER replies for a key after which the client suspects that
+	// route versions went backwards, and fetches a table to replace its own.
 	deniedMax = 8
 )
 
-// outcome is what decide looks at.
+// outcome describes a failed attempt, as input to decide.
 type outcome struct {
 	code seqpb.Code
-	// idempotent: doing it twice is harmless (a read, or a request id).
+	// idempotent is set if the call is safe to execute twice: it is a read, or has a request ID.
 	idempotent bool
-	// elsewhere: another node than the one that answered is now known to be the owner.
+	// elsewhere is set if the owner is now known to be a different node than the one that answered.
 	elsewhere bool
-	// redirects followed since the last back-off.
+	// redirects counts the redirects followed since the last back-off.
 	redirects int
 }
 
@@ -35,16 +35,15 @@ type step uint8
 
 const (
 	stepFail step = iota
-	// stepNow: again at once.
+	// stepNow retries immediately.
 	stepNow
-	// stepWait: again after a back-off.
+	// stepWait retries after a back-off.
 	stepWait
 )
 
-// decide says what to do after an attempt that failed, and whether the routes are to
-// be doubted. A refusal, with whatever code, says that nothing was allocated, so asking
-// again is safe. Where the result is unknown, only what is harmless twice is repeated.
-// Attempts that nobody answers are for wake.
+// decide returns the next step after a failed attempt, and whether to refresh the routes. A
+// rejection with any code means that nothing was allocated, so a retry is safe. After an unknown
+// result, only idempotent calls are retried. Attempts that get no answer are handled by call.wake.
 func decide(o outcome) (s step, refresh bool) {
 	switch o.code {
 	case codeBounced:
@@ -64,10 +63,9 @@ func decide(o outcome) (s step, refresh bool) {
 	return stepFail, false
 }
 
-// backoff is how long to wait before an attempt, by what the last one failed
-// with: it doubles from the first to the longest wait. A node that is not there
-// is tried often: one that was killed is back after about 200 ms, and what is
-// waited longer than that is added to it.
+// backoff is the range of retry delays for one failure code. The delay doubles from first to
+// longest. An unreachable node is retried often, because a killed process is back after about 200
+// ms and any longer wait would extend the outage.
 type backoff struct{ first, longest time.Duration }
 
 var backoffs = map[seqpb.Code]backoff{
@@ -80,8 +78,8 @@ var backoffs = map[seqpb.Code]backoff{
 	seqpb.Code_CODE_UNAVAILABLE:    {5 * time.Millisecond, 50 * time.Millisecond},
 }
 
-// delay is the wait after the waits-th back-off in a row, with jitter in [0, 1):
-// between half and the whole of the doubling time, so that callers spread.
+// delay returns the next back-off after waits consecutive ones. jitter, in [0, 1), picks a value
+// between half and all of the exponential delay, which spreads out the callers' retries.
 func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	b := backoffs[code]
 	d := b.longest
@@ -91,25 +89,26 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	return d/2 + time.Duration(jitter*float64(d/2))
 }
 
-// waitsForRoutes tells whether a change of the routes may end the trouble, so
-// that a back-off is cut short by one.
+// waitsForRoutes reports whether a route change may resolve the failure, and should therefore end
+// the back-off early.
 func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY }
 
-// hint is an owner that a node named when it denied a key. Epochs are each Set's
-// own, so they are compared within one Set only.
+// hint is the owner that a node named when it rejected a key. Each Set has its own epochs, so they
+// are compared only within one Set.
 type hint struct {
-	// owner is its address; "" for no hint.
+	// owner is the owner's address, or "" if there is no hint.
 	owner string
-	// set is whose owner it is, and epoch that of its section.
+	// set is the owner's Set, and epoch is the section's epoch in that Set.
 	set   string
 	epoch terms.Epoch
-	// over is the Set that the table had the key in, and overEpoch its section's, if
-	// that is another one: the key has left it, as its own owner said.
+	// over and overEpoch identify the route that the hint overrides when the key has moved to
+	// another Set. They are the Set and the epoch in the client's table at the time when the old
+	// owner reported the move.
 	over      string
 	overEpoch terms.Epoch
 }
 
-// beats tells whether the hint is newer than a route.
+// supersedes reports whether the hint is newer than a route.
 func (h *hint) beats(r *router.Route) bool {
 	if h.owner == "" {
 		return false
@@ -120,12 +119,12 @@ func (h *hint) beats(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// taken is the hint of a node that was asked for a key, as it counts against the
-// route. The node's word counts if it knows of a later epoch than the table, or
-// if the table names the very node that says no, or nobody.
+// relativeTo prepares a hint from the node at address asked for comparison with a route. The result
+// supersedes the route if the hint has a later epoch, or if the route names no owner or names the
+// node that rejected the key.
 func (h hint) taken(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
-		h.set = askedSet // a node that does not say means its own
+		h.set = askedSet // an empty Set means the node's own Set
 	}
 	corrects := r.Owner.Addr == asked || !r.Owned()
 	switch {
@@ -137,7 +136,8 @@ func (h hint) taken(r *router.Route, askedSet, asked string) hint {
 	return h
 }
 
-// aim is the address to send to by a route, or by a hint that is newer; "" if there is no owner.
+// route returns the address to send to, taken from the route or from a newer hint. It returns "" if
+// there is no owner.
 func (o *attempt) aim(r *router.Route) string {
 	o.set, o.epoch = r.Set, r.Epoch
 	if o.hint.beats(r) {
@@ -147,15 +147,15 @@ func (o *attempt) aim(r *router.Route) string {
 	return r.Owner.Addr
 }
 
-// doubt keeps what a failed attempt says of the owner, and tells whether
-// another node than the one that was asked is now known to be it.
+// recordFailure records what a failed attempt reveals about the key's owner. It reports whether the
+// owner is now known to be a different node than the one that was called.
 func (rs *routes) doubt(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
 	if o.exact && o.node != nil {
 		rs.leaveFailed(o.set, o.node.addr, r.code)
 	}
 	switch r.code {
 	case codeBounced, seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY:
-		return false // nothing against the owner
+		return false // these codes do not suggest a wrong owner
 	}
 	asked := o.node.addr
 	route, _, err := rs.lookup(rs.hub.Load(), id, callersID)
@@ -179,8 +179,8 @@ func (rs *routes) doubt(o *attempt, id terms.Key, callersID bool, r *reply) (els
 	return route.Owned() && route.Owner.Addr != asked
 }
 
-// strandedAfter is how long an answer may take after the key has moved away
-// from the node that was asked. A node that lives denies at once.
+// strandedAfter is how long to wait for an answer after the key has moved away from the node that
+// was called. A live node would reject the call immediately.
 const strandedAfter = 500 * time.Millisecond
 
 var (
@@ -188,7 +188,8 @@ var (
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
 
-// wake does what is due: delayed ops become ready, stranded ones are repeated or fail.
+// wake handles the expired timers of a call: delayed ops become ready, and stranded ops are retried
+// or fail.
 func (k *call) wake() {
 	now := time.Now()
 	rest := k.delayed[:0]
@@ -222,8 +223,8 @@ func (k *call) wake() {
 	}
 }
 
-// arm sets the timer to the next thing that is due, or the deadline if the
-// context has none. nil if there is no such thing.
+// arm sets the timer for the next retry or stranded-op check, or for the deadline if the context
+// has none. It returns nil if no timer is needed.
 func (k *call) arm() <-chan time.Time {
 	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
 		return nil
@@ -245,14 +246,13 @@ func (k *call) arm() <-chan time.Time {
 	return k.timer.C
 }
 
-// reroute acts on a change of routes. It ends back-offs that waited for one.
-// Of the ops that were sent to a node which has lost the key, it repeats reads
-// elsewhere, and gives the others a time by which to come back. A request id
-// changes nothing about that: in a planned move the answer is on its way, with
-// a number that the next owner may not remember to have been given.
+// reroute handles a new route table. It ends the back-offs that were waiting for one. Reads in
+// flight to a former owner are retried on the new owner, and allocations get strandedAfter to
+// complete. That applies even with a request ID: in a planned move, the reply is already on its way
+// with a number that the new owner's deduplication cache may not contain.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
-		k.release() // their Sets may be others now
+		k.release() // held ops may now belong to other Sets
 	}
 	k.seen = t
 	rest := k.delayed[:0]
@@ -266,7 +266,7 @@ func (k *call) reroute(t *router.Table) {
 	k.delayed = rest
 	for _, o := range k.away {
 		if o == nil || o.state.Load() != opSent {
-			continue // one that is queued is taken back by its node
+			continue // queued ops are rerouted by pool.follow
 		}
 		r, _, err := k.c.routes.lookupOp(t, o)
 		switch {
@@ -289,8 +289,8 @@ func (k *call) lookForStranded(at time.Time) {
 	}
 }
 
-// leave abandons an op that is away, and notes what that means for its
-// outcome; false if it is on its way back.
+// leave abandons an outstanding op, and records whether its outcome is unknown. It returns false if
+// the op is already being delivered.
 func (k *call) leave(o *op) bool {
 	switch {
 	case o.state.CompareAndSwap(opQueued, opAbandoned): // never sent
@@ -305,7 +305,7 @@ func (k *call) leave(o *op) bool {
 	return true
 }
 
-// abandon ends the call; ops that are still away are left to themselves.
+// abandon ends the call, and fails all unfinished ops without waiting for their replies.
 func (k *call) abandon(why error) {
 	for i := 0; i < len(k.away) && k.nAway > 0; i++ {
 		o := k.away[i]
@@ -316,7 +316,7 @@ func (k *call) abandon(why error) {
 			k.fail(o, why)
 			continue
 		}
-		for k.away[i] != nil { // it is on its way back, and what it brings counts
+		for k.away[i] != nil { // the op is being delivered, so wait for its result
 			k.home(<-k.back)
 		}
 	}
@@ -330,7 +330,7 @@ func (k *call) abandon(why error) {
 	}
 }
 
-// release has the ops that were held back look where to go again.
+// release makes the held ops ready, so that they are routed again.
 func (k *call) release() {
 	for i := range k.crowds {
 		c := &k.crowds[i]

@@ -15,13 +15,14 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 	return r
 }
 
-// Epochs of different Sets say nothing about each other.
+// Epochs of different Sets are not comparable.
 func TestHintsAreComparedWithinTheirSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint
-		// table is what is known when the node denies, later what is known then.
+		// table is the client's route when the node rejects the key; later is the route after an
+		// update.
 		table, later router.Route
-		// now and then are where the op goes.
+		// now and then are the expected destinations under the two routes.
 		now, then string
 	}{
 		"a later epoch of the same set": {

@@ -40,7 +40,7 @@ func TestDecide(t *testing.T) {
 		{outcome{code: seqpb.Code_CODE_INVALID_ARGUMENT, idempotent: true, elsewhere: true}, stepFail, false},
 		{outcome{code: seqpb.Code_CODE_EXHAUSTED, idempotent: true, elsewhere: true}, stepFail, false},
 		{outcome{code: seqpb.Code_CODE_UNAUTHORIZED, idempotent: true, elsewhere: true}, stepFail, false},
-		{outcome{code: 99, idempotent: true, elsewhere: true}, stepFail, false}, // of a newer server
+		{outcome{code: 99, idempotent: true, elsewhere: true}, stepFail, false}, // an unknown code from a newer server
 	} {
 		if got, refresh := decide(c.o); got != c.want || refresh != c.refresh {
 			t.Errorf("%+v: %v, refresh %v, want %v, %v", c.o, got, refresh, c.want, c.refresh)

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A read allocates nothing whether it fails or not, so its errors do not speak of it.
 func TestErrorsOfReadsDoNotSpeakOfAllocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")

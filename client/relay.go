@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// RelayMode says when the client reaches nodes through the addresses given to Dial
-// instead of at their advertised addresses.
+// RelayMode controls when the client reaches nodes through the addresses given to Dial instead of
+// at their advertised addresses.
 type RelayMode int
 
 const (

@@ -32,10 +32,10 @@ func ParseRequestID(text string) ([16]byte, error) {
 	if m == nil {
 		sum := sha1.Sum([]byte(requestIDNamespace + text))
 		copy(id[:], sum[:])
-		id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80 // version and variant
+		id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80 // set the UUID version and variant bits
 		return id, nil
 	}
-	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the pattern has checked it
+	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the regexp has validated the digits
 	if id == [16]byte{} {
 		return id, errors.New("the request ID is the nil UUID: use the ID of the message")
 	}

@@ -26,24 +26,25 @@ type retryKey struct {
 	set, addr string
 	code      seqpb.Code
 	cause     error
-	// exact: the key's space was exact at the last attempt.
+	// exact is set if the key's space was exact at the last attempt.
 	exact bool
 }
 
 func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), cause }
 
-// retrier is the retry loop of such calls. Each round groups the keys by node, sends the groups
-// in parallel, and backs off before it repeats those that failed temporarily.
+// retrier configures the retry loop for idempotent calls that are not coalesced. Each pass groups
+// the keys by node, sends the groups in parallel, and backs off before retrying the keys that
+// failed temporarily.
 type retrier struct {
-	// anyNode: every node of a key's Set can answer, not only its owner.
+	// anyNode is set if every node of a key's Set can answer, not only the key's owner.
 	anyNode bool
-	// batchMax is the most keys in one request.
+	// batchMax is the maximum number of keys in one request.
 	batchMax int
 	// send makes one request. It fails single keys with retryKey.fail, or all by returning an error.
 	send func(ctx context.Context, conn Conn, batch []*retryKey) error
 }
 
-// retry returns when every key has succeeded or failed for good, or ctx has ended.
+// retry returns when every key has succeeded or failed permanently, or when ctx ends.
 func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
@@ -104,7 +105,7 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
 		route, exact, err := c.routes.lookup(table, k.id, false)
-		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the key is still reserved from before a switch
+		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the owner still holds a reservation from before the space became exact
 			route, err = table.Lookup(k.id)
 		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil

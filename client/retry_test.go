@@ -212,7 +212,8 @@ func TestTheServerIsToldHowLongTheFirstCallerWaits(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }
 		c := dial(t, f)
-		// ask calls for cold keys, and answers what the server was told, in ms.
+		// ask makes one call for a cold key per timeout, and returns the timeouts that the server
+		// received, in milliseconds.
 		ask := func(timeouts ...time.Duration) (told []uint32) {
 			synctest.Wait()
 			f.change(func() { f.nodes["a:1"].timeouts = nil })
@@ -231,16 +232,17 @@ func TestTheServerIsToldHowLongTheFirstCallerWaits(t *testing.T) {
 			f.change(func() { told = slices.Clone(f.nodes["a:1"].timeouts) })
 			return told
 		}
-		// A little less than the caller's own time, so that a definite answer is back before it ends.
+		// The server's timeout is slightly shorter than the caller's, so that a definite answer
+		// arrives in time.
 		if got := ask(1000); len(got) == 0 || got[0] != 360 {
 			t.Errorf("timeouts %v ms, want 360 first", got)
 		}
 		if got := ask(50); len(got) == 0 || got[0] != 45 {
 			t.Errorf("timeouts %v ms, want 45 first", got)
 		}
-		// The first call's reply is on its way while the next three queue.
+		// Add latency so that three calls queue while the first is in flight.
 		f.change(func() { f.nodes["a:1"].latency = time.Millisecond })
-		// In a shared batch it is the first deadline that counts.
+		// A shared batch uses the earliest deadline of its callers.
 		if got := ask(40, 30, 10, 20); !slices.ContainsFunc(got, func(ms uint32) bool { return ms > 1 && ms < 10 }) {
 			t.Errorf("timeouts %v ms, want less than 10 for the batch of three", got)
 		}

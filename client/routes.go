@@ -16,34 +16,34 @@ import (
 )
 
 const (
-	// refreshEvery is how often the whole table is fetched at most.
+	// refreshEvery is the minimum interval between fetches of the route table.
 	refreshEvery = 200 * time.Millisecond
-	// fetchTimeout is for one server to answer with its table.
+	// fetchTimeout limits the wait for one server's route table.
 	fetchTimeout = 500 * time.Millisecond
 )
 
-// routes keeps the table fresh: by subscription, by what replies carry, and by
-// a fetch when both leave a doubt.
+// routes keeps the route table up to date. It uses a subscription and the deltas in replies, and
+// fetches the table when it still appears to be stale.
 type routes struct {
 	opts    *options
-	servers []string // bootstrap addresses
+	servers []string // addresses given to Dial
 	hub     *router.Hub
 	pool    *pool
 	exact   *exactNodes
 
-	// replace: the next fetched table replaces the held one even if it is older.
+	// replace makes the next fetched table replace the current one, even if its version is lower.
 	replace atomic.Bool
 
 	base       context.Context
 	background *sync.WaitGroup
 
-	mu sync.Mutex // guards what is below
-	// ending: the client closes, and no goroutine may be begun any more.
+	mu sync.Mutex // guards the fields below
+	// ending is set when the client is closing. No goroutine may be started after that.
 	ending bool
-	// wants has room for one wish for newer routes of each Set, "" for all: more of them
-	// ask for the same.
+	// wants holds a refresh signal for each Set, and one under "" for the whole table. Each channel
+	// has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
-	// watched is the address of the subscription under way, and stopWatch ends it.
+	// watched is the address of the current subscription, and stopWatch cancels that subscription.
 	watched   string
 	stopWatch context.CancelFunc
 }
@@ -60,7 +60,7 @@ func (r *routes) cluster() string {
 	return r.hub.Load().Cluster
 }
 
-// versions of the held table's map and Set.
+// versions returns the versions of the directory and of the given Set in the current table.
 func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	t := r.hub.Load()
 	if s := t.Set(set); s != nil {
@@ -69,18 +69,19 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	return t.Map.Version, setVersion
 }
 
-// learn takes what a reply says of routes: a delta, or just newer versions.
+// learn applies the route delta in a reply, and requests a refresh if the reply shows that newer
+// versions exist.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
 	if pb != nil && r.take(pb) != nil {
-		return // take has asked for a refresh where that helps
+		return // apply has already requested a refresh if one would help
 	}
 	if m, s := r.versions(set); m < mapVersion || s < setVersion {
 		r.refresh("")
 	}
 }
 
-// take merges a message. An error means that the message was of no use; a
-// refresh is on its way if that can mend it.
+// apply merges a route update into the table. If the update cannot be used, apply returns an error,
+// and requests a refresh if that can fix the problem.
 func (r *routes) take(pb *seqpb.RouteTable) error {
 	d, err := router.ParseDelta(pb)
 	if err != nil {
@@ -91,7 +92,7 @@ func (r *routes) take(pb *seqpb.RouteTable) error {
 	var conflict *router.ConflictError
 	switch {
 	case err == nil:
-	case errors.As(err, &conflict): // The held table is wrong.
+	case errors.As(err, &conflict): // the client's table is wrong
 		r.refreshReplacing()
 	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, router.NeedsWhole(err):
 		r.refresh("")
@@ -99,14 +100,14 @@ func (r *routes) take(pb *seqpb.RouteTable) error {
 	return err
 }
 
-// refreshReplacing asks for a table that counts even if its versions are lower.
+// refreshReplacing requests a table that replaces the current one even if its versions are lower.
 func (r *routes) refreshReplacing() {
 	r.replace.Store(true)
 	r.refresh("")
 }
 
-// refreshFor asks for newer routes of keys in a Set, "" if it is not known which.
-// It does not wait.
+// refreshFor requests newer routes for the keys of a Set; set is "" if the Set is unknown. It does
+// not block.
 func (r *routes) refreshFor(set string) {
 	r.refresh("")
 	if set != "" && len(r.hub.Load().Sets) > 1 {
@@ -114,9 +115,9 @@ func (r *routes) refreshFor(set string) {
 	}
 }
 
-// refresh asks for newer routes: of one Set, of that Set itself, "" for the whole table.
-// It does not wait. Each Set has a goroutine of its own for that, so that a dead one delays
-// nobody but its own callers.
+// refresh requests newer routes without blocking. It fetches a named Set's routes from that Set's
+// own nodes, or the whole table if set is "". Each Set has its own goroutine, so that an
+// unreachable Set delays only its own callers.
 func (r *routes) refresh(set string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,14 +133,15 @@ func (r *routes) refresh(set string) {
 	notify.Ring(want)
 }
 
-// end has no more goroutines begun.
+// end prevents new refresh goroutines from starting.
 func (r *routes) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ending = true
 }
 
-// runRefresh carries out the wishes for one Set: one at a time, and not too often.
+// runRefresh serves the refresh requests for one Set, one at a time and at most once per
+// refreshEvery.
 func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{}) {
 	for {
 		select {
@@ -179,7 +181,8 @@ func (r *routes) fetch(ctx context.Context, set string) error {
 	return all
 }
 
-// fetchFrom gets the table of a server; of a named Set, only that Set's owners and the map.
+// fetchFrom fetches the route table from one server. If set is not empty, it fetches only that
+// Set's owners and the directory.
 func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -214,9 +217,9 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	})
 }
 
-// candidates are the addresses to ask for the routes of a Set, "" for all, in the order to
-// ask them: AllocSvrs from any of them on, then the StoreSvrs of that Set, or the bootstrap
-// addresses, and last those that give no answers.
+// candidates returns the addresses to query for a Set's routes, or for all routes if set is "".
+// AllocSvrs come first, starting at a random one, followed by the Set's StoreSvrs or the addresses
+// given to Dial. Stalled nodes come last.
 func (r *routes) candidates(set string) (addrs []string) {
 	more := r.servers
 	for _, s := range r.hub.Load().Sets {
@@ -247,7 +250,8 @@ func nodesOf(s *router.SetRoutes) (out []string) {
 	return out
 }
 
-// A lost subscription is taken up with the next server after a wait that doubles between these.
+// After a subscription is lost, the client resubscribes at the next server. The delay doubles from
+// rewatchFirst to rewatchLongest.
 const (
 	rewatchFirst   = 20 * time.Millisecond
 	rewatchLongest = time.Second
@@ -256,7 +260,7 @@ const (
 // runWatch keeps a subscription with one server at a time.
 func (r *routes) runWatch(ctx context.Context) {
 	wait := rewatchFirst
-	var tried []string // without success, since the last that succeeded
+	var tried []string // addresses tried since the last working subscription
 	for {
 		all := r.candidates("")
 		i := slices.IndexFunc(all, func(addr string) bool { return !slices.Contains(tried, addr) })
@@ -279,13 +283,14 @@ func (r *routes) runWatch(ctx context.Context) {
 	}
 }
 
-// watch is one subscription, until it ends.
+// watch runs one route subscription until it ends.
 func (r *routes) watch(ctx context.Context, addr string) (messages int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.setWatched(addr, cancel)
 	defer r.setWatched("", nil)
-	// The table must come soon; after it, silence only means that nothing changes.
+	// The first table must arrive promptly. After that, silence only means that nothing has
+	// changed.
 	silent := time.AfterFunc(fetchTimeout, cancel)
 	defer silent.Stop()
 	err = r.pool.use(addr, func(c Conn) error {
@@ -315,7 +320,7 @@ func (r *routes) setWatched(addr string, stop context.CancelFunc) {
 	r.watched, r.stopWatch = addr, stop
 }
 
-// runFollow fits the pool and the subscription to each table after last.
+// runFollow updates the pool and the subscription for each table that is newer than last.
 func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 	for {
 		t, err := r.hub.Wait(ctx, last)
@@ -325,7 +330,7 @@ func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 		r.pool.follow(t)
 		r.mu.Lock()
 		if r.stopWatch != nil && lists(last, r.watched) && !lists(t, r.watched) {
-			r.stopWatch() // the node has left, and might not say so
+			r.stopWatch() // the node has left the cluster and might not close the stream
 		}
 		r.mu.Unlock()
 		last = t
@@ -336,10 +341,10 @@ func lists(t *router.Table, addr string) bool {
 	return slices.ContainsFunc(t.Sets, func(s *router.SetRoutes) bool { return slices.Contains(nodesOf(s), addr) })
 }
 
-// saveEvery is how often the cache file is written at most.
+// saveEvery is the minimum interval between writes of the cache file.
 const saveEvery = time.Second
 
-// loadCache is the saved table, or nil.
+// loadCache returns the cached route table, or nil if there is no usable one.
 func loadCache(opts *options) *router.Table {
 	if opts.cache == "" {
 		return nil
@@ -359,7 +364,8 @@ func loadCache(opts *options) *router.Table {
 	return t
 }
 
-// runCache saves each newer table, but the first at once and others not too often.
+// runCache writes each new table to the cache file: the first immediately, and later ones at most
+// once per saveEvery.
 func (r *routes) runCache(ctx context.Context, loaded *router.Table) {
 	last := loaded
 	for ended := false; ; {

@@ -85,7 +85,8 @@ func TestASubscriptionToASilentNodeIsGivenUp(t *testing.T) {
 		if f.nodes[other].watches > 0 {
 			watched, other = other, watched
 		}
-		// The watched node goes silent; a reply of the other says that it has left.
+		// The watched node goes silent, so the client learns of its removal only from the other
+		// node's reply.
 		f.change(func() { f.nodes[watched].silent = true; f.moveAll(other); f.remove(watched); f.Push() })
 		uid := inSection(0)
 		if f.nodes[other].Session == 2 {
@@ -156,7 +157,7 @@ func TestARestoredClusterReplacesTheRoutes(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() {
-			f.ID, f.Version = "id-2", 3 // a lower version, and lower epochs
+			f.ID, f.Version = "id-2", 3 // the restored cluster has a lower version and lower epochs
 			for i := range f.Sections {
 				f.Sections[i] = router.Section{Owner: f.nodes["b:1"].Session, Epoch: 1, Changed: 3}
 			}
@@ -165,7 +166,7 @@ func TestARestoredClusterReplacesTheRoutes(t *testing.T) {
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // for a new subscription, and the fetch after it
+		time.Sleep(time.Second) // allow time to resubscribe and fetch the routes
 		synctest.Wait()
 		if id := c.Routes().ClusterID; id != "id-2" {
 			t.Errorf("routes of %s", id)
@@ -211,7 +212,7 @@ func TestTheRouteCacheStartsAClientWithoutAServer(t *testing.T) {
 		if err != nil || saved.Sets[0].Version != f.Version {
 			t.Fatalf("saved %+v, %v", saved, err)
 		}
-		// The bootstrap address is dead, yet the node of the section is known.
+		// The address given to Dial is dead, but the route cache names the section's owner.
 		c, err = client.Dial(t.Context(), []string{"gone:1"}, client.WithTransport(f), client.WithRouteCache(path), client.WithSeed(1))
 		if err != nil {
 			t.Fatal(err)

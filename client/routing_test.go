@@ -18,7 +18,7 @@ func TestAMovedSectionIsFollowedAtOnceByItsHint(t *testing.T) {
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
 			t.Fatal(err)
 		}
-		f.change(func() { f.assign(0, "b:1") }) // and no watcher is told
+		f.change(func() { f.assign(0, "b:1") }) // no Push, so subscribers are not notified
 		start := time.Now()
 		r, err := c.Alloc(t.Context(), client.UID(0))
 		if err != nil || r.First != 2 {
@@ -43,7 +43,7 @@ func TestARedirectTeachesTheRoutes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := c.Alloc(t.Context(), client.UID(2*256)); err != nil { // another section that moved too
+		if _, err := c.Alloc(t.Context(), client.UID(2*256)); err != nil { // a key in another section that also moved
 			t.Fatal(err)
 		}
 		if a := f.nodes["a:1"].rpcs(); a != 1 {
@@ -57,7 +57,7 @@ func TestAtMostThreeRedirectsInARow(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f, client.WithBudget(time.Second))
-		f.change(func() { // the nodes send callers to each other
+		f.change(func() { // make the nodes redirect to each other
 			a, b := "a:1", "b:1"
 			f.nodes["a:1"].deny, f.nodes["b:1"].deny = true, true
 			f.nodes["a:1"].hint, f.nodes["b:1"].hint = &b, &a
@@ -102,7 +102,7 @@ func TestFailoverIsSeenThroughTheSubscription(t *testing.T) {
 			f.Push()
 		})
 		start := time.Now()
-		go func() { // the lease runs out, and the sections are assigned
+		go func() { // simulate lease expiry and reassignment of the sections
 			time.Sleep(2 * time.Second)
 			f.change(func() {
 				f.moveAll("b:1")
@@ -157,7 +157,7 @@ func TestADrainIsNotNoticed(t *testing.T) {
 				}
 			}()
 		}
-		// Every node in turn gives its sections away one by one, leaves, and comes back.
+		// Each node in turn drains its sections one by one, leaves the cluster, and rejoins.
 		for _, addr := range []string{"a:1", "b:1", "c:1"} {
 			time.Sleep(20 * time.Millisecond)
 			other := map[string]string{"a:1": "b:1", "b:1": "c:1", "c:1": "a:1"}[addr]
@@ -171,7 +171,7 @@ func TestADrainIsNotNoticed(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 			f.change(func() { f.remove(addr); f.Push() })
-			time.Sleep(200 * time.Millisecond) // it lingers
+			time.Sleep(200 * time.Millisecond) // the removed node keeps answering for a while
 			f.change(func() { f.nodes[addr].down = true })
 			time.Sleep(100 * time.Millisecond)
 			f.change(func() {
@@ -195,8 +195,8 @@ func TestADrainIsNotNoticed(t *testing.T) {
 	})
 }
 
-// noticed is how soon a client knows of a change of routes, even if its
-// subscription is with a node that has died without a word.
+// routeChangeDelay is the maximum time for a client to learn of a route change, even if the node
+// that it subscribes to has died silently.
 const noticed = 200 * time.Millisecond
 
 func TestQueuedCallsFollowTheirSection(t *testing.T) {
@@ -214,7 +214,7 @@ func TestQueuedCallsFollowTheirSection(t *testing.T) {
 			}()
 			time.Sleep(late)
 		}
-		// Two batches hang in the dead node; the others were never sent.
+		// Two batches hang on the dead node. The other calls are still queued.
 		start := time.Now()
 		f.change(func() { f.moveAll("b:1"); f.remove("a:1"); f.Push() })
 		for range 8 {
@@ -246,7 +246,7 @@ func TestADeadNodeIsNoticedWhoeverIsAskedNext(t *testing.T) {
 			defer close(stuck)
 			f.change(func() {
 				f.nodes["a:1"].stuck, f.nodes["a:1"].silent = stuck, true
-				f.nodes["b:1"].silent = true // even if its subscription says nothing
+				f.nodes["b:1"].silent = true // the live node's subscription is silent too
 				f.moveAll("b:1")
 				f.remove("a:1")
 				f.Push()
@@ -304,7 +304,7 @@ func TestAReadStuckInADeadNodeIsRepeatedElsewhere(t *testing.T) {
 func TestANumberOnItsWayIsWaitedForWhenItsKeyMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		f.Forgetful = true // one may not travel with its section
+		f.Forgetful = true // request IDs are not transferred with the section
 		held := make(chan struct{})
 		f.nodes["a:1"].held = held
 		c := dial2(t, f, "b:1")
@@ -317,7 +317,7 @@ func TestANumberOnItsWayIsWaitedForWhenItsKeyMoves(t *testing.T) {
 			}
 			got <- r
 		}()
-		synctest.Wait() // the number is issued, its reply is held up
+		synctest.Wait() // the number is issued, but its reply is delayed
 		f.change(func() { f.moveAll("b:1"); f.Push() })
 		time.Sleep(100 * time.Millisecond)
 		close(held)

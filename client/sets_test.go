@@ -15,8 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// twoSets are s1, with the uids below 4096 and all names, and s2. Each knows of the
-// other only the map and its store.
+// twoSets is a cluster of two Sets: s1 has all names and the uids below 4096, and s2 has the other
+// uids. Each Set knows only the directory and the other Set's store address.
 type twoSets map[string]*fakeCluster
 
 func (s twoSets) Dial(addr string) (client.Conn, error) {
@@ -109,8 +109,8 @@ func TestASetThatHangsDelaysNoCallToAnother(t *testing.T) {
 	})
 }
 
-// More keys of a Set that hangs than may be away at a time, all before the one of
-// another Set: it is served at once, and each of the others fails by itself.
+// The call starts with more keys for the hung Set than may be outstanding at once. The healthy
+// Set's keys must still be served immediately, and the others must fail individually.
 func TestAHangingSetHoldsBackNoKeyOfAnotherInOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -173,7 +173,7 @@ func TestAHangingSetHoldsBackNoKeyOfAnotherInOneCall(t *testing.T) {
 		if sent == 0 || sent > 4000 {
 			t.Errorf("%d keys were sent to the Set that hangs", sent)
 		}
-		// And so for reads.
+		// The same holds for reads.
 		keys := make([]client.Key, len(reqs))
 		for i := range reqs {
 			keys[i] = reqs[i].Key
@@ -187,7 +187,7 @@ func TestAHangingSetHoldsBackNoKeyOfAnotherInOneCall(t *testing.T) {
 	})
 }
 
-// What is held back goes out as answers come.
+// Ops beyond the per-Set limit must be sent as earlier ones complete.
 func TestALargeCallOverTwoSetsIsCarriedOutWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -225,7 +225,8 @@ func TestALargeCallOverTwoSetsIsCarriedOutWhole(t *testing.T) {
 	})
 }
 
-// A key's ledger is in its own Set, also while nobody is known there.
+// A key's gaps are stored in its own Set, so the client must query that Set even if it knows no
+// owner there.
 func TestGapsAreAskedOfTheKeysOwnSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -239,7 +240,7 @@ func TestGapsAreAskedOfTheKeysOwnSet(t *testing.T) {
 				f.Gaps[fmt.Sprintf("uid/%d", inS2)] = []*seqpb.Gap{{From: 3, To: 9}}
 			})
 		}
-		// Nobody owns the key's section just now, so any node of its Set is to be asked.
+		// The key's section has no owner, so the client may query any node of its Set.
 		s["s2"].change(func() {
 			s["s2"].assign(0, "")
 			s["s2"].Push()

@@ -10,49 +10,50 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// trip is a batch under way.
+// sentBatch is a batch that has been sent and is not yet fully answered.
 //
-// It has no goroutine of its own: each hand-over between goroutines wakes a thread,
-// which costs more than all else in a call. Whoever enqueued the first op sends the
-// batch, and the goroutine that reads the connection hands out the replies and sends
-// what has queued since.
+// It has no goroutine of its own, because each handoff between goroutines wakes a thread, which
+// would dominate the cost of a call. The goroutine that enqueued the first op sends the batch. The
+// connection's reader delivers the replies, and sends the ops that have queued since.
 type trip struct {
 	l     *lane
-	set   string // that the batch was routed by
+	set   string // Set that the batch was routed to
 	since time.Time
-	// last is when the last of its callers goes: then nobody waits for it.
+	// last is the latest deadline of the batch's callers. After it, nobody waits for the reply.
 	last time.Time
-	// silent is when a batch for an exact space is repeated elsewhere; zero for other batches.
+	// silent is when an exact-space batch is retried on another node. It is zero for other batches.
 	silent  time.Time
-	timeout uint32 // for the server, in ms
-	// rest are the parts of a refused batch that are to be sent after this one.
+	timeout uint32 // server-side timeout in milliseconds
+	// rest holds the remaining pieces of a rejected batch that was split. They are sent after this
+	// batch.
 	rest [][]*op
 
-	// The node's mutex guards what is below.
-	// batch has the ops in the order of the request; those that were answered are nil.
+	// batch holds the ops in request order; answered ops are set to nil. The node's mutex guards
+	// this field and those below.
 	batch []*op
-	// replied: the trip has had a reply or has failed, and its worker has moved on.
+	// replied is set after the first reply or a failure, when the worker moves on to its next
+	// batch.
 	replied bool
-	started Started // nil until the connection has said so
+	started Started // nil until StartAlloc or StartCurrent has returned
 	gaveUp  bool
 	stalled bool
 }
 
 const (
-	// stalledAfter is how long an answer may take before the routes are doubted: a
-	// node that vanished without a word says nothing, and the subscription might be
-	// with it. As long as it lasts they are asked for again.
+	// stalledAfter is how long a batch may be unanswered before the client refreshes the routes. A
+	// node can vanish without closing its connections, and may be the node that serves the route
+	// subscription. The refresh is repeated while the stall lasts.
 	stalledAfter = 150 * time.Millisecond
-	// lateAfter is how long a batch may take before another one that is not full goes
-	// beside it. The first reply usually takes a fraction of it.
+	// lateAfter is how long a batch may be unanswered before a second, partly filled batch is sent
+	// concurrently. The first reply usually takes a fraction of this time.
 	lateAfter = 2 * time.Millisecond
-	// serverWaitMax limits how long a server keeps a key waiting before the client asks
-	// again. Released servers answer a batch as a whole, so it must be below strandedAfter.
+	// serverWaitMax limits how long a server keeps a key waiting before the client retries. Older
+	// servers answer a batch only as a whole, so it must be below strandedAfter.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked appends the lanes that are to send another batch, and counts a
-// worker in for each. The timer sees to those that only wait for one to be late.
+// startableLocked appends the lanes that should send another batch, and adds a worker to each. For
+// a lane that must wait until its last batch is late, it sets the timer.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -77,21 +78,21 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends the lane's next batch; it does not wait. The caller is the lane's
-// worker, and if there is nothing to send, is one no longer.
+// drive sends the lane's next batch without blocking. The caller must hold one of the lane's worker
+// slots, which is released if there is nothing to send.
 func (n *node) drive(l *lane) {
 	if t := n.depart(l); t != nil {
 		n.start(t)
 	}
 }
 
-// depart takes the next batch of a lane. If there is none it counts the worker out,
-// and returns nil.
+// nextBatch takes the next batch from a lane. If the lane is empty, it releases the worker slot and
+// returns nil.
 func (n *node) depart(l *lane) *trip {
 	n.mu.Lock()
 	if l.last > 1 {
-		// Others have called at once a moment ago, so they are likely about to: whoever
-		// is ready to run comes first. For a lone caller there is nobody.
+		// The last batch had several ops, so more are likely to arrive. Yield to let runnable
+		// callers join this batch. A lone caller skips the yield.
 		n.mu.Unlock()
 		runtime.Gosched()
 		n.mu.Lock()
@@ -107,7 +108,8 @@ func (n *node) depart(l *lane) *trip {
 	return t
 }
 
-// takeLocked makes a trip of the next ops; nil if there are none.
+// takeLocked builds a batch from the front of the lane's queue. It returns nil if no ops are
+// waiting.
 func (n *node) takeLocked(l *lane) *trip {
 	var batch []*op
 	taken := 0
@@ -129,7 +131,7 @@ func (n *node) takeLocked(l *lane) *trip {
 	return n.newTripLocked(l, batch)
 }
 
-// newTripLocked puts a batch on the books, and has the timer see to it.
+// newBatchLocked registers a batch as in flight, and sets the timer for it.
 func (n *node) newTripLocked(l *lane, batch []*op) *trip {
 	t := &trip{l: l, batch: batch, set: batch[0].set, since: time.Now()}
 	l.sent = t.since
@@ -143,8 +145,8 @@ func (n *node) newTripLocked(l *lane, batch []*op) *trip {
 	return t
 }
 
-// workerEnds undoes holdLocked. It may run where
-// the connection is read, so it does not close that.
+// workerEnds undoes holdLocked. It may run on the connection's reader, so it closes the connection
+// in another goroutine.
 func (n *node) workerEnds() {
 	conn := n.unref()
 	if conn == nil {
@@ -153,11 +155,10 @@ func (n *node) workerEnds() {
 	}
 	go func() {
 		defer n.pool.workers.Done()
-		_ = conn.Close() // nothing is in flight, and nobody is left to tell
+		_ = conn.Close() // nothing is in flight, and no caller could act on the error
 	}()
 }
 
-// start sends a trip's batch.
 func (n *node) start(t *trip) {
 	conn, err := n.connect()
 	if err != nil {
@@ -193,7 +194,8 @@ type batchReply interface {
 	GetSetVersion() uint64
 }
 
-// receive delivers the ops that a reply answers; fill writes their results. It does not wait.
+// receive delivers the ops that a reply answers, using fill to write their results. It does not
+// block.
 func receive[R batchReply](n *node, t *trip, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		n.end(t, err)
@@ -205,7 +207,7 @@ func receive[R batchReply](n *node, t *trip, rep R, err error, fill func([]*op, 
 	first := rep.GetMore() && !t.replied
 	if first {
 		t.replied = true
-		n.holdLocked() // for the replies that are still to come
+		n.holdLocked() // keep the connection open for the remaining replies
 	}
 	n.mu.Unlock()
 	if err == nil {
@@ -242,7 +244,7 @@ func (t *trip) takeLocked(index []uint32, more bool) (ops []*op, err error) {
 	return ops, nil
 }
 
-// end takes a trip off the books, and gives its unanswered ops the error. It does not wait.
+// end unregisters a batch, and fails its unanswered ops with err. It does not block.
 func (n *node) end(t *trip, err error) {
 	n.mu.Lock()
 	if i := slices.Index(n.trips, t); i >= 0 {
@@ -261,7 +263,8 @@ func (n *node) end(t *trip, err error) {
 		failAll(ops, err)
 		n.workerEnds()
 	case len(ops) > 1 && blamesOneCaller(err):
-		// One caller's mistake must not fail the others, so the halves are sent by themselves.
+		// One caller's invalid request must not fail the others, so split the batch and send each
+		// half separately.
 		half := len(ops) / 2
 		n.next(t.l, append([][]*op{ops[:half:half], ops[half:]}, t.rest...))
 	default:
@@ -281,7 +284,8 @@ func failAll(ops []*op, err error) {
 	}
 }
 
-// next has a lane's worker send the parts of a refused batch, or else what has queued.
+// next sends a worker's next batch: the next piece of a split batch if there is one, and otherwise
+// the queued ops.
 func (n *node) next(l *lane, parts [][]*op) {
 	if len(parts) == 0 {
 		n.drive(l)
@@ -300,7 +304,7 @@ func (n *node) holdLocked() {
 	n.pool.workers.Add(1)
 }
 
-// wakeLocked has the timer look after the trips at a time, or sooner.
+// wakeLocked makes sure that the timer fires no later than at.
 func (n *node) wakeLocked(at, now time.Time) {
 	if !n.due.IsZero() && !at.Before(n.due) {
 		return
@@ -313,8 +317,8 @@ func (n *node) wakeLocked(at, now time.Time) {
 	}
 }
 
-// look sees to the trips that take long. It runs on the timer, which is not set
-// again once there are none.
+// checkBatches runs on the node's timer, and handles late, stalled and expired batches. It does not
+// rearm the timer once no batches are in flight.
 func (n *node) look() {
 	var start []*lane
 	n.mu.Lock()
@@ -322,7 +326,7 @@ func (n *node) look() {
 	n.due = time.Time{}
 	refresh := false
 	var over []*trip
-	silent := map[string]bool{} // by Set: whether the node has replied to all its silent batches
+	silent := map[string]bool{} // per Set, whether every timed-out batch had at least one reply
 	for _, t := range n.trips {
 		next := t.since.Add(stalledAfter)
 		if !next.After(now) {
@@ -361,8 +365,8 @@ func (n *node) look() {
 	n.driveAll(start)
 }
 
-// giveUpLocked marks a trip as one that nobody waits for, and appends it to those
-// that are to be cancelled; one that is being started now is by whoever starts it.
+// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. A batch
+// that is still being started is canceled by node.start instead.
 func (n *node) giveUpLocked(t *trip, to []*trip) []*trip {
 	if t.gaveUp {
 		return to
@@ -374,7 +378,7 @@ func (n *node) giveUpLocked(t *trip, to []*trip) []*trip {
 	return append(to, t)
 }
 
-// giveUpAll is for the end of the client.
+// giveUpAll cancels all batches in flight when the client closes.
 func (n *node) giveUpAll() {
 	var over []*trip
 	n.mu.Lock()

@@ -13,38 +13,38 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// KeyNews is what WatchKeys tells at a time.
+// KeyNews is one update from WatchKeys.
 type KeyNews struct {
-	// Readings are the newest values; a key is in it at most once, and its values never go back.
+	// Readings holds the newest values. Each key appears at most once, and its value never
+	// decreases between updates.
 	Readings []Reading
-	// Missed: values came and were replaced by newer ones before they could be
-	// told, since the last call took long, or the node could not get rid of them.
+	// Missed is set if some values were replaced by newer ones before they could be delivered,
+	// because the previous callback was slow or the node could not send them in time.
 	Missed bool
-	// Unwatched are keys of which there has been no news for long, since no node
-	// serves or takes them, with the reason. Each is told once; it goes on being
-	// tried, and is in Readings when it is watched again, also if it has not moved.
+	// Unwatched lists, with the reason, the keys that no node has served or accepted for as long as
+	// the budget. Each is reported once. The client keeps retrying, and lists the key in Readings
+	// once it is watched again, even if its value has not changed.
 	Unwatched []KeyFailure
 }
 
-// KeyFailure is why a key is not watched: an *Error.
+// KeyFailure is the reason why a key is not being watched. Err is an *Error.
 type KeyFailure struct {
 	Key Key
 	Err error
 }
 
-// WatchKeys calls f with the last number of each key soon after it begins, and
-// then with the newest whenever keys have moved on, coalesced over about ten
-// milliseconds. It follows keys to other owners, over moves and failures, without
-// missing where they came to, and returns when ctx ends, the client is closed or a
-// key is not one. f is not called concurrently. While it runs nothing queues: it
-// gets the newest next, with Missed set.
+// WatchKeys calls f with the current number of each key soon after it starts, and then with the
+// newest numbers whenever keys change, coalesced over about ten milliseconds. It follows keys to
+// new owners across moves and failures without missing their latest values. It returns when ctx
+// ends, the client is closed or a key is invalid. f is not called concurrently. Updates are not
+// queued while f runs: the next call gets the newest values, with Missed set.
 //
-// A key that cannot be watched for as long as the budget (WithBudget) is told as
-// Unwatched, and the others go on: with ErrBusy if its node has as many watched
-// keys as it takes; the text names the limit. Watch fewer keys then, or add nodes.
+// A key that cannot be watched for as long as the budget (WithBudget) is reported in Unwatched, and
+// the other keys are unaffected. The error is ErrBusy if the key's node has reached its limit of
+// watched keys, which the message names. In that case, watch fewer keys or add nodes.
 //
-// A key that has got no number for a long time costs next to nothing. What
-// WatchKeys tells may be some milliseconds old; Current is exact.
+// Watching an idle key costs almost nothing. Reported values may be a few milliseconds old; use
+// Current for an exact value.
 func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) error {
 	if err := c.enter(); err != nil {
 		return ofRead(err)
@@ -87,37 +87,40 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	}
 }
 
-// keyWatch is one WatchKeys. Its streams write what they hear into keys, of which
-// the caller's goroutine takes what is new; follow finds a stream for every key.
+// keyWatch is the state of one WatchKeys call. Its streams write received values into keys, the
+// caller's goroutine collects the changes, and follow assigns every key to a stream.
 type keyWatch struct {
 	c    *Client
 	ctx  context.Context
 	wg   sync.WaitGroup
-	news chan struct{} // one token: the caller has something to collect
-	wake chan struct{} // one token: follow has something to do
+	news chan struct{} // capacity 1; signals that there are updates to collect
+	wake chan struct{} // capacity 1; wakes the follow goroutine
 
 	mu     sync.Mutex
 	keys   []watchedKey
 	dirty  []int
 	missed bool
-	// unwatched has the keys with failureDue.
+	// unwatched holds the indices of the keys that have failureDue set.
 	unwatched []int
 	streams   map[*keyStream]struct{}
 	fatal     error
 }
 
-// watchedKey is one key. It has a stream, or it is due for one.
+// watchedKey is the state of one watched key. The key either has a stream or is scheduled to get
+// one.
 type watchedKey struct {
 	key   Key
 	id    terms.Key
 	space terms.Space
 	value int64
-	// seen: value is one. dirty: it is in keyWatch.dirty.
+	// seen is set once value is valid. dirty is set while the key is listed in keyWatch.dirty.
 	seen, dirty bool
 	stream      *keyStream
-	// lost is since when it has no stream that told of it; zero while it has.
+	// lost is when the key lost its working stream. It is zero while a stream reports the key's
+	// value.
 	lost time.Time
-	// failure is why, once that has lasted long. failureDue: the caller is still to be told.
+	// failure is set once the key has been lost for as long as the budget. failureDue is set until
+	// the failure has been reported to the caller.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -167,7 +170,8 @@ func (w *keyWatch) follow() {
 	}
 }
 
-// reroute takes keys away from nodes that have lost them, and ends back-offs that waited for it.
+// reroute detaches keys from nodes that no longer own them, and ends the back-offs that were
+// waiting for a route change.
 func (w *keyWatch) reroute(t *router.Table) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -187,22 +191,23 @@ func (w *keyWatch) reroute(t *router.Table) {
 	}
 }
 
-// mergeAt is how many streams of few keys may go to a node before they become one.
+// mergeAt is the number of small streams to one node at which they are merged.
 const mergeAt = 4
 
-// streamTo is what can be in one stream.
+// streamTarget identifies the keys that can share a stream.
 type streamTo struct {
 	addr  string
 	space string
 }
 
-// place starts streams for the keys that are due; it returns when the next one is.
+// place starts streams for the keys that are due, and returns the time at which the next key is
+// due.
 func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	// A node takes all keys of a stream or none, so those that have been refused for
-	// long do not ride with others.
+	// A node accepts all keys of a stream or none, so keys that keep being rejected are grouped
+	// separately.
 	type group struct {
 		streamTo
 		failing bool
@@ -225,8 +230,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 		}
 	}
 	for to, keys := range groups {
-		// Nor with those that the node has taken before, and none of these is moved when
-		// it is full.
+		// Do not merge the node's existing streams while it is rejecting keys as busy, because it
+		// might reject the merged stream too.
 		if !slices.ContainsFunc(keys, func(i int) bool { return w.keys[i].code == seqpb.Code_CODE_BUSY }) {
 			w.startAll(to.streamTo, w.absorb(to.streamTo))
 		}
@@ -243,7 +248,8 @@ func (w *keyWatch) startAll(to streamTo, keys []int) {
 	}
 }
 
-// aim is where a key is served; "" if nobody is known, and then it is due later.
+// route returns the address that serves a key. If there is none, it schedules a retry and returns
+// "".
 func (w *keyWatch) aim(t *router.Table, i int) string {
 	k := &w.keys[i]
 	r, exact, err := w.c.routes.lookup(t, k.id, false)
@@ -256,12 +262,13 @@ func (w *keyWatch) aim(t *router.Table, i int) string {
 	if err == nil {
 		err = errNoOwner
 	}
-	k.node = nil // nobody was asked
+	k.node = nil // no node was contacted
 	w.later(i, seqpb.Code_CODE_NOT_READY, err)
 	return ""
 }
 
-// absorb ends the small streams to a node if they have become many, for their keys to ride in one.
+// detachSmallStreams closes the small streams to a node if there are at least mergeAt of them. It
+// returns their keys, so that the caller can merge them into one stream.
 func (w *keyWatch) absorb(to streamTo) (keys []int) {
 	var small []*keyStream
 	for s := range w.streams {
@@ -283,7 +290,7 @@ func (w *keyWatch) absorb(to streamTo) (keys []int) {
 	return keys
 }
 
-// detach takes a key from its stream, which ends with its last.
+// detach removes a key from its stream, and closes the stream if that was its last key.
 func (w *keyWatch) detach(k *watchedKey) {
 	s := k.stream
 	k.stream = nil
@@ -293,7 +300,8 @@ func (w *keyWatch) detach(k *watchedKey) {
 	}
 }
 
-// leave takes a key from a stream that serves it no longer, and plans what next.
+// leave detaches a key from a stream that no longer serves it. It then schedules a retry or, for a
+// permanent error, ends the watch.
 func (w *keyWatch) leave(i int, r *reply) {
 	k := &w.keys[i]
 	k.node, k.code = k.stream.node, r.code
@@ -341,12 +349,12 @@ func (w *keyWatch) later(i int, code seqpb.Code, cause error) {
 	k.waits++
 }
 
-// fullAgain is how often a node that is full is asked to take keys at the least,
-// once the caller knows: their going round is not to keep it from its work.
+// fullRetryInterval is the maximum delay between attempts to watch a key on a node that is at its
+// limit, once the caller has been notified. It is long so that the retries do not load the node.
 const fullAgain = 2 * time.Second
 
-// told: a stream of the key's own told its value. It reports whether the caller
-// believes that the key is not watched.
+// markWatched resets the key's failure state after its stream has delivered a value. It reports
+// whether the key had been marked as unwatched.
 func (k *watchedKey) told() (unwatched bool) {
 	k.waits, k.redirects, k.denied, k.code = 0, 0, 0, seqpb.Code_CODE_OK
 	unwatched = k.failure != nil
@@ -356,5 +364,5 @@ func (k *watchedKey) told() (unwatched bool) {
 
 var errNoOwner = errors.New("its section has no owner yet")
 
-// errSilent: a stream that should have shown that it lives did not.
+// errSilent reports that a stream sent no keepalive within silentMax.
 var errSilent = errors.New("the node's stream has been silent for too long")

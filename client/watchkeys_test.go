@@ -17,24 +17,25 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// watched is what a consumer of WatchKeys has seen.
+// watched records the updates that a WatchKeys callback has received.
 type watched struct {
 	t      *testing.T
-	mu     sync.Mutex // a test looks between two calls, and the next one comes
+	mu     sync.Mutex // the test reads the fields concurrently with the callback
 	values map[client.Key]int64
 	calls  int
 	missed bool
-	// unwatched is why keys are not watched now, and refusals all that was told of that.
+	// unwatched holds the error of each key that is currently unwatched, and refusals counts all
+	// such reports.
 	unwatched map[client.Key]error
 	refusals  int
 	ctx       context.Context
 	end       context.CancelFunc
 	done      chan error
-	// slow is how long each call takes.
+	// slow is the duration of each callback.
 	slow atomic.Int64
 }
 
-// watchKeys runs in a bubble, so what it sees may be read after synctest.Wait.
+// watchKeys starts a watch in the background. Its results may be read after synctest.Wait.
 func watchKeys(t *testing.T, c *client.Client, keys ...client.Key) *watched {
 	w := &watched{t: t, values: map[client.Key]int64{}, unwatched: map[client.Key]error{}, done: make(chan error, 1)}
 	w.ctx, w.end = context.WithCancel(t.Context())
@@ -73,7 +74,8 @@ func (w *watched) stop() {
 	}
 }
 
-// refused is how often something was told of keys that are not watched, and what of those that are not now.
+// refused returns the total number of Unwatched reports, and the errors of the keys that are
+// currently unwatched.
 func (w *watched) refused() (int, map[client.Key]error) {
 	synctest.Wait()
 	w.mu.Lock()
@@ -136,7 +138,7 @@ func TestAWatchSurvivesANodeThatDies(t *testing.T) {
 		f.change(func() { f.nodes["a:1"].down = false })
 		time.Sleep(time.Second)
 		w.want(key, 5)
-		// Now without a sign, as when its machine loses power; the routes are silent too.
+		// Next the node hangs silently, as after a power loss, and no route update is pushed.
 		f.change(func() { f.nodes["a:1"].stuck = make(chan struct{}); f.Counters["uid/0"] = 9; f.moveAll("b:1") })
 		time.Sleep(6 * time.Second)
 		w.want(key, 9)
@@ -229,7 +231,7 @@ func TestManyKeysShareFewStreamsAlsoAfterMovingOneByOne(t *testing.T) {
 			w.want(k, 1)
 		}
 		f.change(func() {
-			// One a section that came, and one for every few of those.
+			// Allow one stream per moved section, plus the merged streams.
 			if n := f.nodes["b:1"].keyWatches; n > 2*fakeSections {
 				t.Errorf("%d streams were opened for %d moves", n, fakeSections)
 			}
@@ -245,7 +247,7 @@ func TestAWatchTellsOfKeysThatAFullNodeDoesNotTake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
-		// The one on a:1 is watched by itself, the others ask in vain.
+		// The key on a:1 can be watched, while b:1 rejects the other key.
 		well, full, node := client.UID(inSection(1)), client.UID(inSection(0)), "b:1"
 		f.change(func() { f.assign(1, "a:1"); f.assign(0, node) })
 		f.Push()
@@ -274,7 +276,7 @@ func TestAWatchTellsOfKeysThatAFullNodeDoesNotTake(t *testing.T) {
 			t.Errorf("got  %v\nwant %s", err, want)
 		}
 		asked := f.watches(node)
-		for n := range 10 { // and the other key's watch goes on
+		for n := range 10 { // the accepted key is still watched
 			if _, err := c.Alloc(t.Context(), well); err != nil {
 				t.Fatal(err)
 			}
@@ -320,7 +322,7 @@ func TestAWatchTellsOfKeysThatNobodyServes(t *testing.T) {
 	})
 }
 
-// Streams of few keys become one as more come, but not if that could cost them their place.
+// The client merges small streams, but not when the node might reject the merged stream.
 func TestKeysThatAreWatchedStaySoWhenTheirNodeIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")

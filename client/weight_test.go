@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// What the SDK brings into a program is what its users carry: no RPC library, no
-// JSON compiler, no assembler.
+// Users link whatever the SDK imports, so it must not pull in an RPC framework, a JSON compiler or
+// an assembler.
 func TestAProgramWithTheSDKIsLight(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {
@@ -27,11 +27,11 @@ func TestAProgramWithTheSDKIsLight(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range info.Deps {
-		if m.Path != "github.com/cloudwego/prutal" { // which reads and writes the messages
+		if m.Path != "github.com/cloudwego/prutal" { // prutal is the protobuf codec
 			t.Errorf("%s came into the build: go list -deps ./client says by which package", m.Path)
 		}
 	}
-	if n := len(info.Deps) + 1; n > modulesMax { // and this one
+	if n := len(info.Deps) + 1; n > modulesMax { // the extra one is the main module
 		t.Errorf("%d modules, at most %d are allowed", n, modulesMax)
 	}
 	f, err := os.Stat(program)

@@ -1,17 +1,17 @@
-// Package clienttest is a fake cluster for the tests of programs that use package
-// client: real clients talk to it over the real protocol, and nothing else runs.
+// Package clienttest provides a fake cluster for testing code that uses package client. Real
+// clients talk to it over the real protocol, and no server processes are needed.
 //
 //	cluster := clienttest.Start(t, 2)
 //	c := cluster.Client(t)
 //	r, err := c.Alloc(ctx, client.UID(42)) // 1, then 2, 3 …
 //
-// Numbers are given as a cluster gives them: consecutive, once for each request id,
-// by the node that owns the key. The test can move keys, declare holes and have
-// calls fail. Everything is in memory, so it runs in a bubble of testing/synctest
-// too; Listen is Start with ports on loopback, for clients in other processes.
+// As in a real cluster, numbers are consecutive, are issued by the key's owner, and are
+// deduplicated by request ID. A test can move keys, create gaps and make calls fail. Start runs
+// entirely in memory, so it also works in a testing/synctest bubble. Listen opens loopback ports,
+// for clients in other processes.
 //
-// It does not show what a cluster does under faults: nothing is durable, and there
-// are no leases. It has one Set, with the spaces uid and conv.
+// The fake does not model a cluster's behavior under faults: nothing is durable, and there are no
+// leases. It has one Set, with the spaces uid and conv.
 package clienttest
 
 import (
@@ -28,11 +28,11 @@ import (
 
 const sections = 1024
 
-// Cluster is some nodes with counters in memory. It ends with its test.
+// Cluster is a group of fake nodes with in-memory counters. It is shut down when its test ends.
 type Cluster struct {
 	fake  *fake.Cluster
-	ports []*port // of each node
-	// fails is what calls for a key fail with; fake.Change guards it.
+	ports []*port // one per node
+	// fails maps a key to the error kind that its calls fail with. It is guarded by fake.Change.
 	fails map[string]client.Kind
 
 	mu     sync.Mutex // guards closed, and the ports' connections
@@ -40,13 +40,13 @@ type Cluster struct {
 	wg     sync.WaitGroup
 }
 
-// Start makes a cluster in memory. Its addresses are good for its own clients only.
+// Start returns an in-memory cluster. Its addresses work only with its own Client and Transport.
 func Start(t testing.TB, nodes int) *Cluster {
 	t.Helper()
 	return start(t, nodes, nil)
 }
 
-// Listen makes a cluster with ports on loopback; Addrs has them.
+// Listen returns a cluster that listens on loopback ports; see Addrs.
 func Listen(t testing.TB, nodes int) *Cluster {
 	t.Helper()
 	listeners := make([]net.Listener, nodes)
@@ -112,7 +112,7 @@ func (c *Cluster) Addrs() (addrs []string) {
 	return addrs
 }
 
-// Client makes a client of the cluster, which is closed with the test.
+// Client returns a client of the cluster, which is closed when the test ends.
 func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 	t.Helper()
 	cl, err := client.Dial(t.Context(), c.Addrs(), append([]client.Option{client.WithTransport(c.Transport())}, opts...)...)
@@ -123,12 +123,12 @@ func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 	return cl
 }
 
-// Transport is for programs that call client.Dial themselves, with
-// client.WithTransport and Addrs. A cluster of Listen can do without.
+// Transport returns a transport for code that calls client.Dial itself, with client.WithTransport
+// and Addrs. A cluster created by Listen does not need it.
 func (c *Cluster) Transport() client.Transport { return memory{c} }
 
-// Move gives a key to a node, counted from 0, and its neighbours with it: keys move
-// in sections. Callers follow without an error.
+// Move assigns a key, and all other keys of its section, to the node with the given zero-based
+// index. Clients follow the move without errors.
 func (c *Cluster) Move(key client.Key, node int) {
 	c.fake.Change(func() {
 		c.fake.Assign(c.fake.SectionOf(key.Space(), key.Text()), c.fake.Nodes[node])
@@ -136,23 +136,22 @@ func (c *Cluster) Move(key client.Key, node int) {
 	})
 }
 
-// Skip has the next numbers of a key come after a declared hole of so many, as after
-// the loss of a machine.
+// Skip inserts a gap of the given size before a key's next number, as a machine loss would.
 func (c *Cluster) Skip(key client.Key, numbers uint64) {
-	_ = c.fake.SectionOf(key.Space(), key.Text()) // it is a key
+	_ = c.fake.SectionOf(key.Space(), key.Text()) // validates the key
 	c.fake.Change(func() {
 		last := c.fake.Counters[key.String()]
 		c.fake.Holes[key.String()] = &seqpb.Gap{From: last + 1, To: last + numbers, Cause: "declared by the test"}
 	})
 }
 
-// Fail has all calls for a key fail with a kind, client.KindBusy for example, until
-// Heal. A client tries again what can pass, so such a kind comes out at the call's
-// deadline. With KindUnknownResult numbers are taken, and nobody hears of them.
+// Fail makes all calls for a key fail with the given kind, such as client.KindBusy, until Heal is
+// called. Clients retry transient kinds, so those are returned only at the call's deadline. With
+// KindUnknownResult, numbers are allocated but not returned.
 func (c *Cluster) Fail(key client.Key, with client.Kind) {
 	_ = c.fake.SectionOf(key.Space(), key.Text())
 	c.fake.Change(func() { c.fails[key.String()] = with })
 }
 
-// Heal ends Fail.
+// Heal undoes Fail for a key.
 func (c *Cluster) Heal(key client.Key) { c.Fail(key, 0) }

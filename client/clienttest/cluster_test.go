@@ -20,7 +20,7 @@ func next(t *testing.T, c *client.Client, key client.Key, want int64) client.Res
 	return r
 }
 
-// inMemoryAndOverLoopback runs a test of both kinds of clusters.
+// inMemoryAndOverLoopback runs a test against both kinds of cluster.
 func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest.Cluster, cl *client.Client)) {
 	t.Run("memory", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -30,7 +30,7 @@ func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest
 	})
 	t.Run("loopback", func(t *testing.T) {
 		c := clienttest.Listen(t, 2)
-		cl, err := client.Dial(t.Context(), c.Addrs()) // as the tested program does
+		cl, err := client.Dial(t.Context(), c.Addrs()) // use the default transport, as an application would
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,11 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// port is where a node is reached, over lean frames.
+// port serves one node over the frames protocol.
 type port struct {
 	c       *Cluster
 	service *frames.Service
-	ln      net.Listener // nil in memory
+	ln      net.Listener // nil for an in-memory cluster
 	conns   map[net.Conn]struct{}
 }
 
@@ -39,7 +39,7 @@ func (p *port) accept() {
 	}
 }
 
-// serve serves a connection in the background, or closes it if the cluster is.
+// serve serves a connection in the background, or closes it if the cluster is closed.
 func (p *port) serve(conn net.Conn) {
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
@@ -68,7 +68,7 @@ func (p *port) closeLocked() {
 	}
 }
 
-// memory connects to the nodes without a network.
+// memory is a client.Transport that connects to the nodes through in-memory pipes.
 type memory struct{ c *Cluster }
 
 func (m memory) Dial(addr string) (client.Conn, error) {
@@ -83,7 +83,7 @@ func (m memory) Dial(addr string) (client.Conn, error) {
 	})}, nil
 }
 
-// conn has the results as the SDK's interfaces.
+// conn adapts the result types of frames.Client to client.Conn.
 type conn struct{ *frames.Client }
 
 func (c conn) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {

@@ -11,9 +11,10 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Receipt says where a message is stored.
+// Receipt identifies a stored message.
 type Receipt struct {
-	// Seq is the message's number. It is not a cursor: lower numbers may still be on their way.
+	// Seq is the message's number. It is not a cursor, because lower numbers may not be committed
+	// yet.
 	Seq int64
 	// Duplicate reports that the message was stored already. The first body is kept.
 	Duplicate bool
@@ -27,7 +28,7 @@ var (
 	errEarly = errors.New("too many lower numbers are still absent")
 )
 
-// callerError is an error of AppendWith's function, which is never retried.
+// callerError wraps an error from AppendWith's callback. Such errors are never retried.
 type callerError struct{ error }
 
 // Append stores a message. Its ID, of 1 to 255 bytes, is unique in the conversation until the message is
@@ -36,9 +37,10 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 	return l.AppendWith(ctx, conversation, id, body, nil)
 }
 
-// AppendWith is Append, and also calls with in the transaction that stores the message, to write an
-// outbox for example. An error from it stores nothing. It is not called for a duplicate, and is called
-// again if the commit fails. Keep it short, because the conversation's readers wait for it.
+// AppendWith is like Append, but also runs the callback with inside the transaction that stores the
+// message, for example to write an outbox. If the callback fails, nothing is stored. It is not
+// called for a duplicate, and is called again if the commit fails. Keep it short, because the
+// conversation's readers wait for it.
 //
 // The Log owns the transaction because it must roll back to take another number, and must see
 // current rows, which the snapshot of a caller's transaction may hide.
@@ -99,8 +101,8 @@ func (l *Log) store(ctx context.Context, conversation, id string, body []byte, n
 	}
 }
 
-// insert is one transaction. It reads after it writes: a key that was free only because of a purge
-// then shows in the floor.
+// insert tries to store a message in one transaction. It reads the floor after inserting, to detect
+// a primary key that was free only because its row had been purged.
 func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
 	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
 	if err != nil {

@@ -24,17 +24,19 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// A row covers the numbers from seq to last_seq, and there are three kinds:
+// Each row covers the numbers from seq to last_seq. There are three kinds of row:
 //
-//   - A message, or a void without a message_id, covers one number.
-//   - A long gap is covered by a run of window voids, of which the last extends to the gap's end.
-//   - The row with seq 0 covers what was purged. Its last_seq is the floor.
+//   - A message covers one number, as does a void row, which has no message_id.
+//   - A long gap is covered by a run of fenceWidth void rows, the last of which extends to the
+//     gap's end.
+//   - The row with seq 0 covers the purged numbers. Its last_seq is the floor.
 //
-// The primary key cannot fence the inside of a long void. So a writer commits only if its number is
-// at most window above the preceding row. Such a writer conflicts with the run of voids. Any other
-// must insert that run itself, and conflicts there.
+// The primary key cannot fence the numbers inside a long void row. A writer therefore commits only
+// if its number is at most fenceWidth above the preceding row, in which case it conflicts with the
+// run of void rows. A writer further ahead must insert that run itself, and conflicts when it does.
 
-// window is part of the stored format: all writers of a table must use the same.
+// fenceWidth is the number of void rows that start a long gap. It is part of the stored format, so
+// all writers of a table must use the same value.
 const window = 32
 
 // Dialect is the kind of database.
@@ -69,15 +71,16 @@ type Config struct {
 	Dialect Dialect
 	// Numbers is the SDK client. A process that does not append can leave it nil.
 	Numbers Allocator
-	// Space has a key for each conversation: its name, or its uid in decimal. The default is "conv".
+	// Space holds one key per conversation, which is the conversation's name or decimal uid. The
+	// default is "conv".
 	Space string
-	// Table holds the conversations of that one space. The default is "messages".
+	// Table stores the messages. Use one table per space. The default is "messages".
 	Table string
 	// Grace is how long an absent number is awaited before it is voided. The default is one second.
 	Grace time.Duration
 }
 
-// Log is safe for concurrent use.
+// Log is a table of conversations' messages. It is safe for concurrent use.
 type Log struct {
 	db      *sql.DB
 	cfg     Config
@@ -86,7 +89,7 @@ type Log struct {
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
 
-// New returns a Log on a table that Schema has created. It makes no call.
+// New returns a Log on a table that Schema has created. It does not contact the database.
 func New(db *sql.DB, cfg Config) (*Log, error) {
 	cfg.Space, cfg.Table, cfg.Grace = cmp.Or(cfg.Space, "conv"), cmp.Or(cfg.Table, "messages"), cmp.Or(cfg.Grace, time.Second)
 	d, ok := dialects[cfg.Dialect]
@@ -167,7 +170,7 @@ func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err 
 // failuresMax limits the attempts at a statement, which can be chosen as the victim of a deadlock.
 const failuresMax = 8
 
-// pause waits between polls, for longer as the wait that began at start goes on.
+// pause sleeps between polls. The delay grows with the time since start, up to 50 ms.
 func pause(ctx context.Context, start time.Time) error {
 	select {
 	case <-time.After(min(time.Millisecond+time.Since(start)/2, 50*time.Millisecond)):

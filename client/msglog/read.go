@@ -22,7 +22,7 @@ type Message struct {
 
 // Page is the result of Read.
 type Page struct {
-	// Messages ascend. There are none only if the reader has caught up.
+	// Messages is in ascending order. It is empty only if the reader has caught up.
 	Messages []Message
 	// Cursor is the argument for the next Read.
 	Cursor int64
@@ -34,11 +34,12 @@ type Page struct {
 // conversation, or the database has lost commits.
 var ErrCursorAhead = errors.New("the cursor is beyond the end of the conversation")
 
-// MaxLimit is the most messages of one Read.
+// MaxLimit is the maximum number of messages in one Read.
 const MaxLimit = 1000
 
 // Read returns up to limit messages after a cursor, which is 0 at first. If the next number is
-// absent and a later one is stored, it waits for up to the grace period, and for a commit under way.
+// absent and a later one is stored, Read waits for up to the grace period, and for any commit in
+// progress.
 func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit int) (Page, error) {
 	if cursor < 0 || limit < 1 || limit > MaxLimit {
 		return Page{}, fmt.Errorf("msglog: cursor %d and limit %d: want a cursor from 0 and a limit from 1 to %d", cursor, limit, MaxLimit)
@@ -50,16 +51,16 @@ func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit
 	return page, nil
 }
 
-// row has a Message with an empty ID if it is a void.
+// row is a table row. In a void row, the Message has an empty ID.
 type row struct {
 	Message
 	last int64
 }
 
-// noBody is an expression of the body's type that saves transferring it.
+// noBody is an SQL expression for an empty body, which avoids transferring the real one.
 const noBody = "SUBSTR(body, 1, 0)"
 
-// read selects the expression body as each message's body.
+// read implements Read. body is the SQL expression that is selected as each message's body.
 func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit int, body string) (Page, error) {
 	page := Page{Cursor: cursor}
 	start, awaited := time.Now(), int64(0)
@@ -81,7 +82,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// The stored time saves waiting for old gaps. The own clock covers a writer whose clock is ahead.
+		// A row's timestamp avoids waiting for old gaps. The reader's own timer bounds the wait if
+		// the writer's clock is ahead.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -162,8 +164,9 @@ func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int
 	return unread, nil
 }
 
-// Purge deletes the stored messages up to a number, in one transaction, and forgets their IDs.
-// It leaves one row that tells readers so. Never delete rows yourself: they are the fence.
+// Purge deletes the stored messages up to a number, in one transaction, and forgets their IDs. It
+// leaves one row that records the purge for readers. Never delete rows yourself, because they fence
+// off late writers.
 func (l *Log) Purge(ctx context.Context, conversation string, through int64) error {
 	if err := l.purge(ctx, conversation, through); err != nil {
 		return fmt.Errorf("msglog: purging %q through %d: %w", conversation, through, err)

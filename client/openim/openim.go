@@ -1,12 +1,10 @@
-// Package openim numbers the messages of an OpenIM server, without importing it:
-// Sequences has the methods of OpenIM's database.SeqConversation, and those of its
-// cache.SeqConversationCache that need none of its types. Use it as the latter, in
-// place of OpenIM's Redis cache. Beneath that cache Redis would go on giving out the
-// numbers. docs/use/openim.md shows the wiring.
+// Package openim numbers the messages of an OpenIM server without importing OpenIM. Sequences has
+// the methods of OpenIM's database.SeqConversation, and the methods of cache.SeqConversationCache
+// that need no OpenIM types. Use it to replace OpenIM's Redis cache: if it were installed beneath
+// that cache, Redis would keep issuing the numbers. docs/use/openim.md shows the wiring.
 //
-// The numbers are this cluster's. A conversation's min_seq is none of them: it says
-// from where on readers may see messages, and can be set to anything at any time, which
-// no counter here allows. So it stays where OpenIM has it, in its own database.
+// A conversation's min_seq, the first number that readers may see, stays in OpenIM's own database.
+// It can be set to any value at any time, which a seqsvr counter does not allow.
 package openim
 
 import (
@@ -16,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Sequences are the numbers of conversations. Any number of goroutines may use one.
+// Sequences issues the sequence numbers of conversations. It is safe for concurrent use.
 type Sequences struct {
 	client *client.Client
 	space  string
@@ -31,30 +29,30 @@ type MinSeqs interface {
 	SetMinSeq(ctx context.Context, conversationID string, seq int64) error
 }
 
-// New takes the numbers from a space of names, such as "conv".
+// New returns a Sequences that allocates from a space of names, such as "conv".
 func New(c *client.Client, space string, mins MinSeqs) *Sequences {
 	return &Sequences{client: c, space: space, mins: mins}
 }
 
-// Malloc takes the next size numbers of a conversation, and answers the one before
-// them: they are the answer + 1 to the answer + size. A size of 0 takes none, and reads.
+// Malloc allocates the next size numbers of a conversation, and returns the number before them: for
+// a result n, they are n+1 to n+size. A size of 0 only reads the counter.
 func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int64) (int64, error) {
 	if size == 0 {
 		return s.GetMaxSeq(ctx, conversationID)
 	}
-	// With an id the SDK can repeat a call whose answer was lost, and leaves no hole.
+	// With a request ID, the SDK can retry after a lost reply without skipping numbers.
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
 	r, err := s.client.AllocN(ctx, client.Name(s.space, conversationID), size, client.WithRequestID(id))
 	return r.Prev, err
 }
 
-// GetMaxSeq is the last number taken for a conversation; 0 for none yet.
+// GetMaxSeq returns the last number allocated for a conversation, or 0 if there is none.
 func (s *Sequences) GetMaxSeq(ctx context.Context, conversationID string) (int64, error) {
 	return s.client.Current(ctx, client.Name(s.space, conversationID))
 }
 
-// GetMaxSeqs is GetMaxSeq of many conversations in one go.
+// GetMaxSeqs is GetMaxSeq for many conversations in one call.
 func (s *Sequences) GetMaxSeqs(ctx context.Context, conversationIDs []string) (map[string]int64, error) {
 	keys := make([]client.Key, len(conversationIDs))
 	for i, id := range conversationIDs {
@@ -71,9 +69,9 @@ func (s *Sequences) GetMaxSeqs(ctx context.Context, conversationIDs []string) (m
 	return seqs, nil
 }
 
-// SetMaxSeq has a conversation go on after seq, for one that comes from elsewhere. It
-// never takes numbers back: one that is further stays where it is, without an error.
-// The numbers up to seq count as issued, not as a gap.
+// SetMaxSeq makes an imported conversation continue after seq. It never lowers a counter: a
+// conversation that is already beyond seq is left unchanged, without an error. The numbers up to
+// seq count as issued, not as a gap.
 func (s *Sequences) SetMaxSeq(ctx context.Context, conversationID string, seq int64) error {
 	results, err := s.client.AdvanceMany(ctx, []client.Target{{Key: client.Name(s.space, conversationID), To: seq, Issued: true}})
 	if len(results) == 1 {
@@ -82,18 +80,18 @@ func (s *Sequences) SetMaxSeq(ctx context.Context, conversationID string, seq in
 	return err
 }
 
-// GetMinSeq is that of MinSeqs.
+// GetMinSeq delegates to MinSeqs.
 func (s *Sequences) GetMinSeq(ctx context.Context, conversationID string) (int64, error) {
 	return s.mins.GetMinSeq(ctx, conversationID)
 }
 
-// SetMinSeq is that of MinSeqs.
+// SetMinSeq delegates to MinSeqs.
 func (s *Sequences) SetMinSeq(ctx context.Context, conversationID string, seq int64) error {
 	return s.mins.SetMinSeq(ctx, conversationID, seq)
 }
 
-// SetMinSeqs uses the method of that name if MinSeqs has one, and otherwise sets each in turn.
-// After an error some are set; it can be repeated.
+// SetMinSeqs uses the method of that name if MinSeqs has one, and otherwise sets each value in
+// turn. After an error, some values may be set; the call is safe to retry.
 func (s *Sequences) SetMinSeqs(ctx context.Context, seqs map[string]int64) error {
 	if batch, ok := s.mins.(interface {
 		SetMinSeqs(context.Context, map[string]int64) error

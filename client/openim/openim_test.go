@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/client/openim"
 )
 
-// What OpenIM asks of its database, and of the cache that it uses, in types of its own
-// aside.
+// seqConversation and seqConversationCache mirror OpenIM's database and cache interfaces, without
+// the methods that use OpenIM's own types.
 type seqConversation interface {
 	Malloc(ctx context.Context, conversationID string, size int64) (int64, error)
 	GetMaxSeq(ctx context.Context, conversationID string) (int64, error)
@@ -33,7 +33,7 @@ var (
 	_ seqConversationCache = (*openim.Sequences)(nil)
 )
 
-// mongo is OpenIM's own database.
+// mongo is a fake of OpenIM's min_seq database.
 type mongo map[string]int64
 
 func (m mongo) GetMinSeq(_ context.Context, id string) (int64, error) { return m[id], nil }
@@ -106,7 +106,7 @@ func TestAConversationGoesOnWhereOpenIMHadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
-		for _, to := range []int64{1000, 1000, 10} { // repeated, and late
+		for _, to := range []int64{1000, 1000, 10} { // the repeated and the lower value must have no effect
 			if err := s.SetMaxSeq(ctx, "si_old", to); err != nil {
 				t.Fatal(err)
 			}

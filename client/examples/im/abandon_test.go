@@ -31,7 +31,7 @@ func (s *pickyStore) Range(ctx context.Context, conv string, after int64, limit 
 	return page, err
 }
 
-// sequential tells the fake which draft was begun last.
+// sequential passes the ID of the most recently begun draft to the fake as its request ID.
 type sequential struct {
 	*numbers
 	Store

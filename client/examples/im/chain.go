@@ -7,47 +7,46 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Chain is what one device knows of the numbers of one conversation. It does no
-// I/O, and is not for concurrent use.
+// Chain tracks which numbers of one conversation a device has accounted for. It does no I/O, and is
+// not safe for concurrent use.
 type Chain struct {
-	// done: every number up to it is accounted for. above has the accounted ones
-	// after it, by number; done+1 is never among them.
+	// Every number up to done is accounted for. above holds the higher numbers that are accounted
+	// for, and never contains done+1.
 	done  int64
 	above map[int64]link
-	// top is the highest number of which a message was seen; numbers below it were
-	// issued, or are in a declared hole. told is the highest that the service told
-	// of: as long as no message is there, it may be the end of a hole that is still
-	// to be declared.
+	// top is the highest number of any message seen; every lower number was issued or lies in a
+	// gap. told is the highest counter value that the service has reported. Until its message
+	// arrives, told may be the end of a gap that is not recorded yet.
 	top, told int64
-	// blanks are accounted numbers without a message, ascending and disjoint.
+	// blanks holds the accounted numbers that have no message, as ascending, disjoint ranges.
 	blanks []Blank
-	// strays are where messages said that a number may be nobody's.
+	// strays holds the ranges that, according to the messages seen, may contain an unused number.
 	strays []Span
 }
 
-// link is what a message proves of the number before it.
+// link records what a message proves about the preceding number.
 type link uint8
 
 const (
-	// linkNone: nothing; it is blank, or its message has a hole before it.
+	// linkNone proves nothing: the number is blank, or its message follows a gap.
 	linkNone link = iota
-	// linkPrev: the number before was issued.
+	// linkPrev proves that the preceding number was issued.
 	linkPrev
 )
 
-// Why a number has no message.
+// Why is the reason that a number has no message.
 type Why uint8
 
 const (
-	// Declared: it is in a declared hole, and nothing shows that it was issued.
+	// Declared means that the number lies in a recorded gap, and nothing shows that it was issued.
 	Declared Why = iota + 1
-	// Void: it is nobody's, as its sender found out.
+	// Void means that the sender has marked the number as unused.
 	Void
-	// Stray: it may be nobody's.
+	// Stray means that the number may have been taken by an attempt whose reply was lost.
 	Stray
-	// Missing: it was issued to a message, which is lost.
+	// Missing means that the number was issued to a message that has been lost.
 	Missing
-	// Purged: it is below the start of the history that this device can read.
+	// Purged means that the number precedes the history that this device can read.
 	Purged
 )
 
@@ -55,19 +54,19 @@ func (w Why) String() string {
 	return [...]string{Declared: "declared", Void: "void", Stray: "stray", Missing: "missing", Purged: "purged"}[w]
 }
 
-// Blank is numbers without a message.
+// Blank is a range of numbers without messages.
 type Blank struct {
 	Span
 	Why Why
 }
 
-// Done is up to where everything is accounted for.
+// Done returns the number up to which everything is accounted for.
 func (c *Chain) Done() int64 { return c.done }
 
-// Top is the highest number of which a message was seen.
+// Top returns the highest number of any message seen.
 func (c *Chain) Top() int64 { return c.top }
 
-// Tell notes the last number of the conversation, as the service says.
+// Tell records the conversation's last number, as reported by the service.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 
 // StartAfter marks every number up to floor that has no message yet as Purged.
@@ -78,7 +77,7 @@ func (c *Chain) StartAfter(floor int64) {
 	}
 }
 
-// Add takes a message, and tells whether it was not known.
+// Add records a message, and reports whether it is new and not void.
 func (c *Chain) Add(m Message) (fresh bool) {
 	switch _, known := c.above[m.Seq]; {
 	case m.Seq <= c.done || known:
@@ -127,8 +126,8 @@ func (c *Chain) advance() {
 	c.strays = slices.DeleteFunc(c.strays, func(s Span) bool { return s.To <= c.done })
 }
 
-// Open are the numbers that are not accounted for: to be read from the store.
-// Those above Top may still turn out never to have been issued.
+// Open returns the numbers that are not accounted for and must be read from the store. Those above
+// Top may turn out never to have been issued.
 func (c *Chain) Open() (open []Span) {
 	from := c.done + 1
 	for _, n := range slices.Sorted(maps.Keys(c.above)) {
@@ -143,20 +142,21 @@ func (c *Chain) Open() (open []Span) {
 	return open
 }
 
-// Evidence is what Judge needs, gathered in this order.
+// Evidence is the input to Judge. The caller must gather its fields in the order listed.
 type Evidence struct {
-	// Upto: messages up to it are not on their way any more, and the store was read since.
+	// Upto is the number up to which no message is in flight any more. The store must have been
+	// read since that became true.
 	Upto int64
-	// Top of the chain.
+	// Top is the value of Chain.Top.
 	Top int64
-	// Gaps are the declared holes.
+	// Gaps lists the conversation's recorded gaps.
 	Gaps []client.Gap
 }
 
-// Judge decides what open numbers are, and answers what is Missing.
+// Judge classifies the open numbers, and returns those that are Missing.
 //
-// A number above Top is not decided unless it is declared: it may be part of a hole
-// that the next message declares.
+// A number above Top stays open unless it lies in a recorded gap, because the next message may
+// still declare a gap that contains it.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.cut(Span{1, e.Upto}); open.Len() < 1 {
@@ -174,7 +174,7 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.issued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// Inside a hole a message proves that the one before it was issued.
+			// Even inside a gap, a message proves that the preceding number was issued.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.issued(Span{hole.To, hole.To})...)
@@ -189,10 +189,12 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 	return missing
 }
 
-// issued judges numbers that were surely issued.
+// issued classifies numbers that were certainly issued as Stray or Missing, and returns the missing
+// ones.
 func (c *Chain) issued(s Span) (missing []Span) {
 	for s.Len() > 0 {
-		// The longest part from here on of which all or nothing may be stray.
+		// Find the longest prefix of s that lies entirely inside or entirely outside the stray
+		// ranges.
 		part, why := s, Missing
 		for _, st := range c.strays {
 			if st.has(part.From) {
@@ -229,8 +231,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank takes a number out of the blanks whose message has come after all. A
-// void one stays.
+// unblank removes n from the blanks because its message has arrived after all. Void numbers stay
+// blank.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {
@@ -248,10 +250,10 @@ func (c *Chain) unblank(n int64) bool {
 	return true
 }
 
-// Blanks are the numbers without a message, ascending.
+// Blanks returns the numbers without a message, in ascending order.
 func (c *Chain) Blanks() []Blank { return slices.Clone(c.blanks) }
 
-// Unread is how many messages came after the number that was read last.
+// Unread returns the number of messages after the read position.
 func (c *Chain) Unread(read int64) int64 {
 	n := max(0, c.done-read)
 	for seq := range c.above {
@@ -265,10 +267,10 @@ func (c *Chain) Unread(read int64) int64 {
 	return n
 }
 
-// Badge is the number of unread messages by the counter alone, for a list of
-// conversations whose messages are not read: numbers after the one that was read
-// last, without those in declared holes. It counts void and stray numbers too, and
-// not the few messages within holes; opening the conversation sets it right.
+// Badge estimates the unread count from the counter alone, for a conversation list that does not
+// load messages. It counts the numbers after the read position, excluding gaps. It therefore
+// includes void and stray numbers and omits the few messages inside gaps; opening the conversation
+// gives the exact count.
 func Badge(current, read int64, gaps []client.Gap) int64 {
 	unread := Span{read + 1, current}
 	n := max(0, unread.Len())

@@ -9,17 +9,17 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// line is a conversation as it was, which no device knows.
+// trueHistory is the actual history of a conversation, against which a Chain is checked.
 type line struct {
 	stored []Message
-	lost   map[int64]Message // stored, and lost by the store
-	nobody map[int64]bool    // issued to an attempt whose answer was lost
+	lost   map[int64]Message // messages that the store acknowledged and then lost
+	nobody map[int64]bool    // numbers issued to an attempt whose reply was lost
 	gaps   []client.Gap
 	last   int64
 }
 
-// drawLine issues numbers as the service does: a machine loss leaves a declared
-// hole that begins at or before the last that was issued.
+// drawHistory generates a random conversation. As in the real service, a machine loss leaves a gap
+// that may include numbers that were issued.
 func drawLine(t *rapid.T) *line {
 	l := &line{lost: map[int64]Message{}, nobody: map[int64]bool{}}
 	next, floor := int64(1), int64(0)
@@ -38,7 +38,8 @@ func drawLine(t *rapid.T) *line {
 			next, floor, hole = to+1, to, &client.Hole{From: from, To: to}
 			continue
 		case "nobody", "nobody, and lost":
-			// Its message has the next number, and says so, unless it is lost too.
+			// The retry gets the next number and records the stray range, but its message may be
+			// lost too.
 			l.nobody[next] = true
 			m.Stray = &Span{max(1, next-rapid.Int64Range(0, 3).Draw(t, "stray from")), next}
 			m.Seq, m.Prev, m.Hole = next+1, next, nil
@@ -59,7 +60,7 @@ func drawLine(t *rapid.T) *line {
 		next, hole = next+1, nil
 	}
 	l.last = next - 1
-	if len(l.gaps) > 1 && rapid.Bool().Draw(t, "joined") { // the ledger may join adjacent ones
+	if len(l.gaps) > 1 && rapid.Bool().Draw(t, "joined") { // the stores may merge adjacent gaps
 		var joined []client.Gap
 		for _, g := range l.gaps {
 			if n := len(joined); n > 0 && g.From <= joined[n-1].To+1 {
@@ -121,7 +122,7 @@ func TestAChainSaysMissingOfExactlyWhatWasLost(t *testing.T) {
 			if missing(n) && !lost && !excused(n) {
 				t.Fatalf("%d is said to be missing: %+v", n, l)
 			}
-			// Inside a hole only the message after it shows that it was issued.
+			// Inside a gap, only the following message proves that a number was issued.
 			found := n < top && (!l.declared(n) || l.has(n+1) && !slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n+1 && m.Hole != nil }))
 			if lost && found && !stray(n) && !missing(n) {
 				t.Fatalf("%d was lost, and is not missing: %+v", n, l)
@@ -147,7 +148,7 @@ func TestAChainSaysMissingOfExactlyWhatWasLost(t *testing.T) {
 		if got := c.Unread(read); got != unread() {
 			t.Fatalf("%d unread after %d, want %d: %+v", got, read, unread(), l)
 		}
-		// What was lost is found again: it is shown, and missing no more.
+		// A lost message that reappears is shown once, and is no longer reported as missing.
 		for n, m := range l.lost {
 			if add([]Message{m, m}); shown[n] != 1 || missing(n) {
 				t.Fatalf("message %d that was found was shown %d times", n, shown[n])

@@ -12,31 +12,31 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Device follows conversations for one screen. Its methods may be called from any
-// goroutine; Show and Lost are called while others wait, and must not call back.
+// Device follows conversations for one screen. It is safe for concurrent use. Show and Lost are
+// called with the Device's lock held, so they must not call its methods.
 type Device struct {
 	Numbers Numbers
 	Store   Store
-	// Show gets each message once, in the order in which they come. A screen sorts
-	// them by Seq.
+	// Show is called once per message, in arrival order. The screen should sort messages by Seq.
 	Show func(Message)
-	// Lost, if not nil, is told of numbers whose messages are lost. If one turns up
-	// after all, Show gets it.
+	// Lost, if not nil, is called with the numbers of lost messages. If such a message appears
+	// later, it is passed to Show.
 	Lost func(conv string, missing Span)
-	// Again is how soon Follow looks again for messages that are not there yet; 0
-	// means 200 ms. In vain, it doubles up to 5 s.
+	// Again is the initial interval at which Follow polls for absent messages; 0 means 200 ms. The
+	// interval doubles after each unsuccessful poll, up to 5 s.
 	Again time.Duration
 
 	mu    sync.Mutex
 	convs map[string]*following
 }
 
-// following is a conversation of a device, and what it waits for to judge what is absent.
+// conversationState is a device's state for one conversation.
 type following struct {
-	// syncing is held by who reads the store for it.
+	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// upto: below it, whoever has a number and no message yet is in awaited. 0: no look was taken.
+	// awaited lists the drafts that were pending when upto was recorded. Any unstored message
+	// numbered up to upto is among them. upto is 0 if no such check is in progress.
 	upto    int64
 	awaited []ID
 }
@@ -61,7 +61,7 @@ func (d *Device) conv(name string) *following {
 	return f
 }
 
-// Push takes a message that was sent to this device.
+// Push accepts a message that was pushed to this device.
 func (d *Device) Push(m Message) {
 	f := d.conv(m.Conv)
 	d.mu.Lock()
@@ -75,8 +75,8 @@ func (d *Device) add(f *following, m Message) {
 	}
 }
 
-// Sync brings conversations up to date: it asks for the last numbers of all at
-// once, and reads the store only where something is missing.
+// Sync brings conversations up to date. It reads all their counters in one call, and reads the
+// store only for conversations that are behind.
 func (d *Device) Sync(ctx context.Context, convs ...string) error {
 	marks := make([]client.Mark, len(convs))
 	for i, conv := range convs {
@@ -98,7 +98,7 @@ func (d *Device) Sync(ctx context.Context, convs ...string) error {
 	return err
 }
 
-// caughtUp notes the last number of a conversation, and reads what is missing up to it.
+// syncUpTo records a conversation's last number, and reads the missing messages up to it.
 func (d *Device) caughtUp(ctx context.Context, conv string, current int64) error {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -110,8 +110,8 @@ func (d *Device) caughtUp(ctx context.Context, conv string, current int64) error
 	return nil
 }
 
-// catchUp reads what the store has, and judges what it has not as soon as that can
-// be known.
+// catchUp reads the missing messages from the store. It classifies the numbers that are still
+// absent once no pending draft can fill them.
 func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 	f.syncing.Lock()
 	defer f.syncing.Unlock()
@@ -119,7 +119,8 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 		return err
 	}
 	if f.upto == 0 {
-		// Whoever has a number up to here began before it was seen.
+		// Every draft that holds a number up to upto was recorded before the device saw that
+		// number.
 		d.mu.Lock()
 		upto := max(f.chain.top, f.chain.told)
 		d.mu.Unlock()
@@ -141,7 +142,7 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 		})
 	}
 	if len(f.awaited) > 0 {
-		return nil // they are under way
+		return nil // wait for the pending drafts to end
 	}
 	if open, err := d.read(ctx, conv, f); !open || err != nil {
 		f.upto = 0
@@ -165,7 +166,7 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 	return nil
 }
 
-// read fetches the messages that the device lacks, and tells whether numbers are still open.
+// read fetches the messages that the device lacks, and reports whether any numbers are still open.
 func (d *Device) read(ctx context.Context, conv string, f *following) (open bool, err error) {
 	d.mu.Lock()
 	last := max(f.chain.done, f.chain.top)
@@ -207,8 +208,9 @@ func (d *Device) readSpan(ctx context.Context, conv string, f *following, span S
 	return nil
 }
 
-// StartAfter makes the device neither read nor miss the messages up to floor, such as
-// those from before a member joined. With a PurgingStore it skips purged history by itself.
+// StartAfter skips the messages up to floor, such as those from before a member joined: they are
+// neither read nor reported as missing. With a PurgingStore, purged history is skipped
+// automatically.
 func (d *Device) StartAfter(conv string, floor int64) {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -216,8 +218,8 @@ func (d *Device) StartAfter(conv string, floor int64) {
 	f.chain.StartAfter(floor)
 }
 
-// Follow keeps conversations up to date until the context ends: the numbers are
-// pushed, so nothing is asked for while nothing happens. What fails is tried again.
+// Follow keeps conversations up to date until ctx ends. Counter changes are pushed, so idle
+// conversations cause no requests. Failed reads are retried.
 func (d *Device) Follow(ctx context.Context, convs ...string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -230,7 +232,7 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 			keys[i] = Key(conv)
 		}
 		watched <- d.Numbers.WatchKeys(ctx, keys, func(n client.KeyNews) {
-			// Only the newest numbers count, so it does not matter if some were missed.
+			// Only the latest numbers matter, so missed updates are harmless.
 			for _, r := range n.Readings {
 				fresh.note(r.Key.Text(), r.Current)
 			}
@@ -267,7 +269,7 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 	}
 }
 
-// freshness is which conversations are to be read, and their last numbers.
+// staleConversations holds the conversations that need to be read, with their last numbers.
 type freshness struct {
 	mu sync.Mutex
 	of map[string]int64
@@ -297,7 +299,7 @@ func (f *freshness) any() bool {
 	return len(f.of) > 0
 }
 
-// Behind is how many numbers of a conversation are open: read, and not there yet.
+// Behind returns how many numbers of a conversation are not accounted for yet.
 func (d *Device) Behind(conv string) (n int64) {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -308,7 +310,7 @@ func (d *Device) Behind(conv string) (n int64) {
 	return n
 }
 
-// Done is up to where a conversation is complete.
+// Done returns the number up to which a conversation is complete.
 func (d *Device) Done(conv string) int64 {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -316,7 +318,7 @@ func (d *Device) Done(conv string) int64 {
 	return f.chain.done
 }
 
-// Unread is how many messages came after the number that was read last.
+// Unread returns the number of messages after the read position.
 func (d *Device) Unread(conv string, read int64) int64 {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -324,7 +326,7 @@ func (d *Device) Unread(conv string, read int64) int64 {
 	return f.chain.Unread(read)
 }
 
-// Blanks are the numbers of a conversation without a message, and why.
+// Blanks returns a conversation's numbers that have no message, with the reasons.
 func (d *Device) Blanks(conv string) []Blank {
 	f := d.conv(conv)
 	d.mu.Lock()

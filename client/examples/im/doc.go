@@ -1,46 +1,45 @@
-// Package im is the message loop of a chat back end on top of the SDK, small
-// enough to copy: a Sender that numbers and stores messages, and a Device that
-// shows each message once and knows what it lacks. Memory is a Store to try it with.
+// Package im is an example message loop for a chat backend, built on the SDK and small enough to
+// copy. A Sender numbers and stores messages. A Device shows each message once and detects missing
+// ones. Memory is an in-memory Store for trying it out.
 //
-// # What holds
+// # Guarantees
 //
-//   - A message that is sent again, by whoever and after whichever failure, is
-//     stored once.
-//   - A device shows each stored message once. Pushes may come in any order,
-//     twice or never; what they leave out is read from the store.
-//   - A device says that a message is missing only if its number was issued to a
-//     message that was stored, or was said to be, and the store has it no more.
-//     Numbers that nobody got are never taken for messages.
-//   - What was lost is found by the next message of its conversation at the
-//     latest, with one exception, which no numbering can avoid: within a declared
-//     hole a message leaves a trace only if the one after it is there.
+//   - A message is stored once, no matter who resends it or after which failure.
+//   - A device shows each stored message once. Pushes may be reordered, duplicated or lost; the
+//     device reads the rest from the store.
+//   - A device reports a message as missing only if the store acknowledged it and no longer has it.
+//     Numbers that no sender received are never mistaken for messages.
+//   - A lost message is detected by the next message of its conversation at the latest. There is
+//     one unavoidable exception: inside a gap, a lost message is detected only if the message right
+//     after it exists.
 //
-// # How a number may come to have no message
+// # Why a number may have no message
 //
-//	declared   a machine was lost, and with it up to a step of each of its keys:
-//	           the first message after it carries the Hole, and Gaps has it
-//	under way  its sender has it and has not stored the message yet: the draft
-//	           is among the store's pending ones
-//	void       its message was abandoned, or found to be stored under another number
-//	purged     it is at or below the store's floor (PurgingStore, Device.StartAfter)
-//	stray      an earlier attempt took it, its answer was lost, and so was the
-//	           window that would have given it again: the message, stored under
-//	           another number, says where it may be
-//	missing    none of these: a message was lost, either the one that had this
-//	           number or the one that would have said that it is a stray
+//	declared   a machine was lost, and with it up to one step of each of its keys;
+//	           the next message carries the Hole, and Gaps lists it
+//	in flight  the sender has the number but has not stored the message yet;
+//	           the draft is pending in the store
+//	void       the message was abandoned, or is stored under another number
+//	purged     the number is at or below the store's floor (PurgingStore, Device.StartAfter)
+//	stray      an earlier attempt took the number, and both its reply and the
+//	           deduplication cache were lost; the message, stored under another
+//	           number, records the range that may contain the stray number
+//	missing    none of the above: either this number's message was lost, or the
+//	           message that would have marked it as stray was
 //
-// # Why no clock decides
+// # No timeouts
 //
-// A device that finds numbers without messages asks which drafts are pending, waits
-// until just those are not any more, and looks again. Whoever took a number below
-// one that is already there has noted his draft before he took it, and notes its
-// end together with the message. So what is absent then is not late. A draft of a
-// process that died is finished by another one (Sender.Resume), not by a time-out.
+// When a device finds numbers without messages, it lists the pending drafts, waits until those
+// drafts have ended, and reads the store again. A sender records its draft before it takes a
+// number, and ends the draft atomically with storing the message. A message that is still absent is
+// therefore not merely late. If a process dies, another one finishes its drafts (Sender.Resume);
+// drafts never time out.
 //
-// # What it does not do
+// # Limitations
 //
-// It has no accounts, delivers no push and draws nothing. One process at a time
-// works on a draft; usually that is who holds the connection of its author.
+// The package has no accounts, push delivery or user interface. Only one process at a time may work
+// on a draft, usually the one that holds the author's connection.
 //
-// Deprecated: use [github.com/seqsvr/seqsvr/client/msglog], which needs no drafts and works with several servers.
+// Deprecated: use [github.com/seqsvr/seqsvr/client/msglog], which needs no drafts and works with
+// several servers.
 package im

@@ -17,16 +17,16 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errLost = &client.Error{Kind: client.KindUnknownResult, Err: errors.New("no answer")}
 
-// numbers is a service of numbers whose answers and memory can be lost.
+// numbers is a fake sequence service that can lose replies and its deduplication cache.
 type numbers struct {
 	mu      sync.Mutex
 	cur     map[client.Key]int64
 	gaps    map[client.Key][]client.Gap
-	holes   map[client.Key]*client.Hole // to be declared
+	holes   map[client.Key]*client.Hole // gaps to report with the next allocation
 	window  map[ID]client.Result
 	since   time.Time
 	changed chan struct{}
-	// loseReply is asked before each answer.
+	// loseReply is called before each reply, and drops the reply by returning true.
 	loseReply func() bool
 	fail      error
 	calls     map[string]int
@@ -40,8 +40,8 @@ func newNumbers() *numbers {
 	}
 }
 
-// idOf finds the request id in the options, which only the client can read: the
-// fake is told of it by the context.
+// idKey is the context key that passes the request ID to the fake, which cannot read it from a
+// CallOption.
 type idKey struct{}
 
 func (s *numbers) Alloc(ctx context.Context, key client.Key, _ ...client.CallOption) (client.Result, error) {
@@ -68,7 +68,8 @@ func (s *numbers) Alloc(ctx context.Context, key client.Key, _ ...client.CallOpt
 	return r, nil
 }
 
-// loseMachine forgets the window and leaves a hole of n numbers after the last at from.
+// loseMachine clears the deduplication cache, and records a gap that starts at from and ends n
+// numbers after the key's counter.
 func (s *numbers) loseMachine(key client.Key, from, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// screen is a device and what is on it.
+// screen is a Device that records the messages shown and the losses reported.
 type screen struct {
 	*Device
 	mu    sync.Mutex
@@ -109,7 +109,7 @@ func TestADraftOfAProcessThatDiedIsFinishedByAnother(t *testing.T) {
 		}
 		n.loseReply = func() bool { return false }
 		send(t, s, draft("a", 3))
-		// 2 was issued and has no message; it may still come.
+		// Number 2 was issued, but its message is still pending.
 		dev := newScreen(n, store)
 		for range 3 {
 			if err := dev.Sync(t.Context(), "a"); err != nil {
@@ -134,7 +134,7 @@ func TestADraftOfAProcessThatDiedIsFinishedByAnother(t *testing.T) {
 	})
 }
 
-// The first attempt's answer is lost, and then the machine that would remember it.
+// The first attempt's reply is lost, and then a machine loss clears the deduplication cache.
 func TestANumberThatNobodyGotIsNoMissingMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
@@ -151,7 +151,7 @@ func TestANumberThatNobodyGotIsNoMissingMessage(t *testing.T) {
 			}
 			sent <- m
 		}()
-		synctest.Wait() // it has number 3, does not know that, and pauses
+		synctest.Wait() // the sender took number 3, lost the reply, and is backing off
 		n.loseReply = func() bool { return false }
 		send(t, s, draft("a", 4))
 		send(t, s, draft("a", 5))
@@ -198,7 +198,7 @@ func TestALostMessageIsFoundAndAHoleIsNone(t *testing.T) {
 		if got := dev.Unread("a", 2); got != 2 {
 			t.Errorf("%d unread after 2", got)
 		}
-		// It turns up in a backup.
+		// The lost message reappears, for example from a backup.
 		found := msgOf("a", 3)
 		dev.Push(found)
 		dev.Push(found)
@@ -215,7 +215,7 @@ func TestAFollowerIsToldAndAsksForNothingWhileNothingHappens(t *testing.T) {
 		dev := newScreen(n, store)
 		rng := rand.New(rand.NewPCG(1, 1))
 		s := &Sender{Numbers: n, Store: store, Push: func(m Message) {
-			if rng.IntN(3) > 0 { // pushes are lost, and come twice
+			if rng.IntN(3) > 0 { // drop some pushes and duplicate the rest
 				dev.Push(m)
 				dev.Push(m)
 			}

@@ -11,14 +11,14 @@ import (
 
 // Memory is a Store in memory.
 type Memory struct {
-	// Lose, if not nil, chooses messages that Put says to have stored and forgets:
-	// what a broken store does.
+	// Lose, if not nil, selects messages that Put acknowledges but discards, to simulate a faulty
+	// store.
 	Lose func(Message) bool
-	// Now is the time; nil is time.Now.
+	// Now returns the current time. If it is nil, time.Now is used.
 	Now func() time.Time
 
 	mu     sync.Mutex
-	convs  map[string][]Message // ascending
+	convs  map[string][]Message // sorted by Seq
 	ids    map[ID]Message
 	begun  map[ID]pending
 	floors map[string]int64
@@ -31,7 +31,7 @@ type pending struct {
 
 var _ PurgingStore = (*Memory)(nil)
 
-// NewMemory makes an empty one.
+// NewMemory returns an empty Memory.
 func NewMemory() *Memory {
 	return &Memory{convs: map[string][]Message{}, ids: map[ID]Message{}, begun: map[ID]pending{}, floors: map[string]int64{}}
 }
@@ -72,7 +72,7 @@ func (s *Memory) Put(_ context.Context, m Message) (Message, error) {
 		if all[i].ID != m.ID {
 			return Message{}, &TakenError{Conv: m.Conv, Seq: m.Seq, Has: all[i].ID, Got: m.ID}
 		}
-		return stored, nil // void already
+		return stored, nil // this number is already void
 	}
 	delete(s.begun, m.ID)
 	if known {

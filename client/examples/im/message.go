@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// ID is a message's UUID, made by the device that wrote it and the same however
-// often it is sent. It is also the request id of the message's number.
+// ID is a message's UUID. The author's device generates it, and keeps it across retries. It is also
+// the request ID for allocating the message's number.
 type ID [16]byte
 
 func (id ID) String() string { return hex.EncodeToString(id[:]) }
@@ -19,18 +19,19 @@ type Draft struct {
 	From, Body string
 }
 
-// Message is a draft that has its number. It is stored and sent whole: a device
-// needs all of it to know what it lacks.
+// Message is a numbered draft. Store and send all its fields, because a device needs them to detect
+// missing messages.
 type Message struct {
 	Draft
-	// Seq is its number in the conversation, and Prev the one before it.
+	// Seq is the message's number in the conversation, and Prev is the preceding number.
 	Seq, Prev int64
-	// Hole ends at Prev: these numbers may never have been issued. Almost always nil.
+	// Hole is the gap that ends at Prev; its numbers may never have been issued. It is almost
+	// always nil.
 	Hole *client.Hole
-	// Stray has numbers of which an earlier attempt to number this message may
-	// have taken one, which nobody has then. Almost always nil.
+	// Stray is a range in which an earlier attempt for this message may have taken a number that is
+	// now unused. It is almost always nil.
 	Stray *Span
-	// Void: the number has no message, for good; From and Body are empty.
+	// Void marks a number that will never have a message. From and Body are then empty.
 	Void bool
 }
 
@@ -42,15 +43,15 @@ func (m Message) voided() Message {
 // Span is the numbers From … To, inclusive.
 type Span struct{ From, To int64 }
 
-// Len is how many there are.
+// Len returns the count of numbers in the span.
 func (s Span) Len() int64 { return s.To - s.From + 1 }
 
 func (s Span) has(n int64) bool { return s.From <= n && n <= s.To }
 
-// cut is what both have; its Len is not positive if that is nothing.
+// intersect returns the overlap of two spans. Its Len is not positive if they are disjoint.
 func (s Span) cut(o Span) Span { return Span{max(s.From, o.From), min(s.To, o.To)} }
 
-// Space is where conversations have their numbers; a cluster has it by default.
+// Space is the space that holds the conversations' counters. Every cluster has it by default.
 const Space = "conv"
 
 // Key is the key of a conversation.

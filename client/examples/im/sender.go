@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Numbers is what is needed of the SDK: *client.Client.
+// Numbers is the part of *client.Client that this package uses.
 type Numbers interface {
 	Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error)
 	Diff(ctx context.Context, marks []client.Mark) ([]client.Difference, error)
@@ -19,34 +19,33 @@ type Numbers interface {
 	WatchKeys(ctx context.Context, keys []client.Key, f func(client.KeyNews)) error
 }
 
-// Sender numbers and stores messages. Any number of goroutines may use one.
+// Sender numbers and stores messages. It is safe for concurrent use.
 type Sender struct {
 	Numbers Numbers
 	Store   Store
-	// Push, if not nil, is told of each message once it is stored, to bring it to
-	// the devices that are online. It may fail or be forgotten: they find out.
+	// Push, if not nil, is called with each stored message, to deliver it to online devices.
+	// Delivery may fail, because devices detect and fetch missed messages.
 	Push func(Message)
-	// Skew is by how much the clocks of the store, or whoever sets Begun.At, and of
-	// the allocsvrs may differ; 0 means 1 s. More makes for more strays after a
-	// machine was lost, less for numbers that are taken for messages.
+	// Skew is the maximum difference between the clock that sets Begun.At and the AllocSvrs'
+	// clocks; 0 means 1 s. A larger value marks more numbers as stray after a machine loss. Too
+	// small a value can report unused numbers as missing messages.
 	Skew time.Duration
 }
 
 const (
-	// convBytesMax is the longest name that a space of names takes.
+	// convBytesMax is the maximum length of a key's name.
 	convBytesMax = 128
 	defaultSkew  = time.Second
-	// The pauses between attempts double from the first to the longest.
+	// The delay between attempts doubles from retryFirst to retryLongest.
 	againFirst   = 20 * time.Millisecond
 	againLongest = time.Second
 )
 
-// Send sees a draft to its end: it has a number and is stored. It goes on over
-// failures until the context ends or what failed cannot be mended by trying; then
-// the draft stays pending, and Send or Resume may take it up again, here or in
-// another process, also after this one has died.
+// Send numbers and stores a draft. It retries until ctx ends or a failure is permanent. The draft
+// then stays pending, and Send or Resume can continue it in this or another process, even after
+// this process has died.
 //
-// A draft that the store answers with ErrRejected is abandoned, and the error is ErrAbandoned.
+// If the store returns ErrRejected, the draft is abandoned and Send returns ErrAbandoned.
 func (s *Sender) Send(ctx context.Context, d Draft) (Message, error) {
 	return s.finish(ctx, d, s.attempt)
 }
@@ -120,8 +119,8 @@ func (s *Sender) begin(ctx context.Context, d Draft) (m Message, stored bool, er
 	return m, false, err
 }
 
-// number gives a draft its number. The id makes that repeatable: within the window
-// the same number comes again, whatever became of the answer.
+// number allocates a draft's number. Retries get the same number for as long as the draft's ID is
+// in the deduplication cache.
 func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, error) {
 	r, err := s.Numbers.Alloc(ctx, Key(d.Conv), client.WithRequestID(d.ID))
 	if err != nil {
@@ -132,8 +131,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	if skew == 0 {
 		skew = defaultSkew
 	}
-	// This draft was tried before, and the owner does not remember all requests
-	// since it began. If it answered one of them, that number is nobody's now.
+	// The draft was tried before, and the owner's deduplication cache does not reach back to the
+	// first attempt. An earlier attempt may therefore have taken a number that is now unused.
 	tried := begun.Again || r.Repeated
 	if tried && !r.Replayed && r.WindowSince.After(begun.At.Add(-skew)) && begun.Last < m.Prev {
 		m.Stray = &Span{begun.Last + 1, m.Prev}
@@ -141,8 +140,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	return m, nil
 }
 
-// Resume finishes the drafts of processes that died. Nobody else may be sending
-// them. It tries them in rounds, so that one that keeps failing does not hold up the rest.
+// Resume finishes the drafts of processes that died. No other process may be sending them. It tries
+// all drafts in each pass, so that one failing draft does not block the rest.
 func (s *Sender) Resume(ctx context.Context) error {
 	drafts, err := s.Store.Pending(ctx, "")
 	if err != nil {
@@ -174,7 +173,7 @@ func permanent(err error) bool {
 		errors.Is(err, client.ErrInvalidArgument) || errors.Is(err, client.ErrExhausted) || errors.Is(err, client.ErrUnauthorized)
 }
 
-// again repeats what fails until the context ends, unless that is of no use.
+// retryUntilDone calls try until it succeeds, fails permanently, or ctx ends.
 func again(ctx context.Context, try func() error) error {
 	pause := againFirst
 	for {

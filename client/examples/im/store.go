@@ -7,23 +7,22 @@ import (
 	"time"
 )
 
-// Store has the messages, and the drafts that are being sent. In a database these
-// are two tables: messages by (conversation, number) with an index by id, and
-// pending drafts by id.
+// Store holds the messages and the drafts that are being sent. In a database these are two tables:
+// messages keyed by (conversation, number) with an index on ID, and pending drafts keyed by ID.
 type Store interface {
-	// Begin notes that a draft is being sent, before it gets a number. The first
-	// note counts; later ones answer it.
+	// Begin records that a draft is being sent, before the draft gets a number. Repeated calls
+	// return the first call's record.
 	Begin(ctx context.Context, d Draft) (Begun, error)
-	// Put stores a message under its number and ends its draft, both or neither.
-	// If its id is stored already under another number, Put stores a void message
-	// under this one. It answers the message that is stored under the id. It may be
-	// repeated. Another id under this number is a *TakenError. A message that can
-	// never be stored is ErrRejected; a void one must be accepted in its place.
+	// Put atomically stores a message under its number and ends its draft. If the ID is already
+	// stored under another number, Put stores a void message under this number. It returns the
+	// message stored under the ID, and is idempotent. If the number holds a different ID, the error
+	// is a *TakenError. If the message can never be stored, the error wraps ErrRejected, and Put
+	// must accept a void message in its place.
 	Put(ctx context.Context, m Message) (Message, error)
 	// Range reads at most limit messages with numbers above after, ascending.
 	Range(ctx context.Context, conv string, after int64, limit int) ([]Message, error)
-	// Pending are the drafts of a conversation, or of all for "", that began and
-	// did not end. What Put has stored before is seen by a Range after.
+	// Pending returns the unfinished drafts of a conversation, or of all conversations if conv is
+	// "". A later Range must see every message that Put stored before Pending returned.
 	Pending(ctx context.Context, conv string) ([]Draft, error)
 }
 
@@ -38,20 +37,19 @@ type PurgingStore interface {
 // ErrRejected is wrapped by an error of Store.Put that no retry can fix, such as for an oversized body.
 var ErrRejected = errors.New("the store rejects this message")
 
-// Begun is how a draft stands.
+// Begun is the state of a draft.
 type Begun struct {
-	// At is when it began, and Last the last number that the store had of its
-	// conversation then.
+	// At is when the draft began, and Last is the conversation's last stored number at that time.
 	At   time.Time
 	Last int64
-	// Again: it had begun before.
+	// Again is set if Begin was called for the draft before.
 	Again bool
-	// Stored is the message if the draft has come to its end; then the rest is zero.
+	// Stored is the message if the draft has finished. The other fields are then zero.
 	Stored *Message
 }
 
-// TakenError: two messages have one number. The service never gives one twice, so
-// the store's data, or its conversation names, are of two clusters.
+// TakenError reports that two messages have the same number. A cluster never issues a number twice,
+// so the store must contain conversations numbered by two clusters.
 type TakenError struct {
 	Conv     string
 	Seq      int64

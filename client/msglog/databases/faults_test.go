@@ -35,7 +35,7 @@ var seed = flag.Uint64("seed", 1, "seed of the fault test")
 
 const grace = 50 * time.Millisecond
 
-// tables are written at the same time. Each has a space of its name.
+// tables lists the tables that the test writes concurrently. Each uses a space of the same name.
 var tables = []struct {
 	name, kind string
 	spaceFlags []string
@@ -57,7 +57,7 @@ type appConfig struct {
 
 const appVariable = "MSGLOG_TEST_APP"
 
-// bin has the programs, once programs has built them.
+// bin is the directory that buildBinaries writes to.
 var bin string
 
 var programs = sync.OnceValue(func() error {
@@ -115,7 +115,8 @@ func serveApp(config string) error {
 		}
 		allocator := &afterAlloc{Client: numbers, fault: func(seq int64) {
 			dieAt("killed before the insert")
-			// Until a reader has voided the number, which it cannot without a later message.
+			// Stall until a reader has voided the number. The wait is bounded, because voiding
+			// needs a later message.
 			for start := time.Now(); fault == "late" && time.Since(start) < 10*grace; {
 				voided := db.QueryRow(fmt.Sprintf("SELECT seq FROM %s WHERE conversation = '%s' AND seq = %d", table, room, seq)).Scan(&seq) == nil
 				if time.Sleep(grace); voided {

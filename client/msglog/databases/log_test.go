@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
 
-// script is an Allocator that returns given numbers, and remembers no request IDs.
+// script is an Allocator that returns the given numbers in order, and ignores request IDs.
 type script []int64
 
 func (s *script) Alloc(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
@@ -40,7 +40,8 @@ func (r room) log(numbers ...int64) *msglog.Log {
 	return log
 }
 
-// append offers numbers to a message, and expects it at want.
+// append appends a message with an allocator that returns numbers, and checks that it is stored
+// under want.
 func (r room) append(id string, want int64, numbers ...int64) {
 	r.Helper()
 	if got, err := r.log(numbers...).Append(r.Context(), r.Name(), id, []byte(id+"\x00\xff")); err != nil || got.Seq != want {
@@ -123,7 +124,7 @@ var cases = map[string]func(room){
 			}
 		}
 		r.reads(0, "1:a")
-		r.unread(1, 0) // the abandoned last numbers are no messages
+		r.unread(1, 0) // abandoned trailing numbers do not count as unread
 		r.append("A", 3, 3)
 	},
 	"a long gap takes constant space and is fenced": func(r room) {

@@ -21,7 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// patience is for a machine that is busy with other tests.
+// testTimeout is generous, to allow for a machine that is busy with other tests.
 const patience = 2 * time.Minute
 
 type database struct {
@@ -78,7 +78,8 @@ func startMariaDB(t testing.TB) database {
 	return d
 }
 
-// server runs the programs in bin on a directory of its own, and not as root, which they refuse.
+// server runs the database binaries in bin on a private directory. It drops root privileges,
+// because they refuse to run as root.
 type server struct {
 	t        testing.TB
 	bin, dir string

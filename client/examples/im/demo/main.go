@@ -1,7 +1,6 @@
-// Command demo chats over a running cluster: some people write in a few
-// conversations, one device is online and one comes later. While it runs, kill an
-// allocsvr, or drain one: no message is lost, none is shown twice, and none is
-// missed that is not.
+// Command demo simulates a chat on a running cluster. Several people write to a few conversations,
+// while one device is online and another syncs afterwards. Kill or drain an AllocSvr during the
+// run: no message is lost, shown twice, or wrongly reported as missing.
 //
 //	go run ./cmd/seqsvr dev
 //	go run ./client/examples/im/demo --server 127.0.0.1:7100
@@ -50,7 +49,7 @@ type demo struct {
 	out      io.Writer
 }
 
-// skew of the clocks: the demo and the cluster are near each other.
+// skew is the assumed clock difference. It is small because the demo runs close to the cluster.
 const skew = 100 * time.Millisecond
 
 func run(ctx context.Context, args []string, out io.Writer) error {
@@ -72,7 +71,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	defer c.Close()
 	for range *conversations {
-		d.convs = append(d.convs, "demo_"+uuid.NewString()) // new ones, so that the demo may be repeated
+		d.convs = append(d.convs, "demo_"+uuid.NewString()) // fresh names let the demo be rerun
 	}
 	return d.chat(ctx, c)
 }
@@ -82,7 +81,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	var stored, lost atomic.Int64
 	store.Lose = func(m im.Message) bool {
 		n := stored.Add(1)
-		// Not the last word: what nothing follows is not decided.
+		// Never lose the final message, because a loss is detected only through a later message.
 		if d.lose > 0 && n%int64(d.lose) == 0 && m.From != "demo" {
 			lost.Add(1)
 			return true
@@ -113,7 +112,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	begin := time.Now()
 	err := d.write(ctx, sender)
 	last := map[string]int64{}
-	for _, conv := range d.convs { // the last word of each, so that all before it is decided
+	for _, conv := range d.convs { // send a final message, so that every earlier number can be classified
 		var m im.Message
 		if err == nil {
 			m, err = sender.Send(ctx, im.Draft{ID: im.ID(uuid.New()), Conv: conv, From: "demo", Body: "bye"})
@@ -141,7 +140,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	return err
 }
 
-// write has all people send their messages, each in turn.
+// write sends the demo's messages, with one goroutine per person.
 func (d *demo) write(ctx context.Context, sender *im.Sender) error {
 	var left atomic.Int64
 	left.Store(int64(d.messages))
@@ -160,7 +159,7 @@ func (d *demo) write(ctx context.Context, sender *im.Sender) error {
 	return errors.Join(errs...)
 }
 
-// settle waits until a device is complete.
+// settle waits until a device has accounted for every conversation's last message.
 func (d *demo) settle(ctx context.Context, device *im.Device, last map[string]int64) error {
 	for conv, seq := range last {
 		for device.Done(conv) < seq {
