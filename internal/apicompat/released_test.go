@@ -1,4 +1,5 @@
-// Package apicompat_test uses the deprecated API as programs written against 206b621 do.
+// Package apicompat_test checks that code written against the deprecated API of 0.1.0 still
+// compiles and works.
 //
 //nolint:staticcheck // the deprecated API is the subject
 package apicompat_test
@@ -29,7 +30,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 )
 
-// The former names must still fit today's types.
+// The deprecated names must stay assignable to the current types.
 var (
 	_ client.Conn  = client.StartingConn(nil)
 	_ seqpb.Sets   = (*storesvr.Node)(nil)
