@@ -20,15 +20,16 @@ const (
 	// keyBytes covers an unflushed key's map slot, sorted copy and journal
 	// entry, doubled for the garbage collector's headroom.
 	keyBytes = 560
-	// IDsPerKey request IDs of exact spaces, with their index and the same headroom, take as much as one such key.
+	// IDsPerKey is how many exact-space request IDs, with their index and garbage collector
+	// headroom, use as much memory as one unflushed key.
 	IDsPerKey = 5
 )
 
 // DirtyKeys is how many changed keys may wait for a flush. A budget of 0 is the default.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs is how many request IDs a Set keeps, given DirtyKeys. They take up to half of
-// that memory, and only while there are any.
+// RequestIDs returns how many request IDs a Set keeps, given DirtyKeys. The IDs use at most half of
+// the memory for unflushed keys, and none is reserved for them in advance.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless
