@@ -1,4 +1,5 @@
-// Package buildinfo says what program this is, from what the Go tool wrote into it.
+// Package buildinfo reports the version of the running binary, from the build information that the
+// Go toolchain embeds.
 package buildinfo
 
 import (
@@ -19,7 +20,7 @@ type Info struct {
 	Go      string `json:"go"`
 }
 
-// Get reads it once.
+// Get returns the build information, which is read once and cached.
 var Get = sync.OnceValue(func() Info {
 	i := Info{Version: Version, Go: runtime.Version()}
 	if b, ok := debug.ReadBuildInfo(); ok {
@@ -43,7 +44,7 @@ var Get = sync.OnceValue(func() Info {
 	return i
 })
 
-// String is the version with the commit, short.
+// String returns the version. For a development build it appends the abbreviated commit.
 func (i Info) String() string {
 	s := i.Version
 	if len(i.Commit) >= 12 && i.Version == "devel" {
