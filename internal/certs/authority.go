@@ -15,20 +15,20 @@ import (
 	"time"
 )
 
-// PEM is a certificate with its key, as files have them.
+// PEM is a PEM-encoded certificate and its private key.
 type PEM struct{ Cert, Key []byte }
 
-// early makes a new certificate good for whose clock is behind.
+// backdate is how far in the past a new certificate becomes valid, to tolerate slow clocks.
 const early = time.Hour
 
-// NewAuthority makes the authority of a cluster.
+// NewAuthority creates a cluster's certificate authority.
 func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return PEM{}, err
 	}
 	c := &x509.Certificate{
-		// Its common name is the cluster's.
+		// The CA's common name is the cluster's name.
 		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: cluster},
 		NotBefore: time.Now().Add(-early), NotAfter: time.Now().Add(valid),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
@@ -37,14 +37,14 @@ func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
 	return sign(c, c, key, key)
 }
 
-// Authority signs certificates.
+// Authority is a certificate authority (CA) that signs node and user certificates.
 type Authority struct {
 	pair tls.Certificate
-	// cluster is whose nodes and users it names.
+	// cluster is the cluster name written into issued certificates.
 	cluster string
 }
 
-// OpenAuthority reads an authority that NewAuthority has made.
+// OpenAuthority loads a CA that NewAuthority created.
 func OpenAuthority(certFile, keyFile string) (*Authority, error) {
 	pair, err := loadSigner(certFile, keyFile)
 	if err != nil {
@@ -57,13 +57,14 @@ func OpenAuthority(certFile, keyFile string) (*Authority, error) {
 	return a, nil
 }
 
-// Cluster is whose nodes and users it names.
+// Cluster returns the name of the cluster that the CA issues certificates for.
 func (a *Authority) Cluster() string { return a.cluster }
 
-// For is the same authority, naming those of another cluster.
+// For returns the same CA, issuing certificates for another cluster name.
 func (a *Authority) For(cluster string) *Authority { return &Authority{a.pair, cluster} }
 
-// Node makes a certificate for a node, which clients reach by these hosts: names or addresses.
+// Node issues a node certificate. hosts lists the DNS names and IP addresses at which clients reach
+// the node.
 func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM, error) {
 	c := a.blank(Name{Cluster: a.cluster, Node: name}, valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -77,7 +78,7 @@ func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM,
 	return a.sign(c)
 }
 
-// User makes a certificate by which a user logs in.
+// User issues a client certificate with which a user logs in.
 func (a *Authority) User(name string, valid time.Duration) (PEM, error) {
 	c := a.blank(Name{Cluster: a.cluster, User: name}, valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -105,7 +106,7 @@ func (a *Authority) sign(c *x509.Certificate) (PEM, error) {
 	return sign(c, a.pair.Leaf, key, by)
 }
 
-// sign has a key certified by another one.
+// sign issues the certificate c for key, signed by the parent's private key.
 func sign(c, parent *x509.Certificate, key, by *ecdsa.PrivateKey) (PEM, error) {
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, by)
 	if err != nil {

@@ -1,15 +1,15 @@
-// Package certs proves by certificates who is at an end of a connection.
+// Package certs creates and verifies the TLS certificates that identify nodes and users.
 //
-// A certificate of this cluster says one name in a URI: seqsvr://CLUSTER/node/NAME
-// or seqsvr://CLUSTER/user/NAME. The cluster's authority signs both.
+// Each certificate carries one identity as a URI: seqsvr://CLUSTER/node/NAME or
+// seqsvr://CLUSTER/user/NAME. The cluster's certificate authority (CA) signs both kinds.
 //
 // Guarantees:
-//   - Whoever shows a certificate that is expired, of a foreign authority or of another
-//     cluster gets no connection, whatever else it could prove.
-//   - Between nodes both ends are nodes of this cluster.
-//   - Files that change are read again for new connections; open ones go on. Files
-//     that are no good change nothing, and are told of.
+//   - A peer whose certificate is expired, signed by another CA or issued for another cluster
+//     cannot connect, whatever other credentials it has.
+//   - On connections between nodes, both ends must be nodes of this cluster.
+//   - Changed certificate files are reloaded for new connections, and open connections continue.
+//     Invalid files are reported and ignored.
 //
-// It does not say what anybody may do: that is package access. Hosts' names matter to
-// clients only, who do not know which nodes there are.
+// Authorization is handled by package access. Host names are verified only by clients, which do not
+// know the cluster's nodes.
 package certs

@@ -2,7 +2,8 @@ package certs
 
 import "time"
 
-// LookAgain has the next connection look at the files, as it would a second later.
+// LookAgain makes the next connection check the files for changes, without waiting for
+// pollInterval.
 func (o *Own) LookAgain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -14,12 +14,12 @@ import (
 
 const (
 	scheme = "seqsvr"
-	// kindNode and kindUser are what a name can be of.
+	// kindNode and kindUser are the two kinds of identity in a certificate's URI.
 	kindNode = "node"
 	kindUser = "user"
 )
 
-// Name is what a certificate says of its holder: a Node or a User.
+// Name is the identity in a certificate. Either Node or User is set.
 type Name struct {
 	Cluster    string
 	Node, User string
@@ -37,7 +37,7 @@ func (n Name) url() *url.URL {
 
 var errNameless = errors.New("the certificate has no name seqsvr://CLUSTER/node/NAME or seqsvr://CLUSTER/user/NAME: make one with seqctl certs")
 
-// NameOf is the name in a certificate, which has one.
+// NameOf returns the identity in a certificate. It fails unless there is exactly one.
 func NameOf(c *x509.Certificate) (Name, error) {
 	var found Name
 	for _, u := range c.URIs {
@@ -66,8 +66,8 @@ func NameOf(c *x509.Certificate) (Name, error) {
 	return found, nil
 }
 
-// Caller is who is at the other end of an accepted connection. Under TLS the handshake
-// must be over, as it is once something was read.
+// Caller identifies the peer of an accepted connection. With TLS, the handshake must be complete,
+// which it is after the first successful read.
 func Caller(c net.Conn) access.Caller {
 	addr := c.RemoteAddr().String()
 	for {
@@ -83,10 +83,10 @@ func Caller(c net.Conn) access.Caller {
 	}
 }
 
-// CallerOf is Caller for what is known of a connection; s is nil without TLS.
+// CallerOf is like Caller, but takes the TLS state and the remote address. s is nil without TLS.
 func CallerOf(s *tls.ConnectionState, addr string) access.Caller {
 	who := access.Caller{Addr: addr, TLS: s != nil}
-	if s != nil && len(s.PeerCertificates) > 0 { // which the port has verified
+	if s != nil && len(s.PeerCertificates) > 0 { // the listener has already verified the certificate
 		if n, err := NameOf(s.PeerCertificates[0]); err == nil {
 			who.Node, who.User = n.Node, n.User
 		}

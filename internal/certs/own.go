@@ -14,43 +14,45 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// Files are PEM files: a certificate, its key, and the authority that others must be
-// signed by. CA may have several, while one takes over from another.
+// Files names the PEM files of a node's certificate, its key, and the CA that must have signed its
+// peers' certificates. During a CA rotation, the CA file may hold several certificates.
 type Files struct{ Cert, Key, CA string }
 
-// Own is a node's certificate, and how it tells its like.
+// Own holds a node's own certificate, and verifies the certificates of its peers.
 type Own struct {
 	files Files
 	name  Name
-	// problem is told of files that changed and are no good.
+	// problem is called when changed files turn out to be invalid.
 	problem func(error)
 
-	mu     sync.Mutex // guards what is below
+	mu     sync.Mutex // guards the fields below
 	looked time.Time
 	seen   [3]stamp
 	now    *loaded
-	// hosts are those of the advertised addresses, and refused is why the files are not in use.
+	// hosts lists the hosts of the advertised addresses. refused is the reason why the files on
+	// disk are not in use.
 	hosts   []string
 	refused error
 }
 
-// loaded is what the files had at one time.
+// loaded is a snapshot of the certificate files' contents.
 type loaded struct {
 	cert  tls.Certificate
 	roots *x509.CertPool
 	at    time.Time
 }
 
-// stamp tells a file from what it was before.
+// stamp is the file metadata used to detect a change.
 type stamp struct {
 	changed time.Time
 	size    int64
 }
 
-// lookEvery is how often the files are looked at, at most.
+// pollInterval is the minimum time between checks of the files.
 const lookEvery = time.Second
 
-// Open reads the files of a node. problem may be called from any goroutine, later.
+// Open loads a node's certificate files. If a later reload fails, problem is called, from any
+// goroutine.
 func Open(f Files, cluster, node string, problem func(error)) (*Own, error) {
 	o := &Own{files: f, name: Name{Cluster: cluster, Node: node}, problem: problem, looked: time.Now()}
 	var err error
@@ -88,7 +90,7 @@ func (o *Own) load() (*loaded, error) {
 	return l, nil
 }
 
-// fits tells whether others will take the certificate for this node's.
+// validate checks that peers would accept the certificate as this node's.
 func (o *Own) fits(l *loaded) error {
 	var chain []*x509.Certificate
 	for _, der := range l.cert.Certificate {
@@ -110,7 +112,7 @@ func (o *Own) fits(l *loaded) error {
 	return nil
 }
 
-// Roots reads the certificates of authorities.
+// Roots loads the CA certificates in a PEM file.
 func Roots(file string) (*x509.CertPool, error) {
 	b, err := files.ReadSettings(file)
 	if err != nil {
@@ -123,7 +125,7 @@ func Roots(file string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-// current has the files read again if they changed.
+// current returns the certificate in use, after reloading the files if they have changed.
 func (o *Own) current() *loaded {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -145,7 +147,7 @@ func (o *Own) current() *loaded {
 		}
 	}
 	o.refused = err
-	if seen != o.seen { // what is wrong is said once
+	if seen != o.seen { // report each invalid change only once
 		o.seen = seen
 		if err != nil && o.problem != nil {
 			o.problem(fmt.Errorf("the previous certificate stays in use: %w", err))
@@ -178,7 +180,8 @@ func (o *Own) keepsHosts(next *loaded) error {
 	return nil
 }
 
-// Refused says why the files on disk are not in use; empty if they are, or if o is nil.
+// Refused returns the reason why the files on disk are not in use. It is empty if they are in use,
+// or if o is nil.
 func (o *Own) Refused() string {
 	if o == nil {
 		return ""
@@ -192,7 +195,7 @@ func (o *Own) Refused() string {
 	return strings.ToValidUTF8(o.refused.Error(), "?")
 }
 
-// verify answers the name of a certificate that the authority has signed.
+// verify checks that the CA signed a certificate chain, and returns the identity in it.
 func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, error) {
 	if len(chain) == 0 {
 		return Name{}, errors.New("no certificate was presented")
@@ -207,7 +210,8 @@ func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, 
 	return NameOf(chain[0])
 }
 
-// admit refuses whom the cluster does not know: what is shown must be good.
+// admit accepts only a valid certificate of this cluster. With nodesOnly, it must be a node's
+// certificate.
 func (o *Own) admit(l *loaded, chain []*x509.Certificate, use x509.ExtKeyUsage, nodesOnly bool) error {
 	n, err := l.verify(chain, use)
 	switch {
@@ -227,11 +231,11 @@ func (o *Own) Covers(host string) bool {
 	return leaf != nil && leaf.VerifyHostname(host) == nil
 }
 
-// ForClients is for ports that anybody may come to. Who shows a certificate must be
-// of this cluster. protocols are those of ALPN.
+// ForClients returns the TLS configuration for client ports. A client certificate is optional, but
+// must belong to this cluster if presented. protocols lists the ALPN protocols.
 func (o *Own) ForClients(protocols ...string) *tls.Config { return o.server(false, protocols) }
 
-// ForNodes is for ports that only nodes of this cluster may come to.
+// ForNodes returns the TLS configuration for ports that accept only nodes of this cluster.
 func (o *Own) ForNodes() *tls.Config { return o.server(true, nil) }
 
 func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
@@ -240,7 +244,7 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 		c := &tls.Config{
 			Certificates: []tls.Certificate{l.cert}, ClientCAs: l.roots, ClientAuth: tls.RequestClientCert,
 			NextProtos: protocols, DynamicRecordSizingDisabled: true, // small records would cost a system call each
-			// A session that is taken up again would be as good as the certificate of before.
+			// A resumed session would be authenticated by the certificate of the original session.
 			SessionTicketsDisabled: true,
 			VerifyConnection: func(s tls.ConnectionState) error {
 				if len(s.PeerCertificates) == 0 && !nodesOnly {
@@ -253,11 +257,12 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 	}}
 }
 
-// ToNodes is for connections to other nodes of this cluster, by whatever address.
+// ToNodes returns the TLS configuration for dialing other nodes of this cluster, at any address.
 func (o *Own) ToNodes() *tls.Config {
 	return &tls.Config{
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &o.current().cert, nil },
-		// Not the host's name counts between nodes but the node's, which VerifyConnection looks at.
+		// Nodes are identified by the name in their certificate, not by host name. VerifyConnection
+		// checks that name.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			return o.admit(o.current(), s.PeerCertificates, x509.ExtKeyUsageServerAuth, true)

@@ -15,7 +15,7 @@ import (
 func TestANodeRefusesToStartWithACertificateThatOthersWouldRefuse(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	good := ca.Files("a1")
-	for _, f := range []*string{&good.Cert, &good.Key} { // the name's files are written over below
+	for _, f := range []*string{&good.Cert, &good.Key} { // rename the files, because the cases below overwrite them
 		if err := os.Rename(*f, *f+".good"); err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestANodeRefusesToStartWithACertificateThatOthersWouldRefuse(t *testing.T) 
 	}
 }
 
-// serial is that of the certificate which a new connection is shown.
+// serial returns the serial number of the certificate that a new connection receives.
 func serial(t *testing.T, own *certs.Own, by *tls.Config) string {
 	t.Helper()
 	ours, theirs := net.Pipe()
@@ -73,7 +73,7 @@ func TestFilesThatChangeAreForNewConnections(t *testing.T) {
 	if second == first {
 		t.Error("the new certificate is not in use")
 	}
-	// Half of a pair, as while files are being replaced.
+	// Simulate a key file that is only partly replaced.
 	if err := os.WriteFile(files.Key, []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -11,10 +11,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
-// meet is whether two ends take each other for what they should be.
+// tryHandshake connects a TLS client to a TLS server, and returns an error if either rejects the
+// other.
 func meet(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // a pipe would have both wait to say that they refuse
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // on an unbuffered pipe, both ends would block sending their alerts
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +44,7 @@ func meet(t *testing.T, server, client *tls.Config) error {
 		done <- err
 	}()
 	c := tls.Client(ours, client)
-	_, err = io.ReadFull(c, make([]byte, 1)) // only then it is known what the server thinks
+	_, err = io.ReadFull(c, make([]byte, 1)) // the client learns of the server's rejection only when it reads
 	ours.Close()
 	if serr := <-done; err == nil {
 		err = serr
@@ -51,7 +52,7 @@ func meet(t *testing.T, server, client *tls.Config) error {
 	return err
 }
 
-// The ports between nodes, and the nodes that call there, each with what the other end may show.
+// Each certificate is tried both as the client of a node port and as the server that a node dials.
 func TestNodesMeetNodesOfTheirClusterOnly(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	own := ca.Own("a1")

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// ReadAll returns the certificates of a PEM file, of which there is at least one.
+// ReadAll returns the certificates in a PEM file. It fails if there are none.
 func ReadAll(file string) (all []*x509.Certificate, err error) {
 	rest, err := files.ReadSettings(file)
 	if err != nil {
@@ -61,7 +61,7 @@ func loadSigner(certFile, keyFile string) (pair tls.Certificate, err error) {
 	return pair, err
 }
 
-// Certificate is the authority's own.
+// Certificate returns the CA's own certificate.
 func (a *Authority) Certificate() *x509.Certificate { return a.pair.Leaf }
 
 // Renew issues a certificate with a new key and all names of old, plus more hosts.

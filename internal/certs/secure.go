@@ -7,8 +7,9 @@ import (
 	"net"
 )
 
-// Secure puts TLS on a new connection to addr until ctx ends, or closes it. Unless c
-// says whose certificate is wanted, it is that of the host in addr.
+// Secure performs the client TLS handshake on a new connection to addr. If the handshake fails or
+// ctx ends, it closes the connection. Unless c.ServerName is set, the server's certificate must
+// match the host in addr.
 func Secure(ctx context.Context, conn net.Conn, c *tls.Config, addr string, protocols ...string) (net.Conn, error) {
 	c = c.Clone()
 	if c.ServerName == "" {

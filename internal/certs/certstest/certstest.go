@@ -11,14 +11,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// Authority is that of a cluster, in a folder of its own.
+// Authority is a test cluster's CA, with its files in a temporary directory.
 type Authority struct {
 	*certs.Authority
 	t   testing.TB
 	dir string
 }
 
-// New makes an authority.
+// New creates a CA that is valid for an hour.
 func New(t testing.TB, cluster string) *Authority {
 	t.Helper()
 	return NewValidFor(t, cluster, time.Hour)
@@ -39,7 +39,7 @@ func NewValidFor(t testing.TB, cluster string, valid time.Duration) *Authority {
 	return a
 }
 
-// Write puts a certificate into files, over those of before.
+// Write saves a certificate and its key under name, overwriting any earlier files.
 func (a *Authority) Write(name string, pem certs.PEM) certs.Files {
 	a.t.Helper()
 	at := filepath.Join(a.dir, name)
@@ -52,14 +52,14 @@ func (a *Authority) Write(name string, pem certs.PEM) certs.Files {
 	return f
 }
 
-// Renamed is the same authority, working for another cluster too.
+// Renamed returns the same CA, issuing certificates for another cluster name.
 func (a *Authority) Renamed(cluster string) *Authority {
 	other := *a
 	other.Authority = a.For(cluster)
 	return &other
 }
 
-// Files are those of a node on this machine.
+// Files issues a node certificate for localhost, and returns its file names.
 func (a *Authority) Files(node string) certs.Files { return a.filesAt(node, "127.0.0.1", "localhost") }
 
 func (a *Authority) filesAt(node string, hosts ...string) certs.Files {
@@ -71,10 +71,10 @@ func (a *Authority) filesAt(node string, hosts ...string) certs.Files {
 	return a.Write(node, pem)
 }
 
-// Own is what a node on this machine has.
+// Own issues and loads a node certificate for localhost.
 func (a *Authority) Own(node string) *certs.Own { return a.OwnAt(node, "127.0.0.1", "localhost") }
 
-// OwnAt is Own for one that is reached by these hosts.
+// OwnAt is like Own, for a node that is reached at the given hosts.
 func (a *Authority) OwnAt(node string, hosts ...string) *certs.Own {
 	a.t.Helper()
 	o, err := certs.Open(a.filesAt(node, hosts...), a.Cluster(), node, nil)
@@ -84,7 +84,7 @@ func (a *Authority) OwnAt(node string, hosts ...string) *certs.Own {
 	return o
 }
 
-// PEM is the authority's certificate.
+// PEM returns the CA's certificate.
 func (a *Authority) PEM() []byte {
 	a.t.Helper()
 	b, err := os.ReadFile(filepath.Join(a.dir, "ca.crt"))
@@ -94,7 +94,7 @@ func (a *Authority) PEM() []byte {
 	return b
 }
 
-// Trust has the nodes trust these authorities.
+// Trust replaces the CA file that the nodes read with pem.
 func (a *Authority) Trust(pem []byte) {
 	a.t.Helper()
 	if err := os.WriteFile(filepath.Join(a.dir, "ca.crt"), pem, 0o600); err != nil {
@@ -102,8 +102,8 @@ func (a *Authority) Trust(pem []byte) {
 	}
 }
 
-// Client is the configuration of a program that trusts the authority, and shows what
-// is in these files; with none it shows nothing.
+// Client returns a TLS configuration that trusts the CA, and presents the given client certificate,
+// if any.
 func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 	a.t.Helper()
 	roots, err := certs.Roots(filepath.Join(a.dir, "ca.crt"))
@@ -116,13 +116,15 @@ func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		// Certificates would show only what the server says that it trusts.
+		// With Config.Certificates, the client would withhold a certificate that the server's CAs
+		// did not sign.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return c
 }
 
-// Of is a user's certificate that is good for so long; one that is over for less than nothing.
+// Of issues a user certificate with the given lifetime. A negative lifetime gives an expired
+// certificate.
 func (a *Authority) Of(user string, valid time.Duration) certs.PEM {
 	a.t.Helper()
 	pem, err := a.User(user, valid)
