@@ -9,17 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// boottime reads CLOCK_BOOTTIME at the vDSO function fn, or by system call if
-// fn is 0. Both are the same clock, read when asked: nothing is cached.
+// boottime reads CLOCK_BOOTTIME through the vDSO function fn, or by system call if fn is 0. Both
+// read the same clock, and nothing is cached.
 type boottime struct{ fn uintptr }
 
-// Boottime is CLOCK_BOOTTIME, the clock of production: CLOCK_MONOTONIC, which
-// package time uses, stands still while the machine is suspended.
+// Boottime returns CLOCK_BOOTTIME, the clock used in production. Unlike CLOCK_MONOTONIC, which
+// package time uses, it keeps running while the machine is suspended.
 //
-// Where the kernel offers it, it is read without a system call (docs/develop/decisions.md#lease-clock).
+// Where the kernel allows, it is read without a system call
+// (docs/develop/decisions.md#lease-clock).
 func Boottime() Clock { return boottime{probedVDSO()} }
 
-// probedVDSO is the vDSO's function if it has shown to be right, else 0.
+// probedVDSO returns the address of the vDSO's clock_gettime if it passes probe, and 0 otherwise.
 var probedVDSO = sync.OnceValue(func() uintptr {
 	fn, err := findVDSO()
 	if err != nil || probe(boottime{fn}.Now) != nil {
@@ -28,12 +29,12 @@ var probedVDSO = sync.OnceValue(func() uintptr {
 	return fn
 })
 
-// probes is how many readings of the vDSO must each lie between two of the system call.
+// probes is the number of readings that probe checks.
 const probes = 16
 
 var errUnlike = errors.New("clock: the vDSO's CLOCK_BOOTTIME is not that of the system call")
 
-// probe compares a reading of another kind with the system call's.
+// probe checks that each value from read lies between two readings of the system call.
 func probe(read func() time.Duration) error {
 	for range probes {
 		before, now, after := bySystemCall(), read(), bySystemCall()
@@ -56,7 +57,7 @@ func (b boottime) Now() time.Duration {
 func bySystemCall() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clockID, &ts); err != nil {
-		// Without a clock no lease can be honoured; Linux has had this one since 2.6.39.
+		// Leases cannot be enforced without a clock. Linux has had CLOCK_BOOTTIME since 2.6.39.
 		panic(fmt.Sprintf("clock: CLOCK_BOOTTIME cannot be read: %v", err))
 	}
 	return time.Duration(ts.Nano())

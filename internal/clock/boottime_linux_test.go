@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// requireVDSO returns the vDSO's function. That it is missing is a failure on
-// the platform that production runs on.
+// requireVDSO returns the vDSO's clock_gettime. On amd64, the production platform, it fails the
+// test if the function is missing.
 func requireVDSO(t testing.TB) uintptr {
 	t.Helper()
 	if runtime.GOARCH != "amd64" {
@@ -73,7 +73,7 @@ func TestBoottimeOnFreshAndDeepStacks(t *testing.T) {
 	wg.Wait()
 }
 
-// Signals, collections and the profiler interrupt it at any instruction.
+// Signals, the garbage collector and the profiler can interrupt the vDSO call at any instruction.
 func TestBoottimeUnderSignals(t *testing.T) {
 	c := boottime{requireVDSO(t)}
 	if f, err := os.CreateTemp(t.TempDir(), "profile"); err != nil {

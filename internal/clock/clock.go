@@ -1,9 +1,9 @@
-// Package clock is the time that leases are measured on: monotonic, and
-// counting the time a machine was suspended, so that a lease cannot seem alive
-// after its holder slept through it.
+// Package clock provides the clock on which leases are measured. It is monotonic and includes the
+// time during which the machine was suspended, so a lease that expired during a suspend never
+// appears valid.
 //
-// It measures intervals only: a reading means nothing on another machine or
-// after a reboot. Timers do not come from here; they use package time.
+// It measures only intervals: a reading is meaningless on another machine or after a reboot. For
+// timers, use package time.
 package clock
 
 import "time"
@@ -15,7 +15,8 @@ type Clock interface {
 
 type goClock struct{ start time.Time }
 
-// Go is package time's monotonic clock, for tests: inside a synctest bubble it is the bubble's time.
+// Go returns package time's monotonic clock, for tests. Inside a synctest bubble it follows the
+// bubble's fake time.
 func Go() Clock { return goClock{start: time.Now()} }
 
 func (c goClock) Now() time.Duration { return time.Since(c.start) }

@@ -2,5 +2,5 @@ package clock
 
 import "golang.org/x/sys/unix"
 
-// clockID is the one that goes on in suspend: on macOS that is CLOCK_MONOTONIC.
+// clockID selects the clock that keeps running during suspend, which on macOS is CLOCK_MONOTONIC.
 const clockID = unix.CLOCK_MONOTONIC

@@ -18,11 +18,11 @@ func vdsoRead(fn uintptr, clock int64) (sec, nsec int64, failed int32)
 // auxSysinfoEhdr is AT_SYSINFO_EHDR: where the kernel has mapped its vDSO.
 const auxSysinfoEhdr = 33
 
-// vdsoSize is more than any kernel's vDSO; what follows it is not read.
+// vdsoSize is an upper bound on the size of the vDSO. Memory beyond it is never read.
 const vdsoSize = 1 << 20
 
-// findVDSO looks for the vDSO's clock_gettime, through the file of this
-// process's memory, so that a vDSO of another form is an error and not a fault.
+// findVDSO locates the vDSO's clock_gettime. It reads through /proc/self/mem, so that an unexpected
+// layout causes an error instead of a segmentation fault.
 func findVDSO() (fn uintptr, err error) {
 	aux, err := unix.Auxv()
 	if err != nil {
