@@ -1,14 +1,14 @@
-// Package crowd bounds the open connections of a port.
+// Package crowd limits the number of open connections on a port, as protection against denial of
+// service.
 //
 // Guarantees:
-//   - There are never more than the limits say, and a new connection always gets in: where
-//     there is no room, others are closed. Whoever holds connections open and says nothing
-//     keeps nobody out.
-//   - First those go that never did anything, and of those the ones from the address that has
-//     most of them; then those that were silent for longest, from the address that has most.
-//   - Those of nodes and administrators stay.
+//   - The limits are never exceeded, yet a new connection is always admitted, because others are
+//     evicted. Holding idle connections open therefore cannot lock other clients out.
+//   - Connections that have never been active have a limit of their own. When a limit is reached,
+//     the longest-idle connections of the host with the most connections are evicted.
+//   - Connections of nodes and administrators are never evicted.
 //
-// It does not know what a connection is for: its owner says when it did something.
+// The package knows no protocols: a connection's owner reports when it is active.
 package crowd
 
 import (
@@ -21,13 +21,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// Limits of a Crowd; both must be above 0.
+// Limits configures a Crowd. Both limits must be above 0.
 type Limits struct {
-	// All bounds the open connections, Strangers those that have done nothing yet.
+	// All limits the open connections. Strangers limits those that have never been active.
 	All, Strangers int
 }
 
-// Crowd is the open connections of one port.
+// Crowd tracks the open connections of one port.
 type Crowd struct {
 	limits Limits
 	log    *zap.Logger
@@ -36,16 +36,17 @@ type Crowd struct {
 
 	mu     sync.Mutex
 	guests map[*Guest]struct{}
-	// offenders are addresses with the time at which a connection from there was cut off last.
+	// offenders maps a host to the time at which one of its connections was last cut off.
 	offenders map[string]time.Time
-	// strangers is how many of them have done nothing yet, kept how many stay.
+	// strangers counts the connections that have never been active, and kept counts those that are
+	// exempt from eviction.
 	strangers, kept int
 }
 
-// Conn is what has to be known of a connection.
+// Conn is the part of a connection that a Crowd uses.
 type Conn interface {
 	RemoteAddr() net.Addr
-	// Close is called when it has to make room; it must not wait for Leave.
+	// Close is called to evict the connection. It must not wait for Leave.
 	Close() error
 }
 
@@ -54,18 +55,19 @@ type Guest struct {
 	crowd *Crowd
 	conn  Conn
 	host  string
-	// active is when it last did something, or came, in Unix nanoseconds.
+	// active is the time of the last activity, or else of the accept, in Unix nanoseconds.
 	active atomic.Int64
-	known  atomic.Bool // it has done something
-	kept   bool        // crowd.mu guards it
+	known  atomic.Bool // set once the connection has been active
+	kept   bool        // exempt from eviction; guarded by crowd.mu
 }
 
-// New makes an empty one.
+// New returns an empty Crowd.
 func New(l Limits, log *zap.Logger) *Crowd {
 	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
 }
 
-// Enter counts a connection in, and closes others if there is no room. Leave must follow.
+// Enter registers a connection, and evicts others if a limit is exceeded. The caller must call
+// Leave when the connection ends.
 func (c *Crowd) Enter(conn Conn) *Guest {
 	g := &Guest{crowd: c, conn: conn, host: hostOf(conn)}
 	g.active.Store(time.Now().UnixNano())
@@ -94,7 +96,8 @@ func (c *Crowd) Enter(conn Conn) *Guest {
 	return g
 }
 
-// choose picks those that are to go, some at a time, as it has to look at all of them.
+// choose returns the longest-idle candidates of the host that has the most. It returns several at
+// once, to amortize its scan of all connections.
 func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	byHost := map[string][]*Guest{}
 	var most []*Guest
@@ -112,17 +115,18 @@ func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	return most[:min(len(most), limit/16+1)]
 }
 
-// Heard says that something came, which tells nothing of a connection that has done nothing yet.
+// Heard records incoming bytes. They count as activity only if the connection has been active
+// before.
 func (g *Guest) Heard() {
 	if g.known.Load() {
 		g.Active()
 	}
 }
 
-// Active says that the connection did something. It is cheap.
+// Active records that the connection did useful work. It is cheap to call.
 func (g *Guest) Active() { g.ActiveAt(time.Now()) }
 
-// ActiveAt is Active for a caller who knows the time.
+// ActiveAt is like Active, for a caller that already has the current time.
 func (g *Guest) ActiveAt(now time.Time) {
 	g.active.Store(now.UnixNano())
 	if !g.known.Load() {
@@ -134,7 +138,7 @@ func (g *Guest) ActiveAt(now time.Time) {
 	}
 }
 
-// Keep has the connection stay, as one of a node or an administrator.
+// Keep exempts the connection from eviction. It is used for nodes and administrators.
 func (g *Guest) Keep() {
 	g.Active()
 	g.crowd.mu.Lock()
@@ -145,7 +149,7 @@ func (g *Guest) Keep() {
 	}
 }
 
-// Leave counts the connection out.
+// Leave unregisters the connection.
 func (g *Guest) Leave() {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()
@@ -165,14 +169,14 @@ func (c *Crowd) forget(g *Guest) {
 	}
 }
 
-// Len is how many there are.
+// Len returns the number of open connections.
 func (c *Crowd) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.guests)
 }
 
-// hostOf is the address without the port.
+// hostOf returns the remote address without the port.
 func hostOf(c Conn) string {
 	a := c.RemoteAddr()
 	if a == nil {

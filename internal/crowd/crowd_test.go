@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// fakeConn is from an address, and notes that it was closed.
+// fakeConn has a fixed remote address, and records whether it was closed.
 type fakeConn struct {
 	net.Conn
 	from   string
@@ -73,7 +73,7 @@ func TestWhenAllHaveWorkedThoseGoThatWereSilentForLongest(t *testing.T) {
 			}
 		}
 		for _, g := range g1 {
-			g.Active() // they are known, but not since
+			g.Active() // active once, and idle from here on
 		}
 		time.Sleep(time.Second)
 		for _, g := range g2 {

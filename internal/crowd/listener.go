@@ -5,7 +5,8 @@ import (
 	"sync"
 )
 
-// Listener is ln, whose connections are in the crowd. GuestOf finds out which one is whose.
+// Listener wraps ln so that accepted connections are registered in the Crowd. Use GuestOf to get a
+// connection's Guest.
 func (c *Crowd) Listener(ln net.Listener) net.Listener { return &listener{ln, c} }
 
 type listener struct {
@@ -27,7 +28,8 @@ type conn struct {
 	once  sync.Once
 }
 
-// GuestOf is that of a connection which a Listener has accepted, also below TLS; else nil.
+// GuestOf returns the Guest of a connection that a Listener accepted, even if it is wrapped in TLS.
+// It returns nil for other connections.
 func GuestOf(c net.Conn) *Guest {
 	for {
 		switch below := c.(type) {

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// offenceLasts is for how long an address has a bad name.
+	// suspectDuration is how long a host stays suspect after one of its connections was cut off.
 	offenceLasts = time.Minute
-	// offendersMax is how many addresses have one at the same time.
+	// offendersMax is the maximum number of suspect hosts that are remembered.
 	offendersMax = 4096
 )
 
-// CutOff closes the connection for what came over it. For a while, others from its address are
-// suspect: whoever makes a flood of one connection makes the next at once.
+// CutOff closes an abusive connection. Other connections from its host are suspect for a while,
+// because a flooding client usually reconnects at once.
 func (g *Guest) CutOff(why error) {
 	c, now := g.crowd, time.Now()
 	c.mu.Lock()
@@ -33,7 +33,7 @@ func (g *Guest) CutOff(why error) {
 	}
 }
 
-// Suspect tells whether a connection from the same address was cut off lately.
+// Suspect reports whether a connection from the same host was cut off recently.
 func (g *Guest) Suspect() bool {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()

@@ -5,18 +5,19 @@ import (
 	"time"
 )
 
-// tellEvery is how often one and the same thing is told.
+// logInterval is the minimum time between two log lines for one Tally.
 const tellEvery = time.Minute
 
-// Tally keeps what others can cause at will from filling the log: it is told once a minute,
-// with how often it happened. The zero value is ready.
+// Tally rate-limits the logging of an event that peers can trigger at will. It allows one line per
+// minute, with the number of occurrences. The zero value is ready to use.
 type Tally struct {
 	mu   sync.Mutex
 	last time.Time
 	n    int
 }
 
-// Count adds n. say: it is to be told now that there were so many since it was told last.
+// Count adds n occurrences. If say is true, the caller should log now, and since is the number of
+// occurrences since the previous line.
 func (t *Tally) Count(n int) (since int, say bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
