@@ -12,7 +12,7 @@ var (
 	leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*(\d)`)
 )
 
-// Apply changes every integer flag of fs. It can be repeated.
+// Apply makes every integer flag of fs parse leading zeros as decimal. It is idempotent.
 func Apply(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(decimal); !done && integerType.MatchString(f.Value.Type()) {
