@@ -1,6 +1,6 @@
-// Package fake is a Set of AllocSvrs in memory, which the tests of the SDK and of its users
-// (package clienttest) talk to. Its nodes share their counters, so that only routes
-// and connections can go wrong: what goes wrong with a connection is for the test to do.
+// Package fake is an in-memory Set of AllocSvrs, used by the SDK's tests and by package clienttest.
+// Its nodes share their counters, so only routing and connections can fail. Connection faults are
+// left to the test.
 package fake
 
 import (
@@ -16,56 +16,56 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Cluster is some nodes with their counters. Keys are SPACE/KEY. Once it is called its
-// fields are changed by Change only.
+// Cluster is a group of fake nodes and their counters, keyed by SPACE/KEY. Once it serves calls,
+// modify its fields only inside Change.
 type Cluster struct {
 	mu  sync.Mutex
 	now *router.Table
-	hub *router.Hub // what subscribers have been told
-	// changed is closed when something has changed, and replaced.
+	hub *router.Hub // the routes published to subscribers
+	// changed is closed and replaced on every change.
 	changed chan struct{}
 
 	Name, ID string
-	// Set is its name in Map, and Others what it knows of other Sets.
+	// Set is this Set's name in Map. Others holds the known routes of other Sets.
 	Set    string
 	Map    sets.Map
 	Others []*router.SetRoutes
-	// Version is that of the Set's routes, and Sections says who has which.
+	// Version is the version of the Set's routes, and Sections holds each section's owner.
 	Version  uint64
 	Sections []router.Section
-	Sessions terms.SessionID // the last one
+	Sessions terms.SessionID // the last session ID assigned
 	Nodes    []*Node
 
 	Counters map[string]uint64
-	// Holes are declared by the next number of a key.
+	// Holes holds the gap that each key's next allocation will report.
 	Holes map[string]*seqpb.Gap
 	Gaps  map[string][]*seqpb.Gap
 	given map[string]given
 
-	// Quiet: replies do not have the routes that their caller lacks.
+	// Quiet omits route updates from replies.
 	Quiet bool
-	// Forgetful: each node remembers request ids for itself alone.
+	// Forgetful makes each node deduplicate only the request IDs that it served itself.
 	Forgetful bool
-	// Fails may change what a node says of a key: f, or nil where it serves it. With
-	// CODE_UNKNOWN_RESULT numbers are taken all the same.
+	// Fails, if set, overrides a node's outcome for a key. f is the default failure, or nil if the
+	// node serves the key. With CODE_UNKNOWN_RESULT, the numbers are still allocated.
 	Fails func(n *Node, key string, f *seqpb.Failure) *seqpb.Failure
 }
 
-// given is what a request id got.
+// allocation is the result recorded for a request ID.
 type given struct {
 	first uint64
 	count uint32
 }
 
-// Node is one AllocSvr: a seqpb.Seq.
+// Node is a fake AllocSvr. It implements seqpb.Seq.
 type Node struct {
 	c        *Cluster
 	ID, Addr string
-	// Session is 0 for one that is in no table; it may still answer.
+	// Session is 0 for a node that is not in the route table. Such a node still answers calls.
 	Session terms.SessionID
 }
 
-// New makes a cluster of one Set without nodes. Sections belong to nobody.
+// New returns a single-Set cluster with no nodes and with unassigned sections.
 func New(name string, sections int) *Cluster {
 	return &Cluster{
 		Name: name, ID: name, Set: "s1", Map: sets.Single("s1", terms.DefaultSpaces()),
@@ -83,7 +83,7 @@ func (c *Cluster) Add(id, addr string) *Node {
 	return n
 }
 
-// Change has the test change anything.
+// Change runs f under the cluster's lock, and then rebuilds the route table.
 func (c *Cluster) Change(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,8 +97,8 @@ func (c *Cluster) changedLocked() {
 	c.changed = make(chan struct{})
 }
 
-// Assign gives a section to a node, nil for nobody. It is for Change. Subscribers hear of
-// it with Push.
+// Assign gives a section to a node, or unassigns it if to is nil. Call it inside Change.
+// Subscribers are notified only by Push.
 func (c *Cluster) Assign(s terms.Section, to *Node) {
 	c.Version++
 	next := router.Section{Epoch: c.Sections[s].Epoch, Changed: c.Version}
@@ -109,7 +109,7 @@ func (c *Cluster) Assign(s terms.Section, to *Node) {
 	c.Sections[s] = next
 }
 
-// Push tells the subscribers of the present routes. It is for Change.
+// Push publishes the current routes to subscribers. Call it inside Change.
 func (c *Cluster) Push() { c.hub.Replace(c.table()) }
 
 // Close ends the subscriptions.
@@ -125,12 +125,12 @@ func (c *Cluster) table() *router.Table {
 	router.SortNodes(r.Nodes)
 	t, err := router.New(c.Name, c.ID, terms.DefaultSpaces(), c.Map, append([]*router.SetRoutes{r}, c.Others...)...)
 	if err != nil {
-		panic(err) // a mistake of the test
+		panic(err) // the test has set up invalid routes
 	}
 	return t
 }
 
-// SectionOf is where a key is. It panics for what is no key.
+// SectionOf returns a key's section. It panics if the key is invalid.
 func (c *Cluster) SectionOf(space, text string) terms.Section {
 	k, err := parse(space, text)
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *Cluster) SectionOf(space, text string) terms.Section {
 	return k.id.Section(uint32(len(c.Sections)))
 }
 
-// key is one of a request.
+// key is a parsed key of a request.
 type key struct {
 	text string
 	id   terms.Key
@@ -157,7 +157,6 @@ func parse(space, text string) (key, error) {
 	return key{}, fmt.Errorf("there is no space %q, only %s", space, strings.Join(known, ", "))
 }
 
-// keysOf are the keys of a request.
 func keysOf(space string, uids []uint64, names []string) ([]key, error) {
 	texts := append([]string{}, names...)
 	for _, u := range uids {

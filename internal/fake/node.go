@@ -13,13 +13,13 @@ import (
 
 var _ seqpb.Seq = (*Node)(nil)
 
-// countMax is the most numbers of a key in a request, as an AllocSvr has it by default.
+// countMax is the largest count per key in a request. It matches the AllocSvr's default.
 const countMax = 1_000_000
 
-// windowSince is since when the nodes remember request ids, in Unix ms.
+// windowSince is the reported start of the deduplication cache, in Unix milliseconds.
 const windowSince = 1000
 
-// refuses says why a key has no answer here; nil if it has.
+// refuses returns the failure for a key that this node cannot serve, or nil.
 func (n *Node) refuses(k key) (f *seqpb.Failure) {
 	c := n.c
 	if s := c.Sections[k.id.Section(uint32(len(c.Sections)))]; s.Owner == 0 || s.Owner != n.Session {
@@ -36,7 +36,7 @@ func (n *Node) refuses(k key) (f *seqpb.Failure) {
 	return f
 }
 
-// refusesRead is refuses for a call that has no result to be lost.
+// refusesRead is like refuses, for reads, which never fail with CODE_UNKNOWN_RESULT.
 func (n *Node) refusesRead(k key) *seqpb.Failure {
 	if f := n.refuses(k); f != nil && f.Code != seqpb.Code_CODE_UNKNOWN_RESULT {
 		return f
@@ -44,7 +44,7 @@ func (n *Node) refusesRead(k key) *seqpb.Failure {
 	return nil
 }
 
-// serve carries out one for each key that the node has, and lists the failures of the others.
+// serve calls the function one for each key that the node serves, and returns the failures.
 func (n *Node) serve(keys []key, refuses func(key) *seqpb.Failure, one func(i int, key string) *seqpb.Failure) (failed []*seqpb.Failure) {
 	for i, k := range keys {
 		f := refuses(k)
@@ -61,7 +61,7 @@ func (n *Node) serve(keys []key, refuses func(key) *seqpb.Failure, one func(i in
 	return failed
 }
 
-// behind are the routes that a caller lacks.
+// routeDelta returns the route changes that a caller has not seen.
 func (n *Node) behind(mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if n.c.Quiet {
 		return nil
@@ -69,7 +69,7 @@ func (n *Node) behind(mapVersion, setVersion uint64) *seqpb.RouteTable {
 	return n.c.now.Behind(n.c.Set, mapVersion, setVersion)
 }
 
-// Alloc implements seqpb.Seq, as those that follow.
+// Alloc implements seqpb.Seq.
 func (n *Node) Alloc(_ context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
 	keys, err := keysOf(q.Space, q.Uids, q.Names)
 	switch {
@@ -102,7 +102,7 @@ func (n *Node) Alloc(_ context.Context, q *seqpb.AllocRequest) (*seqpb.AllocRepl
 	return rep, nil
 }
 
-// give writes the next numbers of a key into a reply, or says why there are none.
+// allocate writes a key's next numbers into a reply, or returns the failure.
 func (n *Node) give(rep *seqpb.AllocReply, i uint32, key string, count uint32, id string) *seqpb.Failure {
 	c := n.c
 	if id != "" {
@@ -230,7 +230,7 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 	}
 }
 
-// showLife is how often a stream of keys says something at the least.
+// keepaliveInterval is the maximum time between messages on a WatchKeys stream.
 const showLife = time.Second
 
 func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
@@ -238,7 +238,7 @@ func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysSe
 	if err != nil {
 		return err
 	}
-	told := make(map[int]int64, len(keys)) // the last number that was, of those that are watched
+	told := make(map[int]int64, len(keys)) // the last value sent for each key that is still watched
 	for i := range keys {
 		told[i] = -1
 	}
@@ -263,7 +263,8 @@ func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysSe
 	return nil
 }
 
-// news is what is to be told of watched keys now, and when to look again.
+// updates returns the next message for the watched keys, and a channel that is closed on the next
+// change.
 func (n *Node) news(keys []key, told map[int]int64) (m *seqpb.KeyValues, changed <-chan struct{}) {
 	c := n.c
 	c.mu.Lock()
