@@ -1,4 +1,4 @@
-// Package files has what several packages do with files alike.
+// Package files provides shared helpers for atomic writes and size-limited reads.
 package files
 
 import (
@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 )
 
-// Replace puts b in the place of a file in one step: after a crash there is what was there
-// before, or b, and a reader never sees a part of it. The directory is not synced, so a power
-// cut may bring the older file back.
+// Replace atomically replaces a file's contents with b. Readers, and a restart after a crash, see
+// either the old or the new contents in full. The directory is not synced, so a power failure may
+// restore the old file.
 func Replace(path string, b []byte, mode os.FileMode) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp*")
 	if err != nil {
@@ -41,7 +41,8 @@ func Replace(path string, b []byte, mode os.FileMode) (err error) {
 // SettingsMax bounds configuration, token, certificate and key files.
 const SettingsMax = 4 << 20
 
-// ReadSettings reads a file of at most SettingsMax bytes. It also ends on a device or a pipe.
+// ReadSettings reads a file of at most SettingsMax bytes. The limit also stops it from reading
+// forever from a device or a pipe.
 func ReadSettings(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
