@@ -10,25 +10,28 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Call is a request under way.
+// Call is a request in flight.
 type Call struct {
 	kind           Kind
 	request, reply message
-	// told gets the outcome, once, from whoever took the call off its connection's books.
+	// done receives the outcome exactly once, from the goroutine that removed the call from
+	// conn.waiters.
 	told func(error)
-	// message takes one of a stream; nil for a call with one reply.
+	// message handles one message of a stream. It is nil for a unary call.
 	message func(body []byte) error
-	// part takes a reply that is not the last one; nil unless the request is incremental.
+	// partial handles a reply that is not the last one. It is nil unless the request is
+	// incremental.
 	part func(body []byte) error
 
-	// Set when it is sent.
+	// conn and number are set when the call is sent.
 	conn   *conn
 	number uint64
-	// stop ends a call that could not be sent at once; nil for others.
+	// stop cancels a call that could not be sent immediately. It is nil for other calls.
 	stop context.CancelCauseFunc
 }
 
-// Cancel ends the call as its deadline would, and has the server know. Its outcome is told soon.
+// Cancel ends the call as its deadline would, and notifies the server. The callback receives the
+// outcome soon afterwards.
 func (k *Call) Cancel() { k.end(context.DeadlineExceeded) }
 
 func (k *Call) end(why error) {
@@ -39,13 +42,13 @@ func (k *Call) end(why error) {
 	k.conn.abandon(k, why)
 }
 
-// StartAlloc sends a request; it does not wait. told gets the outcome, once, from
-// another goroutine, perhaps before StartAlloc returns. That goroutine may be the one
-// that reads the connection, so told must not wait, and must not close it. The
-// deadline is the server's to keep; who wants to hear no later cancels the call.
+// StartAlloc sends a request without blocking. The callback told receives the outcome exactly once,
+// on another goroutine, possibly before StartAlloc returns. That goroutine may be the connection's
+// reader, so told must not block or close the connection. Only the server enforces the deadline; to
+// enforce it locally, cancel the call.
 //
-// If q is incremental, told may first get replies that have More set. Such a call may
-// overlap with the last one, when the call is cancelled.
+// If q is incremental, told may first receive replies that have More set. If the call is canceled,
+// such a callback may run concurrently with the final one.
 func (c *Client) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) *Call {
 	return startHot(c, Alloc, deadline, q, q.Incremental, told)
 }
@@ -87,7 +90,7 @@ func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q 
 	return k
 }
 
-// orNone is a reply that has come; else nil.
+// replyOrNil returns rep if err is nil, and nil otherwise.
 func orNone[R any](rep *R, err error) *R {
 	if err != nil {
 		return nil
@@ -101,8 +104,8 @@ func (c *Client) start(kind Kind, deadline time.Time, q, rep message, told func(
 	return k
 }
 
-// begin sends a call at once if there is a connection that takes it, and else has a
-// goroutine wait for one.
+// begin sends a call immediately if a connection can accept it. Otherwise it starts a goroutine
+// that waits for one.
 func (c *Client) begin(deadline time.Time, k *Call) {
 	if up := c.up(); up != nil && up.trySend(deadline, k) {
 		return
@@ -132,7 +135,7 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 		case err == nil:
 			context.AfterFunc(ctx, func() { up.abandon(k, context.Cause(ctx)) })
 			return
-		case errors.Is(err, errOver): // and nothing was sent; it is not usable any more
+		case errors.Is(err, errOver): // nothing was sent, so retry on a new connection
 		case status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED: // from negotiate; a retry would not help
 			k.told(err)
 			return
@@ -143,7 +146,7 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 	}
 }
 
-// call makes a call and waits for it.
+// call sends a request and waits for its reply.
 func (c *Client) call(ctx context.Context, kind Kind, q, rep message) error {
 	if err := ctx.Err(); err != nil {
 		return &status.NotSent{Err: err}
@@ -160,15 +163,15 @@ func (c *Client) call(ctx context.Context, kind Kind, q, rep message) error {
 	}
 }
 
-// Gaps, Advance, GetRoutes, WatchRoutes and WatchKeys are those of the service Seq. Their
-// errors are *status.Failure, *status.NotSent, or say nothing of what was executed.
+// Advance calls Seq.Advance. As for all calls of a Client, a *status.Failure or *status.NotSent
+// means that the call was not executed, and other errors leave that unknown.
 func (c *Client) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
 	rep := &seqpb.AdvanceReply{}
 	err := c.call(ctx, Advance, q, rep)
 	return orNone(rep, err), err
 }
 
-// Gaps is as Advance.
+// Gaps calls Seq.Gaps. See Advance for errors.
 func (c *Client) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	rep := &seqpb.GapsReply{}
 	err := c.call(ctx, Gaps, q, rep)
@@ -189,13 +192,13 @@ func (c *Client) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) *Stre
 	return open(ctx, c, WatchKeys, q, (*seqpb.KeyValues).Unmarshal)
 }
 
-// Stream is what a server tells of a subscription, until its context ends, Close, or
-// the server ends it.
+// Stream receives the messages of a subscription. It ends when its context ends, when Close is
+// called, or when the server ends it.
 type Stream[M any] struct {
 	call *Call
-	// in has room for what the server may send before it is taken.
+	// in buffers the streamWindow messages that the server may send without an acknowledgment.
 	in     chan *M
-	over   chan struct{} // closed when err is why there is no more
+	over   chan struct{} // closed when the stream has ended and err is set
 	err    error
 	unhook func() bool
 }
@@ -223,8 +226,8 @@ func open[M any](ctx context.Context, c *Client, kind Kind, q message, parse fun
 	return s
 }
 
-// Recv waits for the next message. After an error there is none; io.EOF is the
-// server's regular end.
+// Recv waits for the next message. Any error is final; io.EOF means that the server ended the
+// stream normally.
 func (s *Stream[M]) Recv() (*M, error) {
 	select {
 	case m := <-s.in:
@@ -233,7 +236,7 @@ func (s *Stream[M]) Recv() (*M, error) {
 	case <-s.over:
 	}
 	select {
-	case m := <-s.in: // it came before the end
+	case m := <-s.in: // deliver the messages that arrived before the end
 		return m, nil
 	default:
 		return nil, s.err

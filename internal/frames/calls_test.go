@@ -36,7 +36,7 @@ func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
 		}
 	}
 
-	// One that hangs ends when it is cancelled, and the server knows.
+	// Canceling a blocked call ends it on both the client and the server.
 	call, ends := startAlloc(c, &seqpb.AllocRequest{Space: "wait"})
 	<-seq.entered
 	call.Cancel()
@@ -48,7 +48,7 @@ func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
 		t.Error(err)
 	}
 
-	// One that hangs when the connection is lost has an unknown outcome.
+	// A blocked call has an unknown outcome when the connection is lost.
 	_, lost := startAlloc(c, &seqpb.AllocRequest{Space: "wait"})
 	<-seq.entered
 	c.up().close()
@@ -61,7 +61,7 @@ func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
 }
 
 func TestACallThatFindsNoConnectionIsNotSent(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // and nobody accepts
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // the listener never accepts
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestAllOfSeqGoesOverLeanFrames(t *testing.T) {
 	if !unknown(err) || err.Error() != PanicText {
 		t.Errorf("a handler's bug: %v", err)
 	}
-	// One that waits is told when nobody waits for it.
+	// A blocked handler is canceled when the caller's deadline passes.
 	_, err = c.Gaps(timeout(t, 50*time.Millisecond), &seqpb.GapsRequest{Name: "wait"})
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("at its deadline: %v", err)
@@ -150,8 +150,7 @@ func TestAStoppingServerEndsItsStreams(t *testing.T) {
 	}
 }
 
-// Who does not take what a stream tells holds up neither the server's memory nor
-// the other calls of the connection.
+// An unread stream must neither grow the server's memory nor block other calls on the connection.
 func TestAStreamThatIsNotTakenHoldsUpNothingElse(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
@@ -170,7 +169,7 @@ func TestAStreamThatIsNotTakenHoldsUpNothingElse(t *testing.T) {
 	if n := seq.pushed.Load(); n > streamWindow+1 {
 		t.Errorf("%d messages were sent, one was taken", n)
 	}
-	for v := uint64(2); v < 1000; v++ { // and it goes on, with nothing lost
+	for v := uint64(2); v < 1000; v++ { // the stream resumes without losing messages
 		if m, err := w.Recv(); err != nil || m.Current[0] != v {
 			t.Fatalf("message %d: %+v, %v", v, m, err)
 		}

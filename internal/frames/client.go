@@ -12,38 +12,38 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// connectTimeout is for a server to accept a connection, and again to greet.
+// connectTimeout limits the TCP connect and, separately, the handshake.
 const connectTimeout = time.Second
 
-// errClosed is of calls after Close.
+// errClosed is returned by calls made after Close.
 var errClosed = errors.New("the connection was closed by this process")
 
-// Client calls the Seq service of one node, over one connection that the first call
-// opens, and that later ones open again after a loss.
+// Client calls the Seq service of one node over a single connection. The first call opens the
+// connection, and later calls reopen it if it is lost.
 type Client struct {
-	// dial also answers what is under TLS; nil without.
+	// dial opens a connection. With TLS, it also returns the connection beneath the TLS layer.
 	dial func() (net.Conn, *under, error)
-	// token is shown before the calls; nil: none is.
+	// token returns the login token. It is nil if the client does not log in.
 	token func() string
 	// cluster returns the expected cluster ID; nil for any.
 	cluster func() string
 
-	mu      sync.Mutex // guards what is below
+	mu      sync.Mutex // guards the fields below
 	closed  bool
-	conn    *conn          // nil while there is none
-	dialing *dialling      // nil while none is being opened
-	wg      sync.WaitGroup // the goroutines that dial and those of the connections
+	conn    *conn          // nil until the first connection is open
+	dialing *dialling      // nil unless a dial is in progress
+	wg      sync.WaitGroup // counts the dial and connection goroutines
 }
 
-// dialling is a connection being opened, for all calls that wait for it.
+// pendingDial is a dial in progress, shared by all calls that wait for it.
 type dialling struct {
-	done chan struct{} // closed when the others are set
+	done chan struct{} // closed once conn and err are set
 	conn *conn
 	err  error
 }
 
-// Dial prepares a client of the node at addr, host:port. secure puts TLS on a new
-// connection, or closes it; nil for none.
+// Dial returns a client for the node at addr (host:port), without connecting yet. secure, if not
+// nil, performs the TLS handshake on each new connection, and closes the connection on failure.
 func Dial(addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (*Client, error) {
 	return DialVia(nil, addr, secure)
 }
@@ -64,7 +64,7 @@ func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) 
 	}}, nil
 }
 
-// DialBy is Dial for connections that dial makes.
+// DialBy is like Dial, but opens connections with the given function.
 func DialBy(dial func() (net.Conn, error)) *Client {
 	return &Client{dial: func() (net.Conn, *under, error) {
 		c, err := dial()
@@ -72,11 +72,11 @@ func DialBy(dial func() (net.Conn, error)) *Client {
 	}}
 }
 
-// LogIn has the calls show the token that token answers; "" for none. It is asked for each
-// call, and shown when it is another one. LogIn comes before the first call.
+// LogIn sets the function that returns the login token, or "" for none. The function is called for
+// each request, and the token is sent whenever it changes. LogIn must precede the first call.
 func (c *Client) LogIn(token func() string) { c.token = token }
 
-// up is the connection if there is one that takes calls; nil otherwise.
+// usableConn returns the current connection if it accepts calls, and nil otherwise.
 func (c *Client) up() *conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +86,7 @@ func (c *Client) up() *conn {
 	return c.conn
 }
 
-// get is the connection, opened if there is none. After an error nothing was sent.
+// get returns a usable connection, dialing if needed. After an error, nothing was sent.
 func (c *Client) get(ctx context.Context) (*conn, error) {
 	c.mu.Lock()
 	if up := c.conn; up != nil && up.usable.Load() {
@@ -143,7 +143,7 @@ func (c *Client) connect(d *dialling) {
 	}
 }
 
-// greet opens lean frames on a new connection, or closes it.
+// greet performs the protocol handshake on a new connection, and closes the connection on failure.
 func greet(c net.Conn) error {
 	err := c.SetDeadline(time.Now().Add(connectTimeout))
 	if err == nil {
@@ -166,7 +166,7 @@ func greet(c net.Conn) error {
 	return nil
 }
 
-// Close ends the connection, and the streams on it. No other call may be under way.
+// Close closes the connection and ends its streams. No other call may be in flight.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true

@@ -10,19 +10,19 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// An address may pass to a node of another cluster, whose numbers would be duplicates.
-// A client therefore names the cluster that it expects, and the server refuses its calls
-// if that is another one. Requests for routes are exempt, because their replies name the
-// cluster, and a client needs them to follow a restore.
+// An address may be reused by a node of another cluster, whose numbers would be duplicates. A
+// client therefore names the cluster that it expects, and a server of any other cluster rejects its
+// calls. Requests for routes are exempt, because their replies name the cluster, and a client needs
+// them to follow a restore.
 
-// revision is the argument of this server's Pong. It tells a client which frames it may
-// send, since a server closes the connection on a kind that it does not know.
+// revision is the protocol revision that this server reports in Pong. It determines which frames a
+// client may send, since a server closes the connection on an unknown frame kind.
 const revision = revisionCluster
 
 // revisionCluster introduced the Cluster frame. Earlier servers report 0.
 const revisionCluster = 1
 
-// Identity is what a server compares its callers with.
+// Identity identifies a server, so that it can reject clients of other clusters.
 type Identity interface {
 	// ClusterID is empty until the stores have confirmed it.
 	ClusterID() string
@@ -32,8 +32,9 @@ type Identity interface {
 	SetVersion() uint64
 }
 
-// suspicionLasts outlasts a default lease, after which a client stops calling a dead
-// node's address. It also delays an old client that follows a restored cluster.
+// suspicionLasts is how long routes are withheld from a client that appears to belong to another
+// cluster. It exceeds the default lease, after which that client stops calling its dead node's
+// address. It also delays an older client that follows a restored cluster.
 const suspicionLasts = 4 * time.Second
 
 // provenance is what a server knows about the cluster of a connection's client.
@@ -41,9 +42,11 @@ const suspicionLasts = 4 * time.Second
 type provenance struct {
 	// expected is the cluster ID in the last Cluster frame.
 	expected string
-	// plausible is set once a client without Cluster frames has used routes that may be ours.
+	// plausible is set once a client that sends no Cluster frames has used routes that may be this
+	// cluster's.
 	plausible bool
-	// suspectSince is when such a client first used routes that cannot be ours.
+	// suspectSince is when a client that sends no Cluster frames first used routes that cannot be
+	// this cluster's.
 	suspectSince time.Time
 }
 
@@ -64,7 +67,7 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 		return nil
 	case kind == GetRoutes || kind == WatchRoutes:
 		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // It would mistake our routes for those of a restored cluster.
+			return errForeignRoutes // the client would mistake this cluster for a restore of its own
 		}
 		p.plausible = true
 		return nil
@@ -200,7 +203,8 @@ func (f *conn) expectClusterLocked(kind Kind) error {
 	return nil
 }
 
-// noteCluster follows a server that does not check and has joined a restored cluster.
+// noteCluster records the cluster ID in a route table reply, so that the client-side check follows
+// an older server into a restored cluster.
 func (f *conn) noteCluster(reply message) {
 	if routes, ok := reply.(*seqpb.RouteTable); ok && routes.ClusterId != "" {
 		f.mu.Lock()

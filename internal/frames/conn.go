@@ -15,57 +15,58 @@ import (
 )
 
 const (
-	// replyBytesMax bounds a reply. It is more than a server takes, since the
-	// failures of many keys are longer than the keys.
+	// replyBytesMax limits the size of a reply. It exceeds the server's request limit, because
+	// per-key failures are longer than the keys.
 	replyBytesMax = 64 << 20
-	// unwrittenBytesMax is how much may wait to be written before calls wait for that.
+	// unwrittenBytesMax is the amount of buffered output above which new calls wait.
 	unwrittenBytesMax = 4 << 20
-	// stuckWrite is how long a peer may take nothing before the connection is given up.
+	// writeStallTimeout is how long a write may block before the connection is closed.
 	stuckWrite = keepalive + keepaliveTimeout
-	// A peer that said nothing for keepalive is asked whether it is there.
+	// A peer that has been silent for keepalive is pinged, and must answer within keepaliveTimeout.
 	keepalive        = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
-	// drainAfterWriteError is how long the last answers are waited for when the
-	// server takes no more.
+	// drainAfterWriteError is how long the client keeps reading replies after a write has failed.
 	drainAfterWriteError = time.Second
 )
 
 var (
-	// errOver: the connection takes no calls any more; this one was not sent.
+	// errConnClosed means that the connection accepts no more calls, and that the call was not
+	// sent.
 	errOver = errors.New("the connection is closed")
-	// errPeerSilent: not even a ping was answered.
+	// errPeerSilent means that the peer did not answer a ping.
 	errPeerSilent = errors.New("the peer is unresponsive")
 )
 
-// conn is the client's end of one connection. Callers write, for each
-// other too, and never wait for the peer to take what they write: what the
-// kernel has no room for, a goroutine writes. Another one reads.
+// conn is the client's end of one connection. Callers write directly, including frames that other
+// callers have buffered, and never block on the peer: a goroutine writes whatever the kernel does
+// not accept at once. Another goroutine reads.
 type conn struct {
 	c      net.Conn
-	usable atomic.Bool // false: calls need another connection
+	usable atomic.Bool // false once new calls need another connection
 	wg     *sync.WaitGroup
 
-	mu      sync.Mutex // guards what is below
-	over    bool       // no call is taken any more
-	silent  bool       // because the peer has fallen silent
-	number  uint64     // of the last request
+	mu      sync.Mutex // guards the fields below
+	over    bool       // set once no more calls are accepted
+	silent  bool       // set if the connection was closed for an unanswered ping
+	number  uint64     // number of the last request sent
 	waiters map[uint64]*Call
-	// token is what to show (nil: nothing), and shown what was.
+	// token returns the login token, and is nil without a login. sentToken is the last token sent.
 	token  func() string
 	shown  string
 	expect expectation
-	// out waits to be written; somebody writes if writing.
+	// out holds the unwritten frames. writing is set while a goroutine is writing them.
 	out     []byte
 	writing bool
-	room    chan struct{} // closed when out has been taken; nil if nobody waits
+	room    chan struct{} // closed when out is drained; nil if no call is waiting
 
-	spare []byte // the writer's: memory for the next out
+	spare []byte // buffer that the writer reuses as the next out
 	now   writeNow
-	under *under // TLS; nil without
+	under *under // the connection beneath TLS; nil without TLS
 
-	heard atomic.Uint64 // frames read
+	heard atomic.Uint64 // number of frames read
 	alive *time.Timer
-	// checked is what heard was at the last check; pinged: an answer to a ping is due.
+	// checked is the value of framesRead at the last keepalive check. pinged is set while a ping is
+	// unanswered.
 	checked uint64
 	pinged  bool
 }
@@ -78,17 +79,17 @@ func startConn(c net.Conn, u *under, token func() string, expect expectation, wg
 		u.start()
 	}
 	f.usable.Store(true)
-	f.mu.Lock() // alive is set before it is used
+	f.mu.Lock() // keeps the timer callback from running before alive is set
 	f.alive = time.AfterFunc(keepalive, f.check)
 	f.mu.Unlock()
 	wg.Go(f.read)
 	return f
 }
 
-// close ends the connection; the calls on it end with an unknown outcome.
+// close closes the connection. Calls in flight end with an unknown outcome.
 func (f *conn) close() { f.c.Close() }
 
-// trySend sends a request if that needs no waiting; false if it would.
+// trySend sends a request if it can do so without waiting, and reports whether it did.
 func (f *conn) trySend(deadline time.Time, k *Call) bool {
 	left := time.Duration(0)
 	if !deadline.IsZero() {
@@ -101,7 +102,8 @@ func (f *conn) trySend(deadline time.Time, k *Call) bool {
 	return !f.over && len(f.out) <= unwrittenBytesMax && f.sendLocked(k, left) == nil
 }
 
-// send waits until what others have written is on its way. After an error nothing was sent.
+// send waits for space in the output buffer, and then sends a request. After an error, nothing was
+// sent.
 func (f *conn) send(ctx context.Context, k *Call) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -123,7 +125,8 @@ func (f *conn) send(ctx context.Context, k *Call) error {
 	return f.sendLocked(k, left)
 }
 
-// sendLocked puts a request on the books and on its way; left is 0 for one without end.
+// sendLocked registers a call and writes its request. left is the time until the call's deadline,
+// or 0 if it has none.
 func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	var arg uint32
 	if left > 0 {
@@ -147,7 +150,7 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	return nil
 }
 
-// showTokenLocked has the server know who calls from now on, if it does not yet.
+// sendTokenLocked sends a Login frame if the token has changed.
 func (f *conn) showTokenLocked() {
 	if f.token == nil {
 		return
@@ -172,7 +175,7 @@ func (f *conn) awaitRoomLocked(ctx context.Context) error {
 	}
 }
 
-// abandon ends a call unless its answer is here already, and has the server know.
+// abandon ends a call and sends a Cancel frame, unless its reply has already arrived.
 func (f *conn) abandon(k *Call, why error) {
 	f.mu.Lock()
 	under := f.waiters[k.number] == k
@@ -186,7 +189,7 @@ func (f *conn) abandon(k *Call, why error) {
 	}
 }
 
-// taken lets the server send another message of a stream.
+// taken acknowledges a stream message, which lets the server send another.
 func (f *conn) taken(number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -195,8 +198,8 @@ func (f *conn) taken(number uint64) {
 	}
 }
 
-// tellLocked sends a frame without a body. A peer that takes nothing is told nothing
-// either: what waits stays bounded.
+// sendControlLocked sends a frame without a body. It drops the frame if the output buffer is full,
+// so that a peer that does not read cannot grow the buffer.
 func (f *conn) tellLocked(kind Kind, number uint64) {
 	if !f.over && len(f.out) <= unwrittenBytesMax {
 		f.out = Append(f.out, kind, number)
@@ -204,8 +207,8 @@ func (f *conn) tellLocked(kind Kind, number uint64) {
 	}
 }
 
-// writeLocked has out written: by this goroutine as far as that needs no wait, and
-// by the one that writes already, if there is one.
+// writeLocked flushes out as far as possible without blocking, and leaves the rest to a goroutine.
+// If another goroutine is already writing, that one flushes instead.
 func (f *conn) writeLocked() {
 	if f.writing {
 		return
@@ -224,7 +227,7 @@ func (f *conn) writeLocked() {
 			return
 		}
 		if !all {
-			f.wg.Go(func() { f.writeRest(b, rest) }) // wg has the reader too, since it is not over
+			f.wg.Go(func() { f.writeRest(b, rest) }) // safe, because the running reader keeps wg above zero
 			return
 		}
 		f.wroteLocked(b)
@@ -232,7 +235,8 @@ func (f *conn) writeLocked() {
 	f.writing = false
 }
 
-// write writes what the kernel takes at once. If that is not all, writeOn has to go on with the rest.
+// write writes as much as the kernel accepts at once. If all is false, the caller must finish with
+// writeBlocking.
 func (f *conn) write(b []byte) (rest []byte, all bool, err error) {
 	if f.under == nil {
 		rest, err = f.now.write(b)
@@ -242,7 +246,7 @@ func (f *conn) write(b []byte) (rest []byte, all bool, err error) {
 	return nil, !f.under.waits(), err
 }
 
-// writeOn writes all, and waits for that.
+// writeBlocking writes all of b, blocking if necessary.
 func (f *conn) writeOn(b []byte) error {
 	_, err := f.c.Write(b)
 	if err == nil && f.under != nil {
@@ -251,7 +255,7 @@ func (f *conn) writeOn(b []byte) error {
 	return err
 }
 
-// takeLocked takes what is to be written.
+// takeLocked swaps out the output buffer, and wakes the calls that wait for space.
 func (f *conn) takeLocked() []byte {
 	b := f.out
 	f.out, f.spare = f.spare[:0], nil
@@ -268,7 +272,7 @@ func (f *conn) wroteLocked(b []byte) {
 	}
 }
 
-// writeRest writes what the kernel had no room for, and what has gathered since.
+// writeRest writes what the kernel did not accept at once, and then any frames buffered since.
 func (f *conn) writeRest(b, rest []byte) {
 	for {
 		_ = f.c.SetWriteDeadline(time.Now().Add(stuckWrite))
@@ -281,7 +285,7 @@ func (f *conn) writeRest(b, rest []byte) {
 		}
 		f.wroteLocked(b)
 		if len(f.out) == 0 {
-			_ = f.c.SetWriteDeadline(time.Time{}) // which else ends a write that comes long after
+			_ = f.c.SetWriteDeadline(time.Time{}) // a leftover deadline would fail a later write
 			f.writing = false
 			f.mu.Unlock()
 			return
@@ -292,8 +296,8 @@ func (f *conn) writeRest(b, rest []byte) {
 	}
 }
 
-// writeFailedLocked takes no more calls. What the server may have said before it
-// closed is still read.
+// writeFailedLocked stops accepting calls. The reader continues briefly, to receive replies that
+// the server sent before it closed.
 func (f *conn) writeFailedLocked() {
 	f.overLocked()
 	_ = f.c.SetReadDeadline(time.Now().Add(drainAfterWriteError))
@@ -308,7 +312,7 @@ func (f *conn) overLocked() {
 	}
 }
 
-// read hands out the answers, until the connection is over.
+// read delivers replies until the connection ends, and then fails the remaining calls.
 func (f *conn) read() {
 	r := Reader{Src: f.c, Max: replyBytesMax}
 	err := f.readFrom(&r)
@@ -327,14 +331,14 @@ func (f *conn) read() {
 	}
 }
 
-// readFrom returns why there will be no more answers.
+// readFrom processes frames, and returns the error that ended the connection.
 func (f *conn) readFrom(r *Reader) error {
 	for {
 		h, body, err := r.Next()
 		if err != nil {
 			return fmt.Errorf("connection lost: %w", err)
 		}
-		f.heard.Store(f.heard.Load() + 1) // this goroutine alone writes it
+		f.heard.Store(f.heard.Load() + 1) // only this goroutine writes the counter
 		switch h.Kind {
 		case Reply, Status, Unprocessed:
 			f.mu.Lock()
@@ -345,7 +349,7 @@ func (f *conn) readFrom(r *Reader) error {
 				delete(f.waiters, h.Number)
 			}
 			if h.Kind == Unprocessed {
-				f.overLocked() // the server is stopping; what is under way will be answered
+				f.overLocked() // the server is stopping, but will answer the calls that it has begun
 			}
 			f.mu.Unlock()
 			switch {
@@ -367,7 +371,8 @@ func (f *conn) readFrom(r *Reader) error {
 	}
 }
 
-// continuation returns what takes the frame's body if the frame does not end the call, else nil.
+// continuation returns the handler for a frame that does not end the call. It returns nil for a
+// final frame.
 func (k *Call) continuation(h Head) func([]byte) error {
 	switch {
 	case k == nil || h.Kind != Reply:
@@ -380,7 +385,7 @@ func (k *Call) continuation(h Head) func([]byte) error {
 
 var errStoppedBefore = errors.New("the server stopped before it began with the call")
 
-// outcome of a call by the frame that ends it.
+// outcome converts a call's final frame into its result.
 func (k *Call) outcome(h Head, body []byte) error {
 	switch h.Kind {
 	case Unprocessed:
@@ -408,7 +413,8 @@ func notItsMessage(err error) error {
 	return &MalformedError{Reason: "malformed reply: " + err.Error()}
 }
 
-// check notices a peer that vanished without a word. It runs on the timer.
+// check runs on the keepalive timer. It pings a silent peer, and closes the connection if the ping
+// goes unanswered.
 func (f *conn) check() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -428,6 +434,6 @@ func (f *conn) check() {
 	default:
 		f.overLocked()
 		f.silent = true
-		f.c.Close() // the reader tells the calls
+		f.c.Close() // the reader then fails the pending calls
 	}
 }

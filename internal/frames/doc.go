@@ -1,28 +1,26 @@
-// Package frames is lean frames: what the SDK and an AllocSvr say to each other. It
-// has the form, and both ends of a connection. docs/reference/frames.md describes the form for
-// clients in any language.
+// Package frames implements the frames protocol ("lean frames"), the binary protocol between the
+// SDK and an AllocSvr. It contains the wire format and both ends of a connection.
+// docs/reference/frames.md specifies the format for clients in other languages.
 //
-// Client is the one end; Service has the other for a server's connections that began
-// with Preface.
+// Client is the client end. Service serves the connections that began with Preface.
 //
 // Guarantees:
-//   - Nothing of a call is sent before the server has greeted, so one that does not
-//     know lean frames has executed nothing.
-//   - A call that waits holds up no other. An incremental Alloc is parked without a
-//     goroutine, and one writer sends all replies that are ready. Before any other call
-//     waits, another goroutine reads on. At most 1024 of a connection wait; then nothing of it is read. A stream
-//     whose messages are not taken holds up only itself.
-//   - Who calls never waits for the peer to take what is written. The outcome of a
-//     call is told once, after any partial replies, and says whether it was surely not executed (status.NotSent,
-//     status.Failure); any other error says nothing of that.
+//   - No call is sent before the handshake, so a server that does not speak the protocol executes
+//     nothing.
+//   - A waiting call blocks no other. An incremental Alloc is parked without a goroutine, and one
+//     writer sends all replies that are ready. Before any other call waits, a new goroutine takes
+//     over reading. At most 1024 calls per connection wait; at that limit the server stops reading.
+//     An unread stream blocks only itself.
+//   - A caller never blocks on a write to the peer. A call's outcome is delivered once, after any
+//     partial replies. The errors status.NotSent and status.Failure mean that the call was not
+//     executed; after any other error, it may have been.
 //
 // Invariants:
-//   - A frame that breaks the rules is a *MalformedError, and the connection is lost
-//     after it: nobody guesses where the next frame begins.
-//   - A body's length is checked against a limit, and room is asked for, before
-//     memory is taken. A body that is refused for its size is skipped, and costs
-//     its request only.
-//   - The messages are those of proto/ in protobuf's encoding. The four hot ones have
-//     a codec by hand, which allocates no more than the keys need; the generated one
-//     is its oracle, and takes over for the rare fields.
+//   - An invalid frame is a *MalformedError and ends the connection. There is no attempt to
+//     resynchronize.
+//   - A body's length is checked against a limit, and memory is reserved for it, before it is
+//     allocated. An oversized body is skipped, and fails only its own request.
+//   - The messages are those of proto/, in protobuf encoding. The hot-path messages have a
+//     hand-written codec that allocates only what the keys need. It is tested against the generated
+//     codec, and falls back to it for rare fields.
 package frames

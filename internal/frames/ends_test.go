@@ -19,14 +19,14 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// frameAnnounced is a head that promises a body.
+// headerOnly returns a frame header that announces a body of the given size.
 func frameAnnounced(k Kind, number uint64, size uint32) []byte {
 	b := Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)
 	return b
 }
 
-// overFrames tells whether the client has a connection that takes calls.
+// overFrames reports whether the client has a usable connection.
 func (c *Client) overFrames() bool { return c.up() != nil }
 
 func TestHotCallsGoOverLeanFrames(t *testing.T) {
@@ -213,7 +213,7 @@ func TestPromisedLeanFramesTakeLittleMemory(t *testing.T) {
 		c := rawDial(t, s.addr)
 		c.Write(append([]byte(Preface), frameAnnounced(Alloc, uint64(i), size)...))
 		if i < most {
-			for promised.Load() < int64(i+1)*size { // it has the room once it has been asked for
+			for promised.Load() < int64(i+1)*size { // wait until the server has reserved memory for this frame
 				time.Sleep(time.Millisecond)
 			}
 			continue
@@ -243,7 +243,7 @@ func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
 	}) {
 		t.Error("it was left open")
 	}
-	// An idle connection stays.
+	// The timeout does not apply to an idle connection.
 	c := dialTo(t, s.addr)
 	if _, err := alloc(timeout(t, 5*time.Second), c, &seqpb.AllocRequest{}); err != nil {
 		t.Fatal(err)
@@ -255,7 +255,7 @@ func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
 	}
 }
 
-// A peer that takes no answers is not read from either, and is given up.
+// The server stops reading from a peer that reads no replies, and eventually disconnects it.
 func TestAPeerThatTakesNoAnswersCostsItsConnection(t *testing.T) {
 	testenv.Slow(t)
 	s, seq := startServer(t, ServiceOptions{Slow: 500 * time.Millisecond})
@@ -279,7 +279,8 @@ func TestAPeerThatTakesNoAnswersCostsItsConnection(t *testing.T) {
 	serves(t, s.addr)
 }
 
-// silent is a server that greets and then does what it is told.
+// startScriptedServer starts a server that completes the handshake and passes each connection to
+// then. It returns the server's address.
 func silent(t *testing.T, then func(c net.Conn)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -319,7 +320,7 @@ func TestCallsEndInTimeAtAServerThatTakesNothing(t *testing.T) {
 	ctx := timeout(t, 300*time.Millisecond)
 	var wg sync.WaitGroup
 	before := heap()
-	for range 100 { // of 1 MB each
+	for range 100 { // each request is about 1 MB
 		wg.Go(func() {
 			if _, err := alloc(ctx, c, &seqpb.AllocRequest{Uids: uids}); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("%v", err)
@@ -357,8 +358,8 @@ func TestAPeerThatFallsSilentIsGivenUp(t *testing.T) {
 			conn.mu.Unlock()
 		}
 	}
-	conn.check() // as after a while
-	conn.check() // and after the time that an answer to a ping may take
+	conn.check() // simulate the keepalive interval passing
+	conn.check() // simulate the ping timeout passing
 	if err := <-got; !unknown(err) || !errors.Is(err, errPeerSilent) {
 		t.Errorf("%v", err)
 	}
@@ -374,7 +375,7 @@ func TestAPeerThatFallsSilentIsGivenUp(t *testing.T) {
 	conn.check()
 	heard := conn.heard.Load()
 	conn.check()
-	for conn.heard.Load() == heard { // the Pong comes
+	for conn.heard.Load() == heard { // wait for the Pong
 		time.Sleep(time.Millisecond)
 	}
 	conn.check()
@@ -434,8 +435,7 @@ func TestWhatAStoppingServerDidNotBeginIsNotSent(t *testing.T) {
 	}
 }
 
-// A guard against work that creeps back in: a warm call allocates little on both
-// sides together, and the buffers of a connection are used again.
+// The count covers both the client and the server, which must reuse their connection buffers.
 func TestALeanCallAllocatesLittle(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
@@ -448,7 +448,7 @@ func TestALeanCallAllocatesLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if n > 4 { // two of them are the reply
+	if n > 4 { // the reply accounts for two allocations
 		t.Errorf("%v allocations for a call", n)
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Failure is how a call ends that has no reply: one of gRPC's codes and a text, the
-// same as over gRPC. As an error it is one that says nothing of what was executed.
+// Failure is the status of a call that ends without a reply: a gRPC status code and a message, the
+// same as over gRPC. As an error, it leaves open whether the call was executed.
 type Failure struct {
 	Code uint32
 	Text string
 }
 
-// The codes of gRPC that are used here.
+// These are the gRPC status codes that the protocol uses.
 const (
 	grpcOK                 = 0
 	grpcCanceled           = 1
@@ -35,8 +35,8 @@ const (
 	grpcUnauthenticated    = 16
 )
 
-// statusOf is which of gRPC's codes stands for one of ours. Several of ours share
-// one; the text starts with the exact name, for our own clients and for people.
+// statusOf maps seqsvr codes to gRPC codes. Several share one gRPC code, so the message starts with
+// the name of the exact code.
 var statusOf = map[seqpb.Code]uint32{
 	seqpb.Code_CODE_NOT_OWNER:        grpcFailedPrecondition,
 	seqpb.Code_CODE_STALE_EPOCH:      grpcAborted,
@@ -52,8 +52,8 @@ var statusOf = map[seqpb.Code]uint32{
 
 const codePrefix = "CODE_"
 
-// FailureOf is the status of a handler's error. known is false for an error that
-// says nothing of itself: it is an internal one.
+// FailureOf converts a handler's error to a status. For an unclassified error, it returns an
+// internal error and known is false.
 func FailureOf(err error) (s *Failure, known bool) {
 	var coded interface {
 		error
@@ -63,7 +63,7 @@ func FailureOf(err error) (s *Failure, known bool) {
 	case errors.As(err, &s):
 		return s, true
 	case errors.As(err, &coded):
-		// The code goes in front anyway; a reader need not see it twice.
+		// codedFailure adds the code as a prefix, so remove it from the message.
 		return codedFailure(coded.SeqCode(), strings.TrimPrefix(err.Error(), status.CodeText(coded.SeqCode())+": ")), true
 	case errors.Is(err, terms.ErrBadKey):
 		return codedFailure(seqpb.Code_CODE_INVALID_ARGUMENT, err.Error()), true
@@ -85,7 +85,7 @@ func codedFailure(c seqpb.Code, text string) *Failure {
 
 func (s *Failure) Error() string { return s.Text }
 
-// Unwrap has a caller find out that it was the time that was over.
+// Unwrap lets errors.Is match context.DeadlineExceeded for a call that timed out.
 func (s *Failure) Unwrap() error {
 	if s.Code == grpcDeadlineExceeded {
 		return context.DeadlineExceeded
@@ -93,7 +93,8 @@ func (s *Failure) Unwrap() error {
 	return nil
 }
 
-// Ours is the code and the text that a handler of ours gave; ok is false if none did.
+// Ours extracts the seqsvr code and message from the status. ok is false if the status did not come
+// from a seqsvr handler.
 func (s *Failure) Ours() (code seqpb.Code, text string, ok bool) {
 	name, text, found := strings.Cut(s.Text, ": ")
 	v, known := seqpb.Code_value[codePrefix+name]
@@ -103,8 +104,8 @@ func (s *Failure) Ours() (code seqpb.Code, text string, ok bool) {
 	return seqpb.Code(v), text, true
 }
 
-// Refusal is the status as the refusal of a call that was not executed; nil if it
-// does not say that.
+// Refusal returns the status as a *status.Failure if it shows that the server rejected the call,
+// and nil otherwise.
 func (s *Failure) Refusal() *status.Failure {
 	if code, text, ok := s.Ours(); ok {
 		return &status.Failure{Code: code, Message: text}

@@ -5,21 +5,21 @@ import (
 	"fmt"
 )
 
-// Preface opens a connection of lean frames. It is as long as what a server
-// reads to tell its protocols apart, and begins like none of the others: not
-// like HTTP/2's, nor with a length that TTHeader or framed Thrift would take.
+// Preface is the first thing that a client sends. It has the length that a server reads to detect
+// the protocol. It differs from the HTTP/2 preface, and is not a valid length for TTHeader or
+// framed Thrift.
 const Preface = "seqlean\x01"
 
-// Hello is the server's answer.
+// Hello is the server's answer to Preface.
 const Hello = "seqlean\x01"
 
-// HeadBytes is the length of what stands before a body.
+// HeadBytes is the size of a frame header.
 const HeadBytes = 20
 
-// Kind of a frame.
+// Kind is the type of a frame.
 type Kind uint8
 
-// The client's kinds have no 0x80, the server's do.
+// Kinds sent by the server have bit 0x80 set; kinds sent by the client do not.
 const (
 	Alloc       Kind = 0x01
 	Current     Kind = 0x02
@@ -41,19 +41,19 @@ const (
 	End         Kind = 0x85
 )
 
-// FromServer tells whether it is a server that sends this kind.
+// FromServer reports whether frames of this kind are sent by the server.
 func (k Kind) FromServer() bool { return k&0x80 != 0 }
 
 func (k Kind) known() bool { return k >= Alloc && k <= Cluster || k >= Reply && k <= End }
 
-// hasBody tells whether frames of this kind may have one.
+// hasBody reports whether frames of this kind may have a body.
 func (k Kind) hasBody() bool {
 	return k.isRequest() || k == Login || k == Cluster || k == Reply || k == Status
 }
 
 func (k Kind) isRequest() bool { return k <= Current || k >= Gaps && k <= WatchKeys || k == Advance }
 
-// Head is what stands before a body.
+// Head is a frame header.
 type Head struct {
 	Len    uint32
 	Kind   Kind
@@ -61,12 +61,12 @@ type Head struct {
 	Number uint64
 }
 
-// MalformedError: the peer does not keep to the form; the connection is of no more use.
+// MalformedError reports a protocol violation by the peer. The connection is unusable afterwards.
 type MalformedError struct{ Reason string }
 
 func (e *MalformedError) Error() string { return "malformed lean frame: " + e.Reason }
 
-// Begin appends the head of a frame whose body is appended next; Finish ends it.
+// Begin appends a frame header. The caller then appends the body, and calls Finish.
 func Begin(b []byte, k Kind, arg uint32, number uint64) []byte {
 	b = append(b, 0, 0, 0, 0, byte(k), 0, 0, 0)
 	b = binary.LittleEndian.AppendUint32(b, arg)
@@ -81,7 +81,7 @@ func Finish(b []byte, at int) {
 // Append appends a frame without a body.
 func Append(b []byte, k Kind, number uint64) []byte { return Begin(b, k, 0, number) }
 
-// ParseHead reads a head; b has at least HeadBytes.
+// ParseHead parses a frame header. b must have at least HeadBytes bytes.
 func ParseHead(b []byte) (Head, error) {
 	_ = b[HeadBytes-1]
 	h := Head{

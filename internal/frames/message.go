@@ -4,7 +4,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// message is what generated types do.
+// message is implemented by the generated protobuf types.
 type message interface {
 	Marshal([]byte) ([]byte, error)
 	Unmarshal([]byte) error
@@ -23,7 +23,7 @@ func appendMessage(b []byte, m message) ([]byte, error) {
 	return m.Marshal(b)
 }
 
-// parseMessage reads a message into m, which is empty.
+// parseMessage decodes b into m, which must be empty.
 func parseMessage(b []byte, m message) error {
 	if m, ok := m.(*seqpb.AllocReply); ok {
 		return ParseAllocReply(b, m)
@@ -31,11 +31,11 @@ func parseMessage(b []byte, m message) error {
 	return m.Unmarshal(b)
 }
 
-// The generated type of each message says what its fields are; the numbers here
-// are those of proto/seq.proto.
+// The field numbers below must match proto/seq.proto.
 
-// Requests end with the versions of the map and the Set, and the time-out. Those of Current
-// are those of Alloc without what stands before: only the numbers of these three differ.
+// allocEnd and currentEnd are the field numbers of map_version in AllocRequest and CurrentRequest;
+// set_version and timeout_ms follow it. The messages' other common fields have the same numbers, so
+// they share a codec.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.
@@ -72,8 +72,7 @@ func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
 	return b
 }
 
-// ParseAllocRequest reads a message into q, whose memory it uses again. Nothing
-// in q refers to b.
+// ParseAllocRequest decodes b into q, reusing q's memory. q keeps no reference to b.
 func ParseAllocRequest(b []byte, q *seqpb.AllocRequest) error {
 	if readRequest(b, q, allocEnd) {
 		return nil
@@ -95,7 +94,8 @@ func ParseCurrentRequest(b []byte, q *seqpb.CurrentRequest) error {
 	return nil
 }
 
-// readRequest is false for what only the generated codec can judge.
+// readRequest decodes a request on the fast path. It returns false if the input needs the generated
+// codec.
 func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 	space, uids, counts := q.Space, q.Uids[:0], q.Counts[:0]
 	*q = seqpb.AllocRequest{Uids: uids, Counts: counts}
@@ -146,7 +146,7 @@ func AppendAllocReply(b []byte, r *seqpb.AllocReply) ([]byte, error) {
 	return b, nil
 }
 
-// ParseAllocReply reads a message into r, which is empty. Nothing in r refers to b.
+// ParseAllocReply decodes b into r, which must be empty. r keeps no reference to b.
 func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 	f := fields{rest: b, ok: true}
 	for f.ok && f.next() {
@@ -176,7 +176,7 @@ func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 	return r.Unmarshal(b)
 }
 
-// same is b as a string, which the last message's is if it reads the same.
+// reuseString returns b as a string. If b equals last, it returns last to avoid an allocation.
 func same(last string, b []byte) string {
 	if last == string(b) {
 		return last
@@ -184,14 +184,14 @@ func same(last string, b []byte) string {
 	return string(b)
 }
 
-// texts makes the strings of a message, all of one allocation.
+// texts slices all strings of a message from one copy of its body, to save allocations.
 type texts struct {
 	body   []byte
 	all    string
 	copied []byte
 }
 
-// bytesOf is like of, for a field of bytes.
+// bytesOf returns the current bytes field as a slice of one shared copy of the body.
 func (t *texts) bytesOf(f *fields) []byte {
 	if t.copied == nil {
 		t.copied = append([]byte{}, t.body...)

@@ -29,13 +29,13 @@ var (
 	}
 )
 
-// codec is one message's two codecs.
+// codec pairs the hand-written and the generated codec of one message type.
 type codec[M any] struct {
 	append    func([]byte, *M) ([]byte, error)
 	parse     func([]byte, *M) error
 	marshal   func(*M, []byte) ([]byte, error)
 	unmarshal func(*M, []byte) error
-	// used is a message whose memory a parse may use again.
+	// used returns a message with old contents, to check that parse overwrites them.
 	used func() *M
 }
 
@@ -80,7 +80,7 @@ func agrees[M any](t *testing.T, c codec[M], m *M) {
 		t.Fatalf("cannot read %+v: %v", m, err)
 	}
 	for i := range g {
-		g[i] = 0xff // nothing may refer to it
+		g[i] = 0xff // the parsed message must not alias the input
 	}
 	var again M
 	if g, err = c.marshal(ours, nil); err != nil {
@@ -113,7 +113,7 @@ func TestMessagesAreThoseOfTheGeneratedCodec(t *testing.T) {
 	}
 }
 
-// sameReading holds that both codecs read the same out of any bytes, or both refuse.
+// sameReading checks that both codecs decode b to the same message, or that both reject it.
 func sameReading[M any](t *testing.T, c codec[M], b []byte) {
 	t.Helper()
 	ours, theirs := c.used(), new(M)
@@ -140,8 +140,8 @@ func FuzzMessages(f *testing.F) {
 		f.Add(b)
 	}
 	f.Add([]byte{0x10, 5, 0x10, 6})                   // uids, not packed
-	f.Add([]byte{0x40, 0x80, 0x80, 0x80, 0x80, 0x10}) // a time-out of 33 bits
-	f.Add([]byte{0x0a, 1, 'a', 0x0a, 1, 'b'})         // a space twice
+	f.Add([]byte{0x40, 0x80, 0x80, 0x80, 0x80, 0x10}) // a timeout that overflows 32 bits
+	f.Add([]byte{0x0a, 1, 'a', 0x0a, 1, 'b'})         // a duplicate space field
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sameReading(t, allocRequestCodec, b)
 		sameReading(t, currentRequestCodec, b)

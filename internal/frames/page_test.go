@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// What docs/reference/frames.md shows to those who write other clients is what is sent.
+// The example in docs/reference/frames.md must match the actual bytes on the wire.
 func TestTheExampleOfThePageIsWhatIsSent(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/frames.md")
 	if err != nil {

@@ -6,21 +6,21 @@ import (
 )
 
 const (
-	// firstBufferBytes holds some requests of usual size; keptBufferBytes is what a
-	// connection may keep for good.
+	// firstBufferBytes is the initial buffer size, which holds several typical requests.
+	// keptBufferBytes is the largest buffer that a connection retains.
 	firstBufferBytes = 8 << 10
 	keptBufferBytes  = 64 << 10
-	// skipBytes are read at a time of a body that is refused.
+	// skipBytes is the chunk size for discarding a rejected body.
 	skipBytes = firstBufferBytes
 )
 
-// RefusedError: a body was refused for its size, and will be skipped. The
-// connection goes on.
+// RefusedError reports that a frame's body was rejected for its size. The body is skipped, and the
+// connection stays usable.
 type RefusedError struct {
 	Head
-	// Crowded: it is not above the limit, but there is no room for it now.
+	// Crowded is set if the body is within the limit, but no memory could be reserved for it.
 	Crowded bool
-	// Unknown: the peer is nobody from whom so much is taken.
+	// Unknown is set if the body exceeds the smaller limit for unauthenticated peers.
 	Unknown bool
 	Max     int
 }
@@ -32,30 +32,31 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("message of %d bytes: at most %d are accepted", e.Len, e.Max)
 }
 
-// Reader cuts a stream into frames.
+// Reader splits a byte stream into frames.
 type Reader struct {
 	Src io.Reader
-	// Max bounds a body.
+	// Max is the maximum size of a body.
 	Max int
-	// BeforeRead is called before a read that may block; inFrame tells whether a
-	// frame has been read in part. nil for nothing to do.
+	// BeforeRead, if not nil, is called before each read that may block. inFrame is true if a frame
+	// has been partly read.
 	BeforeRead func(inFrame bool) error
-	// Known tells whether the peer may send more than fits the first buffer. nil: it may.
+	// Known reports whether the peer may send frames larger than the initial buffer. If it is nil,
+	// the peer may.
 	Known func() bool
-	// Reserve asks for the room of a body too large for the buffer, and Release
-	// gives it back. nil: there is room.
+	// Reserve reserves memory for a body that is too large for the buffer, and Release frees the
+	// reservation. If Reserve is nil, there is no memory limit.
 	Reserve func(n int) bool
 	Release func(n int)
 
 	buf  []byte
-	r, w int // buf[r:w] is read and not taken
-	skip int // bytes of a refused body that are still to come
-	held int // reserved for the last large body
+	r, w int // buf[r:w] holds the unconsumed input
+	skip int // bytes of a rejected body that remain to be discarded
+	held int // bytes reserved for the last large body
 }
 
-// Next is the next frame. Its body is good until the following call. The error
-// is io.EOF between frames, io.ErrUnexpectedEOF within one, a *RefusedError
-// after which Next may be called again, a *MalformedError, or that of a read.
+// Next returns the next frame. The body is valid until the following call. The error is io.EOF
+// between frames, io.ErrUnexpectedEOF within one, a *MalformedError, a read error, or a
+// *RefusedError, after which Next may be called again.
 func (r *Reader) Next() (Head, []byte, error) {
 	r.Done()
 	for r.skip > 0 {
@@ -97,7 +98,7 @@ func (r *Reader) Next() (Head, []byte, error) {
 	return h, body, nil
 }
 
-// Done gives back the room of the last body; Next does so too.
+// Done releases the memory reserved for the last body. Next also calls it.
 func (r *Reader) Done() {
 	if r.held > 0 {
 		r.Release(r.held)
@@ -111,7 +112,7 @@ func (r *Reader) refuse(e *RefusedError) error {
 	return e
 }
 
-// large reads a body that does not fit the buffer into memory of its own.
+// large reads a body that does not fit the buffer into a separate allocation.
 func (r *Reader) large(h Head) (Head, []byte, error) {
 	n := int(h.Len)
 	if r.Reserve != nil {
@@ -121,7 +122,8 @@ func (r *Reader) large(h Head) (Head, []byte, error) {
 		r.held = n
 	}
 	r.r += HeadBytes
-	// The memory grows with what has come: a promise takes none.
+	// Grow the allocation as data arrives, so that a peer cannot consume memory just by announcing
+	// a large body.
 	body := append(make([]byte, 0, min(n, 2*keptBufferBytes)), r.buf[r.r:min(r.w, r.r+n)]...)
 	r.r += len(body)
 	for len(body) < n {
@@ -140,7 +142,7 @@ func (r *Reader) large(h Head) (Head, []byte, error) {
 	return h, body, nil
 }
 
-// fill reads at least one byte into the buffer, in which want bytes will have room.
+// fill makes space for want bytes in the buffer, and reads at least one byte.
 func (r *Reader) fill(want int, inFrame bool) error {
 	if r.r == r.w {
 		r.r, r.w = 0, 0

@@ -127,7 +127,8 @@ func TestTheReaderSaysBeforeItMayBlock(t *testing.T) {
 	}
 }
 
-// Whatever comes, the reader ends; what it takes for frames is what was there.
+// FuzzReader checks that the reader terminates on any input, and that the frames it returns
+// re-encode to a prefix of that input.
 func FuzzReader(f *testing.F) {
 	f.Add(append(frameOf(Alloc, 5, 7, []byte("abc")), frameOf(Ping, 0, 1, nil)...), uint8(3))
 	f.Add(frameOf(Reply, 0, 1, make([]byte, 3000)), uint8(1))
@@ -158,7 +159,7 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// chunks gives n bytes at a time.
+// chunks is an io.Reader that returns at most n bytes per read.
 type chunks struct {
 	b []byte
 	n int

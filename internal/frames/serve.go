@@ -13,18 +13,17 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// InlineSeq is a Seq whose hot calls say when they are about to wait. Those that
-// do not are carried out by the goroutine that reads the connection, without a
-// switch of goroutines. A call fills rep, which is empty but for memory to use
-// again; both messages are the call's until it returns. wait is to be called
-// before anything that may take long, as many keys do; it gives the context to wait with, and the
-// same one each time.
+// InlineSeq is implemented by a Seq whose hot calls (Alloc and Current) announce when they are
+// about to block. A call that does not block runs on the connection's reader, with no goroutine
+// switch. The handler fills rep, which is empty but may have reusable capacity, and may use req and
+// rep only until it returns. It must call wait before any slow work, including a large batch. wait
+// returns the context to block on, which is the same each time.
 type InlineSeq interface {
 	AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
 	CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
 }
 
-// Service serves Seq on connections that speak in frames.
+// Service serves Seq over the frames protocol.
 type Service struct {
 	seq seqpb.Seq
 	hot InlineSeq
@@ -33,25 +32,26 @@ type Service struct {
 	ServiceOptions
 }
 
-// ServiceOptions of a server; all but the functions must be set.
+// ServiceOptions configures a Service. MaxMessageBytes and Slow are required.
 type ServiceOptions struct {
 	// MaxMessageBytes bounds a received message.
 	MaxMessageBytes int
-	// Slow bounds how long a peer may take over a frame that it has begun, and over
-	// taking replies.
+	// Slow is the timeout for a peer to finish sending a frame, and to read replies.
 	Slow time.Duration
-	// Guard identifies callers; nil: nobody logs in. The Seq authorizes each call.
+	// Guard authenticates callers; if it is nil, there are no logins. The Seq authorizes each call.
 	Guard *access.Guard
 	// Identity is nil to serve the clients of any cluster.
 	Identity Identity
-	// Reserve asks for the room of a large message, and Release gives it back. nil: there is room.
+	// Reserve reserves memory for a large message, and Release frees the reservation. If Reserve is
+	// nil, there is no memory limit.
 	Reserve func(bytes int) bool
 	Release func(bytes int)
-	// Panicked is told of a handler's bug; its caller learns little. nil: nobody is.
+	// Panicked, if not nil, is called when a handler panics. The client receives only PanicText.
 	Panicked func(kind Kind, value any, stack []byte)
 }
 
-// NewService serves s, whose hot calls are carried out where they are read if it is an InlineSeq.
+// NewService returns a Service for s. If s is an InlineSeq, its hot calls run on the connection's
+// reader.
 func NewService(s seqpb.Seq, o ServiceOptions) *Service {
 	hot, ok := s.(InlineSeq)
 	if !ok {
@@ -61,13 +61,13 @@ func NewService(s seqpb.Seq, o ServiceOptions) *Service {
 	return &Service{seq: s, hot: hot, incremental: incremental, ServiceOptions: o}
 }
 
-// waitingSeq is a Seq of which nobody knows when it waits.
+// waitingSeq adapts a plain Seq to InlineSeq by assuming that every call blocks.
 type waitingSeq struct{ seqpb.Seq }
 
 func (s waitingSeq) AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
 	r, err := s.Alloc(access.WithLogin(wait(), l), req)
 	if err == nil {
-		first := append(rep.First, r.First...) // the memory of rep stays its own
+		first := append(rep.First, r.First...) // keep rep's own backing array, which is reused
 		*rep = *r
 		rep.First = first
 	}
@@ -85,63 +85,69 @@ func (s waitingSeq) CurrentInline(l *access.Login, req *seqpb.CurrentRequest, re
 }
 
 const (
-	// flushBytes of replies are written even if more requests are at hand.
+	// flushBytes is the amount of buffered replies that is flushed even while more requests are
+	// pending.
 	flushBytes = 64 << 10
-	// keptMessageKeys is how many keys' memory a call keeps for the next one.
+	// keptMessageKeys is the largest message capacity, in keys, that a pooled call retains.
 	keptMessageKeys = 4096
-	// waitingMax is how many hot calls of a connection may wait, and how many others be under way.
+	// waitingMax limits, per connection, the blocked hot calls and, separately, the other calls in
+	// flight.
 	waitingMax = 1024
-	// RouteWatchesMax is how many streams of routes a connection may have. One is enough, and
-	// each change of the routes is sent on all of them.
+	// RouteWatchesMax limits the route streams per connection. A client needs only one, and every
+	// route change is sent on all of them.
 	RouteWatchesMax = 16
-	// lingerAfterEnd is how long a client may take to close after it was told to.
+	// lingerAfterEnd is how long the server waits for the client to close after an End frame.
 	lingerAfterEnd = time.Second
 )
 
-// ServerConn is the server's end of one connection. One goroutine at a time
-// reads: it carries out what it reads, and when a call is about to wait, has
-// another one read on. Replies that gather while requests are at hand are
-// written together.
+// ServerConn is the server's end of one connection. One goroutine at a time reads requests and
+// executes them. When a call is about to block, a new goroutine takes over reading. Replies are
+// buffered while more requests are pending, and written together.
 type ServerConn struct {
 	*Service
 	c      net.Conn
-	ctx    context.Context // of the calls that wait; ends with the connection
+	ctx    context.Context // parent of the calls' contexts; canceled when the connection ends
 	cancel context.CancelFunc
-	// subscribed is that of the streams; it ends with a stop already.
+	// subscribed is the parent of the streams' contexts. It is canceled as soon as Drain starts.
 	subscribed context.Context
 	endStreams context.CancelCauseFunc
 	reader     Reader
-	// login is the reader's: who has logged in. A wrong token is told to each request.
+	// login is the client's current login, and belongs to the reader. After an invalid token, each
+	// request fails with the login error.
 	login      *access.Login
 	provenance provenance
-	timed      bool // the reader's: a read deadline is set
-	// waiting has room for the calls that wait. While it is full nothing is read.
+	timed      bool // set while a read deadline is active; belongs to the reader
+	// waiting is a semaphore for blocked calls. Nothing is read while it is full.
 	waiting chan struct{}
 	wg      sync.WaitGroup
 	later   laterReplies
 
-	mu sync.Mutex // guards what is below, and writing
-	// out is replies that are not written yet.
+	mu sync.Mutex // guards the fields below, and serializes writes
+	// out buffers the unwritten replies.
 	out []byte
-	// takenBy is the write deadline that is set.
+	// writeDeadline is the connection's current write deadline.
 	takenBy time.Time
-	failed  bool // a write failed: nothing is written any more
-	running int  // calls that have begun and have no reply in out
-	// draining: no call begins any more. idle is closed when none is running either.
+	failed  bool // set after a write error; later output is discarded
+	running int  // calls that have begun and have no final reply in out
+	// draining is set once no new call may begin. idle is closed when, in addition, no call is
+	// running.
 	draining bool
 	idle     chan struct{}
-	ended    bool // End is written
-	// cancels has the calls that wait, and streams those that are streams.
+	ended    bool // set once the End frame is written
+	// cancels holds the cancel functions of blocked calls, and streams holds the flow-control
+	// window of each stream.
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
-	others  int // calls under way that are not hot
-	routes  int // of which are streams of routes
-	// parked calls wait without a goroutine. writeLater runs from the first one on.
+	others  int // calls in flight other than Alloc and Current
+	routes  int // open route streams, which are also counted in others
+	// parked counts the calls that wait without a goroutine. writeLater starts with the first such
+	// call, and sets writingLater while it runs.
 	parked       int
 	writingLater bool
 }
 
-// Conn is for a connection whose Preface has been read. ctx is that of all its calls.
+// Conn wraps a connection whose Preface has already been read. ctx is the parent context of all its
+// calls.
 func (s *Service) Conn(ctx context.Context, c net.Conn) *ServerConn {
 	sc := &ServerConn{
 		Service: s, c: c,
@@ -155,7 +161,7 @@ func (s *Service) Conn(ctx context.Context, c net.Conn) *ServerConn {
 	return sc
 }
 
-// Serve returns when the connection is over and no call of it runs.
+// Serve serves the connection, and returns when it has ended and none of its calls is running.
 func (c *ServerConn) Serve() {
 	defer c.cancel()
 	defer c.c.Close()
@@ -168,18 +174,19 @@ func (c *ServerConn) Serve() {
 
 var getRoutesRule = access.RuleOf(access.RPC, "Seq/GetRoutes")
 
-// LetIn tells whether its client may do anything that needs a login. It is for whoever
-// reads from the connection.
+// LetIn reports whether the client is authorized for calls that need a login. Only the connection's
+// reader may call it.
 func (c *ServerConn) LetIn() bool { return c.login.May(getRoutesRule) == nil }
 
-// Kill ends the contexts of the calls, and the connection.
+// Kill cancels all calls and closes the connection.
 func (c *ServerConn) Kill() {
 	c.cancel()
 	c.c.Close()
 }
 
-// Drain ends the connection well: streams end, calls that have begun are answered,
-// others are told that they never will be. It returns when the client knows, or with ctx.
+// Drain shuts the connection down gracefully. Streams end, calls that have begun are answered, and
+// other calls are reported as unprocessed. It returns once the End frame is written, or when ctx
+// ends.
 func (c *ServerConn) Drain(ctx context.Context) {
 	c.endStreams(ErrStopping)
 	c.mu.Lock()
@@ -192,7 +199,7 @@ func (c *ServerConn) Drain(ctx context.Context) {
 	c.mu.Unlock()
 	select {
 	case <-c.idle:
-	case <-c.ctx.Done(): // the connection is over
+	case <-c.ctx.Done(): // the connection has already ended
 		return
 	case <-ctx.Done():
 		return
@@ -202,8 +209,8 @@ func (c *ServerConn) Drain(ctx context.Context) {
 	c.ended = true
 	c.out = Append(c.out, End, 0)
 	c.flushLocked()
-	// Until the client has closed its side, or for a while, what it still sends is
-	// read: closing on unread bytes would take the answers away from it.
+	// Keep reading until the client closes its side or lingerAfterEnd passes. Closing with unread
+	// input would reset the connection and could discard the last replies.
 	_ = c.c.SetReadDeadline(time.Now().Add(lingerAfterEnd))
 	if w, ok := c.c.(interface{ CloseWrite() error }); ok {
 		_ = w.CloseWrite()
@@ -220,7 +227,7 @@ func (c *ServerConn) idleLocked() {
 	}
 }
 
-// beforeRead writes what has gathered, and has a frame that was begun come to its end in time.
+// beforeRead flushes the buffered replies, and sets a read deadline while a frame is incomplete.
 func (c *ServerConn) beforeRead(inFrame bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -235,8 +242,8 @@ func (c *ServerConn) beforeRead(inFrame bool) error {
 	return c.c.SetReadDeadline(time.Time{})
 }
 
-// flushLocked writes the replies. A peer that does not take them costs its
-// connection after a while.
+// flushLocked writes the buffered replies. It closes the connection if the peer does not read them
+// in time.
 func (c *ServerConn) flushLocked() {
 	if len(c.out) == 0 {
 		return
@@ -248,7 +255,7 @@ func (c *ServerConn) flushLocked() {
 		}
 		if _, err := c.c.Write(c.out); err != nil {
 			c.failed = true
-			c.c.Close() // the reader ends by it
+			c.c.Close() // this also stops the reader
 		}
 	}
 	if c.out = c.out[:0]; cap(c.out) > 2*flushBytes {
@@ -256,8 +263,8 @@ func (c *ServerConn) flushLocked() {
 	}
 }
 
-// read carries out what comes, until the connection ends or a call that it
-// carries out is about to wait: then another goroutine has taken over.
+// read executes incoming requests. It returns when the connection ends, or after a call that
+// blocked, in which case another goroutine has taken over reading.
 func (c *ServerConn) read() {
 	call := newHotCall(c)
 	defer call.recycle()
@@ -301,7 +308,7 @@ func (c *ServerConn) read() {
 	}
 }
 
-// over ends the calls that nobody will hear of.
+// shutdown flushes the replies, cancels the remaining calls and closes the connection.
 func (c *ServerConn) over() {
 	c.mu.Lock()
 	c.flushLocked()
@@ -310,7 +317,8 @@ func (c *ServerConn) over() {
 	c.c.Close()
 }
 
-// begin counts a call in; false if the server stops: the caller is told.
+// begin registers a running call. If the server is draining, it reports the call as unprocessed and
+// returns false.
 func (c *ServerConn) begin(number uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -318,13 +326,13 @@ func (c *ServerConn) begin(number uint64) bool {
 		c.running++
 		return true
 	}
-	if !c.ended { // else all are told together
+	if !c.ended { // after End, the client treats all unanswered calls as unprocessed
 		c.out = Append(c.out, Unprocessed, number)
 	}
 	return false
 }
 
-// refuse answers a request that was not begun.
+// refuse rejects a request that has not begun.
 func (c *ServerConn) refuse(number uint64, why *Failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -349,28 +357,28 @@ func (c *ServerConn) cancelCall(number uint64) {
 	}
 }
 
-// hotCall is one request under way, and its memory, for the next one too.
+// hotCall is an Alloc or Current call in flight. Its messages are reused for later calls.
 type hotCall struct {
 	conn   *ServerConn
 	number uint64
 	kind   Kind
-	leftMS uint32 // that the caller will wait; 0 for no end
+	leftMS uint32 // the caller's timeout; 0 for none
 
 	allocReq   seqpb.AllocRequest
 	allocRep   seqpb.AllocReply
 	currentReq seqpb.CurrentRequest
 	currentRep seqpb.CurrentReply
 
-	// waits is the context of a call that waits, and that so has another goroutine
-	// read the connection; nil for one that did not have to.
+	// waits is the context of a call that has handed reading over to another goroutine in order to
+	// block. It is nil for a call that has not.
 	waits  context.Context
 	cancel context.CancelFunc
-	wait   func() context.Context // detach, bound once
+	wait   func() context.Context // method value of detach, cached to avoid allocations
 	// rest is set if the call has answered only some of its keys; see IncrementalSeq.
 	rest func(send func(*seqpb.AllocReply)) (cancel func())
 }
 
-var hotCalls sync.Pool // of *hotCall
+var hotCalls sync.Pool // holds *hotCall
 
 func newHotCall(c *ServerConn) *hotCall {
 	k, _ := hotCalls.Get().(*hotCall)
@@ -382,7 +390,7 @@ func newHotCall(c *ServerConn) *hotCall {
 	return k
 }
 
-// recycle gives the call's memory back, unless it is much.
+// recycle returns the call to the pool, unless its messages have grown too large.
 func (k *hotCall) recycle() {
 	k.conn, k.waits, k.cancel = nil, nil, nil
 	if max(cap(k.allocReq.Uids), cap(k.allocReq.Counts), cap(k.allocRep.First), cap(k.currentReq.Uids), cap(k.currentRep.Current)) <= keptMessageKeys {
@@ -390,7 +398,7 @@ func (k *hotCall) recycle() {
 	}
 }
 
-// run carries a request out. The body is not used any more when the call waits.
+// run parses and executes a request. It has finished with body by the time the call can block.
 func (k *hotCall) run(h Head, body []byte) {
 	c := k.conn
 	k.number, k.kind, k.leftMS = h.Number, h.Kind, h.Arg
@@ -432,7 +440,7 @@ func (k *hotCall) execute() (err error) {
 	return k.conn.hot.CurrentInline(k.conn.login, &k.currentReq, &k.currentRep, k.wait)
 }
 
-// recoverTo is deferred around a handler.
+// recoverTo converts a handler's panic into an error. It must be deferred.
 func (s *Service) recoverTo(kind Kind, err *error) {
 	if v := recover(); v != nil {
 		if s.Panicked != nil {
@@ -442,10 +450,10 @@ func (s *Service) recoverTo(kind Kind, err *error) {
 	}
 }
 
-// PanicText is what a caller learns of a handler's bug.
+// PanicText is the error message that a client receives when a handler panics.
 const PanicText = "the handler panicked; the server's log has the stack"
 
-// detach has another goroutine read on, since this one is about to wait.
+// detach hands reading over to a new goroutine, because the current one is about to block.
 func (k *hotCall) detach() context.Context {
 	if k.waits != nil {
 		return k.waits
@@ -458,7 +466,7 @@ func (k *hotCall) detach() context.Context {
 	c.mu.Unlock()
 	select {
 	case c.waiting <- struct{}{}:
-	case <-c.ctx.Done(): // it will not wait long
+	case <-c.ctx.Done(): // the connection has ended, so the blocked calls will free a slot soon
 		k.cancel()
 		c.waiting <- struct{}{}
 	}
@@ -478,7 +486,7 @@ func growStack(i int) byte {
 	return frame[i]
 }
 
-// finish puts the reply on its way.
+// finish buffers the call's reply, and flushes it if the call had blocked or the buffer is large.
 func (k *hotCall) finish(err error) {
 	c := k.conn
 	c.mu.Lock()
@@ -502,7 +510,7 @@ func (k *hotCall) finish(err error) {
 	c.idleLocked()
 }
 
-// endLocked appends the last frame of a call, and counts it out.
+// endLocked appends the last frame of a call, and decrements running.
 func (c *ServerConn) endLocked(number uint64, reply message, err error) {
 	c.out = appendReply(c.out, number, reply, false, err)
 	c.running--

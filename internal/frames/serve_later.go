@@ -15,9 +15,10 @@ const moreFollows = 1
 
 // IncrementalSeq answers each key of a request when it is ready. The arguments are those of InlineSeq.
 type IncrementalSeq interface {
-	// AllocIncremental answers the warm keys in rep. If others are left it returns rest, which
-	// must be called once, and does not block. The further replies then go to send, from
-	// another goroutine; the last one does not have More set. cancel brings that one soon.
+	// AllocIncremental answers the warm keys in rep. If other keys remain, it returns rest, which
+	// must be called once and does not block. The remaining replies are then passed to send from
+	// another goroutine; the last has More unset. Calling cancel makes the last reply arrive
+	// promptly.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
 	// CurrentIncremental passes the warm keys to early before it waits, and answers the others in rep.
@@ -27,12 +28,12 @@ type IncrementalSeq interface {
 // laterReplies are the replies of parked calls that are not written yet. They have a lock of
 // their own, because ServerConn.mu is held while a slow client blocks a write.
 type laterReplies struct {
-	// ready has one token, sent when there are replies.
+	// ready has capacity 1, and signals that there are replies to write.
 	ready chan struct{}
 
 	mu  sync.Mutex
 	out []byte
-	// ended has the calls whose last reply is in out.
+	// ended lists the calls whose last reply is in out.
 	ended []uint64
 }
 
@@ -75,7 +76,7 @@ func (c *ServerConn) writeLater() {
 		cancel := false
 		select {
 		case <-c.later.ready:
-			runtime.Gosched() // lets the other replies of the commit join this write
+			runtime.Gosched() // let other replies from the same commit join this write
 		case <-over:
 			over, cancel = nil, true
 		}
@@ -85,7 +86,7 @@ func (c *ServerConn) writeLater() {
 	}
 }
 
-// flushLater writes what is ready, and reports whether writeLater is to go on.
+// flushLater writes the ready replies, and reports whether writeLater should continue.
 func (c *ServerConn) flushLater(cancelAll, over bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -11,17 +11,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// ErrStopping is why streams end when a server stops.
+// ErrStopping is the error with which streams end when the server stops.
 var ErrStopping = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 
-// streamWindow is how many messages of a stream may be on their way, or with a
-// client that has not taken them.
+// streamWindow is the maximum number of unacknowledged messages per stream.
 const streamWindow = 16
 
-// window has a token for each message of a stream that was not taken.
+// window is a stream's flow-control semaphore, with one token per unacknowledged message.
 type window chan struct{}
 
-// other carries out a call that is not hot, in a goroutine of its own.
+// other runs a call other than Alloc or Current in a new goroutine.
 func (c *ServerConn) other(h Head, body []byte) {
 	if !c.begin(h.Number) {
 		return
@@ -76,7 +75,7 @@ func (c *ServerConn) other(h Head, body []byte) {
 	})
 }
 
-// withMillis is a context that ends after so many ms; 0 for no end.
+// withMillis returns a context that times out after ms milliseconds, or never if ms is 0.
 func withMillis(parent context.Context, ms uint32) (context.Context, context.CancelFunc) {
 	if ms == 0 {
 		return context.WithCancel(parent)
@@ -89,8 +88,8 @@ func (c *ServerConn) run(kind Kind, handle func() (message, error)) (reply messa
 	return handle()
 }
 
-// handler reads a request; what it returns carries it out. That of a stream ends
-// with an error, be it that there is none.
+// handler parses a request, and returns the function that executes it. For a stream, that function
+// always returns an error, which is status OK on success.
 func (c *ServerConn) handler(h Head, body []byte) (func(context.Context, window) (message, error), error) {
 	switch h.Kind {
 	case Gaps:
@@ -126,7 +125,7 @@ func malformedRequest(err error) error {
 	return &Failure{grpcInvalidArgument, "malformed message: " + err.Error()}
 }
 
-// orEnd is the status OK for a stream that ended well.
+// orEnd converts the nil error of a completed stream to status OK.
 func orEnd(err error) error {
 	if err == nil {
 		return &Failure{grpcOK, ""}
@@ -134,7 +133,7 @@ func orEnd(err error) error {
 	return err
 }
 
-// sender is what a handler sees of a stream.
+// sender is the server side of a stream, as passed to a handler.
 type sender[M message] struct {
 	c      *ServerConn
 	number uint64
@@ -144,7 +143,7 @@ type sender[M message] struct {
 
 func (s *sender[M]) Context() context.Context { return s.ctx }
 
-// Send waits while the client has as much as it may have and not taken.
+// Send sends a message. It blocks while the stream's window is full.
 func (s *sender[M]) Send(m M) error {
 	select {
 	case s.window <- struct{}{}:
@@ -165,7 +164,7 @@ func (s *sender[M]) Send(m M) error {
 	return nil
 }
 
-// taken makes room for another message of a stream.
+// taken handles a client's acknowledgment by freeing one slot in the stream's window.
 func (c *ServerConn) taken(number uint64) {
 	c.mu.Lock()
 	w := c.streams[number]
@@ -173,7 +172,7 @@ func (c *ServerConn) taken(number uint64) {
 	if w != nil {
 		select {
 		case <-w:
-		default: // it was sent no message that it could have taken
+		default: // ignore an acknowledgment with no message outstanding
 		}
 	}
 }

@@ -22,15 +22,15 @@ var rawDial, closesOn, heap, timeout = rpctest.Dial, rpctest.ClosesOn, rpctest.H
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fakeSeq answers with what it was asked. Calls of the space "wait" wait.
+// fakeSeq echoes the requested uids. Calls for the space "wait" block until release is closed.
 type fakeSeq struct {
 	seqpb.Seq
 
 	entered  chan struct{}
 	release  chan struct{}
-	ended    chan error // of contexts that calls and streams waited with
+	ended    chan error // receives the context errors of canceled calls and streams
 	executed atomic.Int64
-	pushed   atomic.Uint64 // the last number that WatchKeys got rid of
+	pushed   atomic.Uint64 // the last number that WatchKeys sent
 }
 
 func (f *fakeSeq) Alloc(ctx context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
@@ -83,7 +83,7 @@ func (f *fakeSeq) GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.Route
 	return &seqpb.RouteTable{MapVersion: 7}, nil
 }
 
-// WatchRoutes sends one table; the set "brief" ends it then.
+// WatchRoutes sends one table. It then returns if the Set is "brief", and blocks otherwise.
 func (f *fakeSeq) WatchRoutes(q *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServer) error {
 	if err := s.Send(&seqpb.RouteTable{MapVersion: 1}); err != nil || q.Set == "brief" {
 		return err
@@ -93,7 +93,7 @@ func (f *fakeSeq) WatchRoutes(q *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesSer
 	return s.Context().Err()
 }
 
-// WatchKeys says 1, 2, 3 … of key 0, as fast as it is taken.
+// WatchKeys sends 1, 2, 3 … for key 0, as fast as the client reads.
 func (f *fakeSeq) WatchKeys(_ *seqpb.WatchKeysRequest, s seqpb.Seq_WatchKeysServer) error {
 	for v := uint64(1); ; v++ {
 		if err := s.Send(&seqpb.KeyValues{Index: []uint32{0}, Current: []uint64{v}}); err != nil {
@@ -103,7 +103,7 @@ func (f *fakeSeq) WatchKeys(_ *seqpb.WatchKeysRequest, s seqpb.Seq_WatchKeysServ
 	}
 }
 
-// server is a Service with a port.
+// server is a Service that listens on a loopback port.
 type server struct {
 	*Service
 	addr  string
@@ -188,12 +188,12 @@ func notSent(err error) bool {
 	return errors.As(err, &e)
 }
 
-// unknown: the call was sent, and nobody can say what became of it.
+// unknown reports whether err leaves the call's outcome unknown.
 func unknown(err error) bool {
 	return err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT
 }
 
-// serves checks that the server answers a good call.
+// serves checks that the server still answers a valid call.
 func serves(t *testing.T, addr string) {
 	t.Helper()
 	if _, err := alloc(timeout(t, 5*time.Second), dialTo(t, addr), &seqpb.AllocRequest{Uids: []uint64{1}}); err != nil {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// The parts of protobuf's encoding that the hot messages need.
+// These are the protobuf wire types that the hand-written codec supports.
 const (
 	wireVarint = 0
 	wireBytes  = 2
@@ -25,8 +25,8 @@ func appendString[S string | []byte](b []byte, field int, s S) []byte {
 	return append(b, s...)
 }
 
-// appendPacked appends a repeated number. Its length is found first: moving the
-// numbers afterwards costs as much.
+// appendPacked appends a packed repeated field. It computes the length first, which costs no more
+// than moving the encoded numbers afterwards.
 func appendPacked[N uint32 | uint64](b []byte, field int, vs []N) []byte {
 	if len(vs) == 0 {
 		return b
@@ -44,19 +44,20 @@ func appendPacked[N uint32 | uint64](b []byte, field int, vs []N) []byte {
 
 func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
-// fields walks a message. It stops, with ok false, at what is not well-formed or
-// not of the two wire types.
+// fields iterates over a message's fields. It stops, with ok false, at malformed input or an
+// unsupported wire type.
 type fields struct {
 	rest []byte
 	ok   bool
-	// Of the field that next found.
+	// The following members describe the current field.
 	field int
 	wire  int
-	num   uint64 // a varint's value
-	bytes []byte // the content otherwise
+	num   uint64 // value of a varint field
+	bytes []byte // content of a length-delimited field
 }
 
-// next finds the next field; false at the end, and when ok is.
+// next advances to the next field. It returns false at the end of the message, or on an error,
+// which also clears ok.
 func (f *fields) next() bool {
 	if len(f.rest) == 0 {
 		return false
@@ -85,8 +86,8 @@ func (f *fields) next() bool {
 	return true
 }
 
-// packed reads the numbers of a packed field into vs, which is empty, and for
-// which it makes room once. A field that comes twice is left to the generated codec.
+// packed decodes a packed field into the empty slice vs, allocating at most once. A field that
+// occurs twice is left to the generated codec.
 func packed[N uint32 | uint64](vs []N, b []byte) ([]N, bool) {
 	if len(vs) > 0 {
 		return vs, false

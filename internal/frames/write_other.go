@@ -4,8 +4,8 @@ package frames
 
 import "net"
 
-// writeNow writes nothing: where nobody can say what a write would wait for, a
-// goroutine does it all.
+// nonblockingWriter writes nothing on platforms without non-blocking writes, so a goroutine does
+// all the writing.
 type writeNow struct{}
 
 func (writeNow) init(net.Conn) {}

@@ -35,7 +35,7 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	write := func(b byte) {
 		piece := bytes.Repeat([]byte{b}, 1<<20)
 		want = append(want, piece...)
-		if n, err := u.Write(piece); n != len(piece) || err != nil { // it would wait for ever
+		if n, err := u.Write(piece); n != len(piece) || err != nil { // a blocking write would hang, because the peer is not reading
 			t.Fatal(n, err)
 		}
 	}
@@ -54,7 +54,7 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	})
 	finished := make(chan error, 1)
 	go func() { finished <- u.finish() }()
-	for i := range byte(4) { // they join what is being finished
+	for i := range byte(4) { // these writes run concurrently with finish
 		write(100 + i)
 	}
 	if err := errors.Join(<-finished, u.finish()); err != nil {
@@ -66,7 +66,8 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	}
 }
 
-// dated notes the write deadline. It is no socket, so that all writes wait.
+// deadlineRecorder records the write deadline. It hides the socket, so that every write takes the
+// blocking path.
 type dated struct {
 	net.Conn
 	mu sync.Mutex

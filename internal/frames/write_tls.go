@@ -5,20 +5,19 @@ import (
 	"sync"
 )
 
-// under is the connection below TLS. Of what TLS writes it sends what the kernel takes
-// at once, and keeps the rest for finish, so that callers can write under TLS too
-// without waiting for the peer.
+// tlsBaseConn is the connection beneath TLS. It sends as much as the kernel accepts at once and
+// buffers the rest for finish, so that writes through TLS do not block on the peer either.
 type under struct {
 	net.Conn
 	now writeNow
 
-	mu sync.Mutex // guards what is below
-	// eager: it is as said above. Until the handshake is over, writes wait.
+	mu sync.Mutex // guards the fields below
+	// eager enables non-blocking writes. It is false during the handshake, when writes block.
 	eager bool
 	rest  []byte
 }
 
-// start ends the time of waiting writes.
+// start switches to non-blocking writes.
 func (u *under) start() {
 	u.now.init(u.Conn)
 	u.mu.Lock()
@@ -26,7 +25,8 @@ func (u *under) start() {
 	u.eager = true
 }
 
-// Write is called by TLS: for callers, and also for the reader, when the peer wants a new key.
+// Write is called by the TLS layer, both for callers' data and, on the reader's goroutine, to
+// answer a key update.
 func (u *under) Write(b []byte) (int, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -44,14 +44,14 @@ func (u *under) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// waits tells whether there is something to finish.
+// hasPending reports whether there is buffered output for finish to write.
 func (u *under) waits() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.rest) > 0
 }
 
-// finish writes what is left, as long as the peer takes it. Writes that come meanwhile join it.
+// finish writes the buffered output, including anything added meanwhile. It may block.
 func (u *under) finish() error {
 	for {
 		u.mu.Lock()

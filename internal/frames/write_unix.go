@@ -8,14 +8,14 @@ import (
 	"syscall"
 )
 
-// writeNow writes to a connection what the kernel takes at once.
+// nonblockingWriter writes as much to a connection as the kernel accepts without blocking.
 type writeNow struct {
-	raw syscall.RawConn // nil if the connection cannot be written without waiting
-	// Of one attempt.
+	raw syscall.RawConn // nil if the connection does not support non-blocking writes
+	// b, written and err hold the state of the current write.
 	b       []byte
 	written int
 	err     error
-	try     func(fd uintptr) bool // attempt, bound once
+	try     func(fd uintptr) bool // method value of attempt, cached to avoid allocations
 }
 
 func (w *writeNow) init(c net.Conn) {
@@ -27,7 +27,7 @@ func (w *writeNow) init(c net.Conn) {
 	}
 }
 
-// write returns the rest.
+// write writes without blocking, and returns the unwritten remainder of b.
 func (w *writeNow) write(b []byte) (rest []byte, err error) {
 	if w.raw == nil {
 		return b, nil
