@@ -5,7 +5,8 @@ import "time"
 const (
 	// BaseMargin covers bursts that no measured rate predicts.
 	BaseMargin = 2_000_000
-	// Headroom multiplies the measured peak rate, which counts as at least MinPeak.
+	// Headroom is the safety factor applied to the measured peak rate. A lower rate than MinPeak is
+	// rounded up to it.
 	Headroom = 10
 	MinPeak  = 1000
 )

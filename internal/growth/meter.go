@@ -15,13 +15,14 @@ const (
 	windowKeys = 1 << 16
 	// peakHalfLife lets a single burst fade, while a weekly peak stays within the headroom.
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded is the most that one window adds to a total. A difference this large bounds nothing.
+	// Unbounded is the maximum that one window adds to Total. A difference of this size may be
+	// saturated, so it is not an upper bound on growth.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total only increases. Between two cuts, no counter grew by more than it did.
+	// Total only increases. Between two calls of Cut, no counter grew by more than Total did.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
@@ -44,10 +45,12 @@ type Meter struct {
 	most    grown
 }
 
-// grown is a key's growth in this window: all of it since the last cut, and that by allocation.
+// grown is a key's growth in the current window. all is its total growth since the last Cut, and
+// allocated is its growth from allocations.
 type grown struct{ all, allocated uint64 }
 
-// Add records that a key's bound rose. A jump, such as an advance, does not count towards the rate.
+// Add records an increase of a key's bound. A jump, such as an advance, does not count towards the
+// rate.
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -83,7 +86,8 @@ func (m *Meter) Read() Reading {
 	return m.reading
 }
 
-// Cut returns a reading from which all later growth counts in full.
+// Cut returns a reading to use as a baseline: all growth after the call is counted in full in
+// Total.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
