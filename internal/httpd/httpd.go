@@ -1,7 +1,7 @@
-// Package httpd is a node's admin HTTP server: liveness, readiness, metrics,
-// version, profiles when they are switched on, and the API that it is given.
+// Package httpd is a node's admin HTTP server. It serves liveness, readiness, metrics, the version,
+// optional profiles, and an API handler supplied by the caller.
 //
-// It is for the networks of operators and back ends, not for the world.
+// It is meant for operator and backend networks, not for the public internet.
 package httpd
 
 import (
@@ -27,20 +27,20 @@ import (
 	"github.com/seqsvr/seqsvr/internal/crowd"
 )
 
-// Config of a Server.
+// Config configures a Server.
 type Config struct {
-	// Ready is nil when the node serves, else why not.
+	// Ready returns nil if the node is serving, and otherwise the reason why it is not.
 	Ready func() error
-	// Collectors are the node's metrics; the process's and Go's are added.
+	// Collectors are the node's metrics. Process and Go runtime metrics are added automatically.
 	Collectors []prometheus.Collector
 	Pprof      bool
 	// Hosts are the names under which metrics and profiles are served.
 	Hosts Hosts
-	// Guard says what callers may do; nil: everything.
+	// Guard authorizes requests. If it is nil, all requests are allowed.
 	Guard *access.Guard
-	// API serves all other paths, and asks the guard itself; nil for none.
+	// API, if not nil, serves all other paths. It must do its own authorization.
 	API http.Handler
-	// TLS secures the port; nil: it is not.
+	// TLS enables HTTPS if it is not nil.
 	TLS    *tls.Config
 	Logger *zap.Logger
 }
@@ -53,16 +53,17 @@ type Server struct {
 	conns *crowd.Crowd
 }
 
-// ALPN is how HTTP/1.1 is named in TLS.
+// ALPN is the TLS protocol name of HTTP/1.1.
 const ALPN = "http/1.1"
 
-// Limits of what a peer may do to it.
+// These limits protect the server from slow or abusive peers.
 const (
 	readTimeout    = 10 * time.Second
-	writeTimeout   = 60 * time.Second // a CPU profile takes 30
+	writeTimeout   = 60 * time.Second // the default CPU profile takes 30 s
 	idleTimeout    = 2 * time.Minute
 	maxHeaderBytes = 16 << 10
-	// connsMax is enough for consoles, scrapers and back ends; others make room for new ones.
+	// connsMax is enough for consoles, scrapers and backends. Beyond these limits, idle connections
+	// are evicted.
 	connsMax, strangersMax = 4096, 512
 )
 
@@ -80,7 +81,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	if log == nil {
 		log = zap.NewNop()
 	}
-	// Below TLS: the HTTP server must see what it speaks.
+	// The connection limiter wraps the listener beneath TLS, because net/http must see a *tls.Conn.
 	conns := crowd.New(crowd.Limits{All: connsMax, Strangers: strangersMax}, log)
 	ln = conns.Listener(ln)
 	if secure != nil {
@@ -104,7 +105,8 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 
 type guestKey struct{}
 
-// letIn says that a request was, which needs a login: its connection is no stranger's.
+// markAuthorized records that a request passed authorization, so that its connection counts as
+// active for eviction.
 func letIn(ctx context.Context) {
 	if g, _ := ctx.Value(guestKey{}).(*crowd.Guest); g != nil {
 		g.Active()
@@ -114,20 +116,20 @@ func letIn(ctx context.Context) {
 // ServeHTTP answers a request as if it had come in at the server's own port.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Handler.ServeHTTP(w, r) }
 
-// named gives each request its caller.
+// withCaller adds the caller's identity to each request's context.
 func named(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r.WithContext(access.With(r.Context(), certs.CallerOf(r.TLS, r.RemoteAddr))))
 	})
 }
 
-// Addr is where it listens.
+// Addr returns the listening address.
 func (s *Server) Addr() net.Addr { return s.addr }
 
 // Connections returns the number of open connections.
 func (s *Server) Connections() int { return s.conns.Len() }
 
-// Stop waits for requests under way until ctx ends.
+// Stop shuts the server down, and waits for requests in flight until ctx ends.
 func (s *Server) Stop(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	if err != nil {
@@ -137,13 +139,12 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// pauses are, beside what the collector has by default, the distributions of the
-// times for which all goroutines stood still and for which ready ones waited for a
-// processor: of a pause, stopping is waiting until all have stopped, and grows
-// with the load of the machine; the rest is the runtime's own.
+// pauses adds the runtime's histograms of stop-the-world pauses and scheduler latency to the
+// default metrics. The "stopping" part of a pause is the wait for all goroutines to stop, and grows
+// with machine load; the rest is the runtime's own work.
 var pauses = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/(pauses/.*|latencies):seconds$`)}
 
-// Handler is what the server serves.
+// Handler returns the server's HTTP handler.
 func Handler(cfg Config) (http.Handler, error) {
 	reg := prometheus.NewRegistry()
 	cs := append([]prometheus.Collector{

@@ -99,7 +99,8 @@ func TestAMetricTwiceIsRefused(t *testing.T) {
 	}
 }
 
-// A page whose name resolves to the node would read them.
+// With DNS rebinding, a web page whose name resolves to the node could otherwise read metrics and
+// profiles.
 func TestStrangersWebPagesReadNoMetrics(t *testing.T) {
 	h, err := Handler(Config{Pprof: true, Hosts: Hosts{Advertised: "seq1.example.com:7180"}})
 	if err != nil {

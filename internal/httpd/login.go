@@ -10,7 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// LoginOf is who makes a request: by a token, by the cookie of the console, or by a certificate.
+// LoginOf authenticates a request by its bearer token, the console's cookie, or its client
+// certificate.
 func LoginOf(g *access.Guard, r *http.Request) *access.Login {
 	caller := access.From(r.Context())
 	caller.Addr = r.RemoteAddr
@@ -23,10 +24,11 @@ func LoginOf(g *access.Guard, r *http.Request) *access.Login {
 	return g.Login(caller, "")
 }
 
-// TicketCookie has an access ticket, by which the console is logged in.
+// TicketCookie is the name of the cookie that holds the console's login ticket.
 const TicketCookie = "seqsvr-login"
 
-// Guarded asks the guard before h serves the route; deny answers who is refused.
+// Guarded authorizes each request before h serves it. deny writes the response for a rejected
+// request.
 func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.ResponseWriter, error)) http.Handler {
 	rule := access.RuleOf(access.HTTP, route)
 	if g == nil {
@@ -51,7 +53,7 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 			letIn(r.Context())
 		}
 		ctx := access.WithLogin(r.Context(), l)
-		if r.Method == http.MethodGet { // as event streams are; what changes something is not cut off
+		if r.Method == http.MethodGet { // cancel reads, such as event streams, if access is revoked; never interrupt writes
 			held, done := l.Hold(ctx, func() error { return l.May(rule) })
 			defer done()
 			ctx = held
@@ -60,10 +62,10 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 	})
 }
 
-// refuse answers in plain text.
+// refuse writes an authorization error as plain text.
 func refuse(w http.ResponseWriter, err error) { http.Error(w, err.Error(), StatusOf(err)) }
 
-// StatusOf is the status of a refusal: 401 asks for a login.
+// StatusOf returns the HTTP status for an authorization error. It is 401 if the caller must log in.
 func StatusOf(err error) int {
 	var denied *access.DeniedError
 	switch {

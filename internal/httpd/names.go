@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// reserved are ends of names that nobody can register in the public DNS.
+// reserved lists the top-level domains that cannot be registered in the public DNS.
 var reserved = []string{"localhost", "local", "internal", "svc"}
 
 // Hosts are the names by which clients may call a node, besides IP addresses and names that
@@ -25,7 +25,7 @@ type Hosts struct {
 	Certs *certs.Own
 }
 
-// HostRemedy says what to do when Check fails.
+// HostRemedy is the advice to give a user when Check fails.
 const HostRemedy = "add it to http_allowed_hosts or to the node's certificate, or use an IP address"
 
 // Check returns an error unless the request's Host is allowed.
