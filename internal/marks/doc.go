@@ -1,17 +1,18 @@
-// Package marks runs a cutover from a Redis server. A counter's value in Redis says which side allocates:
+// Package marks implements the cutover from a Redis server, using migration markers. A counter's
+// value in Redis shows which side allocates:
 //
 //	57         Redis
 //	moving:57  this cluster, whose counter may not have reached 57 yet
 //	moved:57   this cluster, which has delivered numbers up to 57
 //
-// One more value is the turn: Redis allocates in even turns, this cluster in odd ones.
-// Each key follows the turn at its next use.
+// Redis also stores the turn, a phase number for the whole cutover. Redis allocates in even turns,
+// and this cluster in odd ones. Each key switches to the current turn's side at its next use.
 //
-// The invariant: whichever side serves a key next continues above everything that either
-// side is known to have issued, or the call is refused. Marks.Exchange enforces it, and
-// nodes and seqctl reach counters only through it.
+// The invariant is that the side that serves a key next continues above every number that either
+// side is known to have issued, or else rejects the call. Marks.Exchange enforces it, and nodes and
+// seqctl access the counters only through Exchange.
 //
-// Every change of a value is one script, so it is atomic for direct clients. An error's
-// code says whether a number may have been consumed.
-// docs/develop/decisions.md#redis-cutover has the design.
+// Each change of a value is one Lua script, so it is atomic for clients that use Redis directly. An
+// error's code shows whether a number may have been consumed.
+// docs/develop/decisions.md#redis-cutover describes the design.
 package marks

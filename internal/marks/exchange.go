@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Cluster is this cluster's side of the counters; a dispatch.Remote is one.
+// Cluster gives access to this cluster's counters. dispatch.Remote implements it.
 type Cluster interface {
 	Spaces(context.Context) ([]terms.Space, error)
 	Current(context.Context, []*dispatch.Item) error
@@ -29,12 +29,13 @@ type Op string
 const (
 	// Read changes nothing in Redis.
 	Read Op = "read"
-	// Count adds Arg in Redis' turn. In this cluster's turn the caller allocates, and calls Confirm.
+	// Count increments the key by Arg while Redis allocates. While this cluster allocates, the
+	// caller takes the numbers itself and calls Confirm.
 	Count Op = "count"
-	// Raise raises the key to Arg. Seed does so only if it exists on neither side.
+	// Raise advances the key to Arg. Seed does so only if the key exists on neither side.
 	Raise Op = "raise"
 	Seed  Op = "seed"
-	// Follow hands the key to the side whose turn it is.
+	// Follow switches the key to the side that allocates in the current turn.
 	Follow Op = "follow"
 )
 
@@ -44,26 +45,29 @@ type Key struct {
 	Op   Op
 	Arg  terms.Seq
 
-	// Before and After are the higher of both sides' counters.
+	// Before and After are the key's value before and after the operation: the higher of the two
+	// sides' counters.
 	Before, After terms.Seq
-	// Existed and Exists go with them.
+	// Existed and Exists report whether the key existed on either side before and after the
+	// operation.
 	Existed, Exists bool
-	// Err says why the key is not a counter.
+	// Err is set if the key is not a valid counter.
 	Err error
 }
 
-// Turn says which side allocates. It only grows.
+// Turn is the phase number of a cutover. Redis allocates in even turns, and this cluster in odd
+// ones. It only increases.
 type Turn int64
 
-// Here reports whether it is this cluster's turn.
+// Here reports whether this cluster allocates in the turn.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// The fence is a counter of this cluster that records the highest turn, so that every node
-// notices a Redis that was rolled back to an earlier one. The turn is shifted because a
-// restore adds its margin to all counters.
+// fenceShift is the bit position of the turn in the fence. The fence is a counter in this cluster
+// that records the highest turn, so that every node notices if Redis is rolled back to an earlier
+// one. The shift keeps a restore margin, which is added to all counters, from changing the turn.
 const fenceShift = 30
 
-// Database is where the cutover's keys count in this cluster.
+// Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
 func (m *Marks) Database(ctx context.Context) (rediskey.Database, error) {
 	spaces, err := m.cluster.Spaces(ctx)
 	if err != nil {
@@ -72,10 +76,10 @@ func (m *Marks) Database(ctx context.Context) (rediskey.Database, error) {
 	return rediskey.Databases{0: {terms.DefaultSpace, m.at.Names}}.Select(0, spaces)
 }
 
-// Exchange applies operations to keys, and keeps the invariant in three steps. It reads this
-// cluster's counters and the fence. The script continues from the higher of that counter and Redis'
-// value, or refuses an earlier turn. This cluster's counters are then raised to the result, so that
-// no number returned from here is repeated after Redis loses writes.
+// Exchange applies operations to keys, and maintains the package's invariant in three steps. First
+// it reads this cluster's counters and the fence. Next a Redis script continues from the higher of
+// the two sides' values, or fails if Redis' turn is below the fence. Finally it advances this
+// cluster's counters to the results, so that no returned number is reissued if Redis loses writes.
 func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	valid, ours, fence, err := m.readOurs(ctx, keys)
 	if err != nil {
@@ -92,7 +96,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// Only this cluster's turns need the fence before they are used.
+	// The fence must record a turn before its first use only if this cluster allocates in that
+	// turn.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}
@@ -125,7 +130,7 @@ func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []
 	return valid, ours, fence, err
 }
 
-// fence is the highest turn that this cluster has recorded.
+// fence returns the highest turn that this cluster has recorded.
 func (m *Marks) fence(ctx context.Context) (Turn, error) {
 	_, _, fence, err := m.readOurs(ctx, nil)
 	if err != nil {

@@ -19,23 +19,24 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Marks are the old server's, for one cut-over.
+// Marks manages the migration markers of one cutover on the source Redis server.
 type Marks struct {
 	c       *redis.Client
 	at      access.Cutover
 	cluster Cluster
 }
 
-// clientName is how the connections of a cut-over are known to the old server.
+// clientName is the client name of the cutover's connections to Redis.
 const clientName = "seqsvr-cutover"
 
-func init() { redis.SetLogger(&logging.VoidLogger{}) } // each call has its error
+func init() { redis.SetLogger(&logging.VoidLogger{}) } // every call returns its own error, so logging is redundant
 
-// Open prepares to connect; the first call does. conns is the most connections.
+// Open returns a Marks that connects on first use. conns is the maximum number of connections, and
+// patience is the dial, read and write timeout.
 func Open(at access.Cutover, cluster Cluster, conns int, patience time.Duration) *Marks {
 	o := &redis.Options{
 		Addr: at.Addr, DB: int(at.DB), Username: at.User, Password: at.Password, ClientName: clientName,
-		MaxRetries:    -1, // a script that was carried out must not be again
+		MaxRetries:    -1, // a script that may have run must not be retried
 		DialerRetries: 1, DialTimeout: patience, ReadTimeout: patience, WriteTimeout: patience,
 		PoolSize: conns, ContextTimeoutEnabled: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -71,19 +72,21 @@ func (m *Marks) Close() { m.c.Close() }
 // Matches reports whether a Redis key is part of the cutover.
 func (m *Marks) Matches(key string) bool { return m.at.Matches(key) }
 
-// Number is a number of this cluster's counter; it was raised at least so far.
+// Number is a number that this cluster has allocated for a key. The cluster's counter is at least
+// Last.
 type Number struct {
 	Key  string
 	Last int64
-	// Confirmed: it may be given to whoever asked for it. Any other is nobody's.
+	// Confirmed is set if the number may be returned to the client. An unconfirmed number must be
+	// discarded.
 	Confirmed bool
 }
 
-// confirmAgain is the pause after an answer that was lost.
+// confirmRetryDelay is the delay before Confirm retries after a failure.
 const confirmAgain = 100 * time.Millisecond
 
-// Confirm has the old server note numbers before anybody gets them. That can be repeated, so it
-// is while ctx lasts: a number that is not confirmed is missing for ever.
+// Confirm records numbers in Redis before they are returned to clients. It is idempotent, and
+// retries until ctx ends, because an unconfirmed number is skipped forever.
 func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error {
 	keys, args := m.batch(len(numbers))
 	args = append(args, int64(turn))
@@ -100,7 +103,7 @@ func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error 
 	}
 	if err != nil || len(out) != len(numbers) {
 		e := m.failed(err, true)
-		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT // the numbers are used up
+		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT // the numbers have been consumed
 		return e
 	}
 	for i := range numbers {
@@ -114,14 +117,15 @@ func (m *Marks) batch(n int) (keys []string, args []any) {
 }
 
 var (
-	// ErrLost: the server's state of the cutover is missing, or older than the fence.
+	// ErrLost reports that the cutover's state in Redis is missing, or older than the fence.
 	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: " +
 		"import the counters from your database, then run seqctl cutover here --lost")
-	// ErrStarting: some nodes may not know of the cutover yet, and still allocate its keys themselves.
+	// ErrStarting reports that some nodes may not know of the cutover yet, and may still allocate
+	// its keys on their own.
 	ErrStarting = errors.New("the cutover has not finished starting: run seqctl cutover start again")
 )
 
-// Error is why the old server did not answer.
+// Error is a failed call to the source Redis server.
 type Error struct {
 	Code seqpb.Code
 	Err  error
@@ -134,12 +138,12 @@ func (e *Error) Unwrap() error { return e.Err }
 // SeqCode implements the convention of package status.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
-// says reports whether an error of Redis contains one of the words.
+// errorContains reports whether the error's message contains any of the words.
 func says(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// failed says what a failure means; counts: the call may have used numbers up.
+// failed classifies a Redis error. counts is true if the call may have consumed numbers.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError
@@ -154,7 +158,7 @@ func (m *Marks) failed(err error, counts bool) *Error {
 	case errors.Is(err, ErrLost), says(err, "LOSTMARKS"):
 		e.Err, e.Code = ErrLost, seqpb.Code_CODE_INVALID_ARGUMENT
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrClosed):
-		// Nothing was carried out.
+		// The command was never sent.
 	case counts:
 		e.Err, e.Code = fmt.Errorf("%w: the increment may or may not have been applied", err), seqpb.Code_CODE_UNKNOWN_RESULT
 	}

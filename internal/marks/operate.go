@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
-// What seqctl needs to guide a cut-over.
+// This file has the operations with which seqctl drives a cutover.
 
 // Begin creates the cutover's state in Redis. Matching keys are refused until the first Turn.
 func (m *Marks) Begin(ctx context.Context, clusterID string) error {
@@ -32,13 +32,14 @@ func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	return nil
 }
 
-// Recover is for a server that has lost writes. It starts a turn of this cluster above all earlier ones.
+// Recover resumes a cutover after Redis has lost writes. It starts a new turn, above all earlier
+// ones, in which this cluster allocates.
 func (m *Marks) Recover(ctx context.Context) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
 		return err
 	}
-	// Nodes of release d9bce59 remember the highest turn but do not record it in the fence.
+	// Nodes of release 0.2.0 remember the highest turn but do not record it in the fence.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
@@ -46,12 +47,12 @@ func (m *Marks) Recover(ctx context.Context) error {
 	return m.Turn(ctx, true)
 }
 
-// Forget ends what Begin began.
+// Forget deletes the cutover's state from Redis.
 func (m *Marks) Forget(ctx context.Context) error {
 	return m.c.Del(ctx, access.CutoverKey("")).Err()
 }
 
-// Join notes that a node asks here from now on.
+// Join records in Redis that a node takes part in the cutover.
 func (m *Marks) Join(ctx context.Context, node string) error {
 	keys, args := m.batch(0)
 	if err := joinScript.Run(ctx, m.c, keys, append(args, "node:"+node)...).Err(); err != nil {
@@ -60,26 +61,27 @@ func (m *Marks) Join(ctx context.Context, node string) error {
 	return nil
 }
 
-// Leave notes that a node asks here no more.
+// Leave records in Redis that a node no longer takes part in the cutover.
 func (m *Marks) Leave(ctx context.Context, node string) error {
 	return m.c.HDel(ctx, access.CutoverKey(""), "node:"+node).Err()
 }
 
-// State is how far a cut-over is.
+// State describes the progress of a cutover.
 type State struct {
-	// Here: it is the turn of this cluster.
+	// Here is set if this cluster allocates in the current turn.
 	Here bool
-	// Starting: see ErrStarting.
+	// Starting is set until the cutover has finished starting; see ErrStarting.
 	Starting bool
-	// Unfinished: not every key has followed the turn yet.
+	// Unfinished is set until every key has switched to the side that currently allocates.
 	Unfinished bool
-	// Restarted: the server's replication ID has changed during this cluster's turn, so it may have lost keys.
+	// Restarted is set if Redis' replication ID has changed during this cluster's turn, so that it
+	// may have lost keys.
 	Restarted bool
-	// Nodes have joined.
+	// Nodes holds the names of the nodes that have called Join.
 	Nodes map[string]bool
 }
 
-// State answers how far it is.
+// State returns the progress of the cutover.
 func (m *Marks) State(ctx context.Context) (State, error) {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -105,7 +107,8 @@ func (m *Marks) State(ctx context.Context) (State, error) {
 	return s, nil
 }
 
-// Turn makes it the turn of this cluster, or of the old server. Values follow one by one.
+// Turn switches allocation to this cluster if here is true, and to Redis otherwise. Each key
+// switches at its next use.
 func (m *Marks) Turn(ctx context.Context, here bool) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -119,7 +122,7 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	return err
 }
 
-// Finish records that every key has followed the turn.
+// Finish records that every key has switched to the side that currently allocates.
 func (m *Marks) Finish(ctx context.Context) error {
 	if err := m.c.HDel(ctx, access.CutoverKey(""), "unfinished").Err(); err != nil {
 		return m.failed(err, false)
@@ -127,10 +130,10 @@ func (m *Marks) Finish(ctx context.Context) error {
 	return nil
 }
 
-// scanCount is how many keys the server looks at in one go; nobody else is served meanwhile.
+// scanCount is the COUNT argument of each SCAN. Redis serves no other client during one SCAN call.
 const scanCount = 1000
 
-// scan hands the keys of the cut-over to each, in pages. A key may come twice.
+// scan passes the cutover's keys to each, one page at a time. A key may appear more than once.
 func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error {
 	var scanErr error
 	err := redispin.Do(ctx, m.c, func(conn *redis.Conn) error {
@@ -192,19 +195,19 @@ func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error 
 	})
 }
 
-// Total is how many keys the server has, of any kind; 0 if it does not tell.
+// Total returns the number of keys of any type in the Redis database, or 0 if that cannot be read.
 func (m *Marks) Total(ctx context.Context) uint64 { return uint64(m.c.DBSize(ctx).Val()) }
 
-// Other is a client of the old server's that does not belong to the cut-over.
+// Other is a client of the Redis server that does not belong to the cutover.
 type Other struct {
 	Addr string `json:"addr"`
 	Name string `json:"name,omitempty"`
-	// Command is the last one, which ended IdleSeconds ago.
+	// Command is the client's last command, which ended IdleSeconds ago.
 	Command     string `json:"command"`
 	IdleSeconds int    `json:"idle_s"`
 }
 
-// Others are the clients that still use the old server directly.
+// Others returns the clients that still use the Redis server directly.
 func (m *Marks) Others(ctx context.Context) ([]Other, error) {
 	list, err := m.c.ClientList(ctx).Result()
 	if err != nil {
@@ -217,7 +220,7 @@ func (m *Marks) Others(ctx context.Context) ([]Other, error) {
 			k, v, _ := strings.Cut(field, "=")
 			f[k] = v
 		}
-		// Replicas and monitors have flags of their own.
+		// The flags S, M and O mark replication links and monitors.
 		if f["addr"] == "" || f["name"] == clientName || strings.ContainsAny(f["flags"], "SMO") {
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-// CheckServer refuses a server on which a cutover cannot work. It changes nothing.
+// CheckServer returns an error if a cutover cannot work on the Redis server. It changes nothing.
 func (m *Marks) CheckServer(ctx context.Context) error {
 	keys := []string{access.CutoverKey(""), access.CutoverKey(":probe")}
 	err := probeScript.Eval(ctx, m.c, keys).Err()
@@ -37,7 +37,8 @@ func (m *Marks) KnowsCutover(ctx context.Context) (bool, error) {
 	return state["id"] == m.at.ID, nil
 }
 
-// Inspect visits every matching key. unusable says why it cannot be a counter. It changes nothing.
+// Inspect calls visit for every matching key, without changing anything. unusable is the reason why
+// the key cannot be a counter, or nil.
 func (m *Marks) Inspect(ctx context.Context, visit func(key string, expires bool, unusable error)) error {
 	db, err := m.Database(ctx)
 	if err != nil {
@@ -59,7 +60,7 @@ func (m *Marks) Inspect(ctx context.Context, visit func(key string, expires bool
 	})
 }
 
-// Dangers lists the settings with which the server can lose counters, each with its remedy.
+// Dangers lists the Redis settings that can cause counters to be lost, each with its remedy.
 func (m *Marks) Dangers(ctx context.Context) (dangers []string) {
 	switch m.setting(ctx, "appendonly") {
 	case "yes":
@@ -74,7 +75,7 @@ func (m *Marks) Dangers(ctx context.Context) (dangers []string) {
 	return dangers
 }
 
-// setting is one of the server's; "" if it does not tell.
+// setting returns the value of a Redis configuration parameter, or "" if it cannot be read.
 func (m *Marks) setting(ctx context.Context, name string) string {
 	all, _ := m.c.ConfigGet(ctx, name).Result()
 	return all[name]

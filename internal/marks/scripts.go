@@ -2,7 +2,8 @@ package marks
 
 import "github.com/redis/go-redis/v9"
 
-// Numbers stay texts: those of Lua are exact up to 2^53 only.
+// values holds the Lua helpers for counter values. They keep numbers as strings, because Lua
+// numbers are exact only up to 2^53.
 const values = `
 local function above(a, b)
   if #a ~= #b then return #a > #b end
@@ -20,7 +21,8 @@ local function find(key)
 end
 `
 
-// Scripts of a running cutover have its state key first, and its ID as the first argument.
+// shared is the prelude of the scripts of a running cutover. They take the cutover's state key as
+// KEYS[1], and its ID as ARGV[1].
 const shared = values + `
 local at = redis.call('HMGET', KEYS[1], 'id', 'turn', 'starting')
 if at[1] ~= ARGV[1] then return redis.error_reply('LOSTMARKS') end
@@ -88,8 +90,9 @@ end
 return out
 `)
 
-// confirmScript answers 1 for each number that may be given: the second argument is the turn
-// in which its key was found to count here. A key has to be raised at least to the number.
+// confirmScript returns 1 for each number that may be delivered, and 0 for the others. ARGV[2] is
+// the turn in which the numbers were allocated. This cluster's counter for each key must already be
+// at least the number.
 var confirmScript = redis.NewScript(shared + `
 local was = tonumber(ARGV[2])
 local out = {}
@@ -113,7 +116,7 @@ end
 return out
 `)
 
-// turnScript takes the fence, then 1 for this cluster's turn or 0 for that of Redis.
+// turnScript takes the fence, then 1 to make this cluster allocate or 0 to make Redis allocate.
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
@@ -125,7 +128,7 @@ end
 return 1
 `)
 
-// joinScript takes a node's field.
+// joinScript registers a node in the cutover's state. ARGV[2] is the node's hash field.
 var joinScript = redis.NewScript(shared + `return redis.call('HSETNX', KEYS[1], ARGV[2], 1)`)
 
 // beginScript takes the ID, the first turn and the cluster's ID. It replaces an earlier cutover
@@ -157,7 +160,8 @@ end
 return 1
 `)
 
-// inspectScript returns for each key why it is not a counter, 'expires', or nothing.
+// inspectScript returns, for each key, the reason why it is not a counter, 'expires' if it has a
+// TTL, or an empty string.
 var inspectScript = redis.NewScript(values + `
 local out = {}
 for i, key in ipairs(KEYS) do
