@@ -1,5 +1,5 @@
-// Package nodeaddr describes where a node of seqsvr run listens. Its host and
-// client port are enough to find its internal ports.
+// Package nodeaddr describes the addresses of a node started with "seqsvr run". Its internal ports
+// are derived from its host and client port.
 package nodeaddr
 
 import (
