@@ -1,5 +1,5 @@
-// Package notify has what goroutines wait on: a signal that something changed, a
-// gate that is closed behind the last call, a failure, and a pause that ends early.
+// Package notify provides small synchronization primitives: a broadcast signal, a gate that drains
+// calls at shutdown, a set-once failure, and a cancelable sleep.
 //
-// It knows nothing of what is waited for, and all of it works with simulated time.
+// All of them work under testing/synctest.
 package notify

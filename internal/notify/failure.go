@@ -2,17 +2,17 @@ package notify
 
 import "sync"
 
-// Failure is set once, and then for ever.
+// Failure holds an error that can be set only once.
 type Failure struct {
 	mu  sync.Mutex
 	err error
 	c   chan struct{}
 }
 
-// NewFailure makes one that is not set.
+// NewFailure returns a Failure that is not set.
 func NewFailure() *Failure { return &Failure{c: make(chan struct{})} }
 
-// Set keeps the first error.
+// Set records err, unless an error is already set.
 func (f *Failure) Set(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -22,7 +22,7 @@ func (f *Failure) Set(err error) {
 	}
 }
 
-// Err is the error, or nil.
+// Err returns the recorded error, or nil.
 func (f *Failure) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -5,18 +5,19 @@ import (
 	"sync"
 )
 
-// Gate counts calls under way and can be closed to new ones.
+// Gate counts the calls in flight, and can be closed to reject new ones.
 type Gate struct {
 	mu     sync.Mutex
 	n      int
 	closed bool
-	idle   chan struct{} // closed when closed and n is 0
+	idle   chan struct{} // closed once the gate is closed and n is 0
 }
 
 // NewGate makes an open Gate.
 func NewGate() *Gate { return &Gate{idle: make(chan struct{})} }
 
-// Enter answers false when the gate is closed. Else Leave must follow.
+// Enter registers a call, and returns false if the gate is closed. After a true result, the caller
+// must call Leave.
 func (g *Gate) Enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -27,7 +28,7 @@ func (g *Gate) Enter() bool {
 	return true
 }
 
-// Leave ends what Enter began.
+// Leave ends a call that Enter registered.
 func (g *Gate) Leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -37,7 +38,7 @@ func (g *Gate) Leave() {
 	}
 }
 
-// Close lets nobody in any more and waits for those inside; false if ctx ended first.
+// Close rejects new calls and waits for those in flight. It returns false if ctx ends first.
 func (g *Gate) Close(ctx context.Context) bool {
 	g.mu.Lock()
 	if !g.closed {
@@ -53,7 +54,7 @@ func (g *Gate) Close(ctx context.Context) bool {
 	case <-ctx.Done():
 	}
 	select {
-	case <-g.idle: // also if ctx had ended before
+	case <-g.idle: // an idle gate takes precedence over an expired context
 		return true
 	default:
 		return false

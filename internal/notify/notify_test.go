@@ -36,7 +36,7 @@ func TestAClosedGateLetsNobodyInAndWaitsForThoseInside(t *testing.T) {
 			t.Error("a closed gate let somebody in")
 		}
 		g.Leave()
-		for range 50 { // whatever select happens to choose
+		for range 50 { // repeat, because select chooses randomly among ready cases
 			if !g.Close(t.Context()) || !g.Close(ctx) {
 				t.Fatal("nobody is inside any more")
 			}

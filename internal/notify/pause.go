@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Pause waits for so long, and answers false if ctx ended first.
+// Pause sleeps for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -17,8 +17,8 @@ func Pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Take takes a place among those that a channel's capacity allows; false if all are
-// taken. Receiving from the channel gives it back.
+// Take acquires a slot of a buffered channel that is used as a semaphore. It returns false if the
+// channel is full. To release the slot, receive from the channel.
 func Take(places chan struct{}) bool {
 	select {
 	case places <- struct{}{}:
@@ -28,6 +28,6 @@ func Take(places chan struct{}) bool {
 	}
 }
 
-// Ring wakes whoever receives from a channel that has room for one ring. Rings that nobody
-// has heard yet are one.
+// Ring signals a channel of capacity 1 without blocking. Signals that have not been received yet
+// are coalesced.
 func Ring(c chan struct{}) { Take(c) }

@@ -2,8 +2,8 @@ package notify
 
 import "sync"
 
-// Signal wakes everyone who waits, each time it is given. A waiter takes the
-// channel before it looks at what it waits for.
+// Signal is a reusable broadcast. To avoid missing a wakeup, a waiter must call Wait before it
+// checks its condition.
 type Signal struct {
 	mu sync.Mutex
 	c  chan struct{}
@@ -12,14 +12,14 @@ type Signal struct {
 // NewSignal makes a Signal.
 func NewSignal() *Signal { return &Signal{c: make(chan struct{})} }
 
-// Wait answers what is closed when the signal is given next.
+// Wait returns a channel that the next Give closes.
 func (s *Signal) Wait() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.c
 }
 
-// Give wakes all that wait.
+// Give wakes all current waiters.
 func (s *Signal) Give() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
