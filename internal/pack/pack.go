@@ -1,17 +1,17 @@
-// Package pack writes fields one after the other, as numbers, texts and lists of them, and
-// reads them back. It is how all is kept that outlives a process and is not a protocol's message.
+// Package pack is a compact binary encoding of numbers, strings and lists, written field by field.
+// It is used for persistent data that is not a protobuf message.
 //
-// Whatever the bytes are, a Reader neither panics nor allocates more than they are worth.
+// On any input, a Reader never panics, and its allocations are bounded by the input's size.
 package pack
 
 import "encoding/binary"
 
-// Uvarint appends a number, the shorter the smaller it is.
+// Uvarint appends an unsigned varint.
 func Uvarint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](b []byte, v T) []byte {
 	return binary.AppendUvarint(b, uint64(v))
 }
 
-// Len appends how many items follow.
+// Len appends the item count of a list.
 func Len(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }
 
 // Bool appends one byte.
@@ -22,7 +22,7 @@ func Bool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// Texts appends texts, each with its length.
+// Texts appends strings, each prefixed with its length.
 func Texts(b []byte, texts ...string) []byte {
 	for _, t := range texts {
 		b = append(Len(b, len(t)), t...)

@@ -8,9 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Error says why bytes could not be read: they are damaged, or of a newer program.
+// Error reports that the input could not be decoded, because it is corrupt or was written by a
+// newer binary.
 type Error struct {
-	// What was being read, and the offset in bytes at which it went wrong.
+	// What names the value being decoded, and Offset is the byte position of the problem.
 	What    string
 	Offset  int
 	Problem string
@@ -20,8 +21,8 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("decode %s: byte %d: %s", e.What, e.Offset, e.Problem)
 }
 
-// Reader reads fields. It keeps the first error, and after that every field is zero: so
-// whoever reads looks at the end only. Each field is named, for the error.
+// Reader decodes fields in sequence. After the first error every field reads as zero, so the caller
+// needs to check only End. The field names appear in error messages.
 type Reader struct {
 	what string
 	b    []byte
@@ -29,26 +30,26 @@ type Reader struct {
 	err  *Error
 }
 
-// NewReader reads b, which is to be a so-called what.
+// NewReader returns a Reader for b. what names the value in error messages.
 func NewReader(what string, b []byte) *Reader { return &Reader{what: what, b: b} }
 
-// Fail says that what was read last makes no sense.
+// Fail records a decoding error at the current offset, unless there is one already.
 func (r *Reader) Fail(format string, args ...any) { r.FailAt(r.off, format, args...) }
 
-// FailAt is Fail with the place of the mistake.
+// FailAt is like Fail, with an explicit offset.
 func (r *Reader) FailAt(offset int, format string, args ...any) {
 	if r.err == nil {
 		r.err = &Error{What: r.what, Offset: offset, Problem: fmt.Sprintf(format, args...)}
 	}
 }
 
-// Bad tells whether anything failed.
+// Bad reports whether an error has occurred.
 func (r *Reader) Bad() bool { return r.err != nil }
 
-// Offset is how many bytes were read.
+// Offset returns the number of bytes read.
 func (r *Reader) Offset() int { return r.off }
 
-// End answers the first error, and refuses bytes that are left; the error is an *Error.
+// End returns the first error, as an *Error. Trailing bytes are an error too.
 func (r *Reader) End() error {
 	if r.off != len(r.b) {
 		r.Fail("%d bytes too many", len(r.b)-r.off)
@@ -59,7 +60,8 @@ func (r *Reader) End() error {
 	return nil
 }
 
-// Format reads the first byte, and refuses what this program does not know.
+// Format reads the format version from the first byte, and fails unless it is between oldest and
+// newest.
 func (r *Reader) Format(oldest, newest byte) byte {
 	v := r.Byte("format version")
 	if v >= oldest && v <= newest {
@@ -106,13 +108,13 @@ func (r *Reader) Uvarint(field string) uint64 {
 	return v
 }
 
-// Varint reads a number that may be negative.
+// Varint reads a signed varint.
 func (r *Reader) Varint(field string) int64 {
-	v := r.Uvarint(field) // its sign is the last bit, as binary.AppendVarint writes it
+	v := r.Uvarint(field) // zigzag encoding, as written by binary.AppendVarint
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// Limited reads a number that must not be above most.
+// Limited reads an unsigned varint, and fails if it exceeds most.
 func (r *Reader) Limited(field string, most uint64) uint64 {
 	v := r.Uvarint(field)
 	if v > most {
@@ -122,10 +124,10 @@ func (r *Reader) Limited(field string, most uint64) uint64 {
 	return v
 }
 
-// Uint32 reads a number of 32 bits.
+// Uint32 reads an unsigned varint that must fit in 32 bits.
 func (r *Reader) Uint32(field string) uint32 { return uint32(r.Limited(field, math.MaxUint32)) }
 
-// Fixed64 reads eight bytes, the highest first.
+// Fixed64 reads a big-endian uint64.
 func (r *Reader) Fixed64(field string) uint64 {
 	if r.err != nil || len(r.b)-r.off < 8 {
 		r.Fail("%s: input ends", field)
@@ -135,8 +137,8 @@ func (r *Reader) Fixed64(field string) uint64 {
 	return binary.BigEndian.Uint64(r.b[r.off-8:])
 }
 
-// Count reads how many items follow, each of at least bytesMin bytes, so that a damaged
-// count cannot make the caller allocate more than the input is worth.
+// Count reads the item count of a list whose items take at least bytesMin bytes each. It fails if
+// they cannot fit in the remaining input, so that a corrupt count cannot cause a huge allocation.
 func (r *Reader) Count(field string, bytesMin int) int {
 	v := r.Uvarint(field)
 	if r.err == nil && v > uint64((len(r.b)-r.off)/bytesMin) {
@@ -148,13 +150,13 @@ func (r *Reader) Count(field string, bytesMin int) int {
 	return int(v)
 }
 
-// Bytes reads what Bytes wrote. They are a part of the input.
+// Bytes reads a length-prefixed byte string. The result aliases the input.
 func (r *Reader) Bytes(field string) []byte { return r.take(r.Count(field, 1)) }
 
-// Text reads one text.
+// Text reads a length-prefixed string.
 func (r *Reader) Text(field string) string { return string(r.Bytes(field)) }
 
-// Copy fills to.
+// Copy reads exactly len(to) bytes into to.
 func (r *Reader) Copy(field string, to []byte) {
 	if r.err != nil || len(r.b)-r.off < len(to) {
 		r.Fail("%s: input ends", field)
@@ -171,7 +173,7 @@ func (r *Reader) take(n int) []byte {
 // SpaceID reads the id of a space.
 func (r *Reader) SpaceID() terms.SpaceID { return terms.SpaceID(r.Limited("space", math.MaxUint16)) }
 
-// Items reads n of something; none is nil.
+// Items reads n items by calling read. It returns nil if n is 0 or an error occurs.
 func Items[T any](r *Reader, n int, read func() T) []T {
 	if n == 0 {
 		return nil
