@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Database is the spaces behind one Redis database number. At least one is set.
+// Database holds the spaces that one Redis database number maps to. At least one is set.
 type Database struct{ UIDs, Names *terms.Space }
 
 // Databases is the redis_databases setting: the names of the spaces for each listed number.
@@ -49,8 +49,8 @@ func (dbs Databases) String() string {
 	return strings.Join(entries, " ")
 }
 
-// Select resolves a database number. One that is not listed is the space at that position,
-// and database 0 also has the first space of names.
+// Select resolves a database number. An unlisted number n maps to spaces[n], and an unlisted
+// database 0 also gets the first space of names.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
 	if names := dbs[n]; names != nil {
 		for _, name := range names {

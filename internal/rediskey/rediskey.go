@@ -16,16 +16,18 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// MaxBytes is the longest key, and the longest hash field.
+// MaxBytes is the maximum length of a key or a hash field.
 const MaxBytes = 1 << 10
 
 const (
-	// A derived name is a readable prefix, which access rules can match, "#" and a digest.
+	// A derived name consists of a readable prefix of the key, which access rules can match,
+	// followed by "#" and a digest.
 	prefixBytes = 100
 	digestBytes = 16
 )
 
-// IsName reports whether a key is a valid name, and so is its own counter's name.
+// IsName reports whether a Redis key is a valid name, and is therefore used unchanged as its
+// counter's name.
 func IsName(key []byte) bool {
 	return len(key) > 0 && len(key) <= terms.NameBytesMax && utf8.Valid(key)
 }
@@ -52,7 +54,7 @@ func derive(key, identity []byte) []byte {
 	return base64.RawURLEncoding.AppendEncode(append(slices.Clip(prefix), '#'), digest[:digestBytes])
 }
 
-// Counter is where a key or a field counts.
+// Counter identifies the counter that a Redis key or hash field maps to.
 type Counter struct {
 	Space *terms.Space
 	Key   terms.Key
@@ -60,8 +62,8 @@ type Counter struct {
 	Text []byte
 }
 
-// Key resolves a string key. A decimal within the limit of the database's uids is a uid;
-// everything else is a name. A space's limit never changes, so no key changes its counter.
+// Key resolves a string key. A decimal within the limit of the database's uid space is a uid, and
+// everything else is a name. A space's limit never changes, so the mapping is stable.
 func (db Database) Key(key []byte) (Counter, error) {
 	if uid, ok := Decimal(key); ok && db.UIDs != nil && uid <= db.UIDs.MaxUID {
 		k, err := db.UIDs.UID(uid)
@@ -70,7 +72,7 @@ func (db Database) Key(key []byte) (Counter, error) {
 	if err := db.checkName("key", key); err != nil {
 		return Counter{}, err
 	}
-	if k, err := db.Names.NameKeyOf(key); err == nil { // validates the common case only once
+	if k, err := db.Names.NameKeyOf(key); err == nil { // fast path, which validates a plain name only once
 		return Counter{db.Names, k, key}, nil
 	}
 	return db.named(Name(key))
