@@ -54,7 +54,7 @@ func TestAProxyThatSwitchesServersFailsTheScan(t *testing.T) {
 
 func TestARestartFailsTheScanEvenWithoutINFO(t *testing.T) {
 	server := redistest.Start(t, "--rename-command", "INFO", "")
-	c := redis.NewClient(&redis.Options{Addr: server.Addr}) // which retries by default
+	c := redis.NewClient(&redis.Options{Addr: server.Addr}) // the client retries by default
 	defer c.Close()
 	for _, restart := range []bool{false, true} {
 		err := Do(t.Context(), c, func(conn *redis.Conn) error {
