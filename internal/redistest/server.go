@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Server is a redis-server that ends with the test.
+// Server is a redis-server process that is killed when the test ends.
 type Server struct {
 	Addr string
 
@@ -20,7 +20,8 @@ type Server struct {
 	over chan struct{} // closed when cmd has ended
 }
 
-// Start runs one with more options. The test is skipped where there is no redis-server.
+// Start runs redis-server with the given extra options. It skips the test if redis-server is not
+// installed.
 func Start(t testing.TB, options ...string) *Server {
 	t.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
@@ -28,7 +29,7 @@ func Start(t testing.TB, options ...string) *Server {
 	}
 	s := &Server{t: t}
 	t.Cleanup(s.Kill)
-	for range 5 { // somebody else may take the port first
+	for range 5 { // another process may take the port first
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +46,7 @@ func Start(t testing.TB, options ...string) *Server {
 	return nil
 }
 
-// run reports whether the server answers; else it has ended.
+// run starts the process, and reports whether it became ready before exiting.
 func (s *Server) run() bool {
 	s.cmd = exec.Command("redis-server", s.args...)
 	if err := s.cmd.Start(); err != nil {
@@ -68,7 +69,7 @@ func (s *Server) run() bool {
 	}
 }
 
-// answers is false while data is being loaded, and for another server on the port.
+// isReady is false while the server is loading data, and if another server has the port.
 func (s *Server) answers() bool {
 	c, err := net.Dial("tcp", s.Addr)
 	if err != nil {
@@ -84,10 +85,10 @@ func (s *Server) answers() bool {
 	return strings.Contains(string(b[:n]), s.args[7])
 }
 
-// Kill ends it as a crash would.
+// Kill terminates the server as a crash would.
 func (s *Server) Kill() { s.end(os.Kill) }
 
-// Stop ends it in order.
+// Stop shuts the server down gracefully.
 func (s *Server) Stop() { s.end(os.Interrupt) }
 
 func (s *Server) end(by os.Signal) {
@@ -97,7 +98,7 @@ func (s *Server) end(by os.Signal) {
 	}
 }
 
-// Again starts it once more, with what it has on the disk.
+// Again restarts the server with the data that it has on disk.
 func (s *Server) Again() {
 	s.t.Helper()
 	if !s.run() {
