@@ -15,7 +15,7 @@ type Conn struct {
 	Via string
 
 	in      *bufio.Reader
-	left    int // of the current chunk
+	left    int // unread bytes of the current chunk
 	silence *time.Timer
 
 	mu         sync.Mutex
@@ -29,8 +29,8 @@ func newConn(c net.Conn, via string) *Conn {
 	return &Conn{Conn: c, Via: via, in: bufio.NewReader(c), silence: silence}
 }
 
-// OnStopping has f called when the relaying node begins to stop, or now if it has.
-// From then on, new calls belong on a new connection.
+// OnStopping registers f to be called when the relaying node begins to stop, or calls it
+// immediately if that has happened. New calls should then use a new connection.
 func (c *Conn) OnStopping(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

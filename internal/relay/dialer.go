@@ -14,10 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
-// Mode says when a Dialer uses tunnels.
+// Mode controls when a Dialer uses tunnels.
 type Mode int
 
-// The modes.
+// Auto tunnels when a direct connection fails or is slow. Never disables tunnels, and Always uses
+// them for every address other than the Dialer's Servers.
 const (
 	Auto Mode = iota
 	Never
@@ -25,26 +26,30 @@ const (
 )
 
 const (
-	// headStart is how long a direct connection is tried alone. A firewall may drop it silently.
+	// headStart is how long a direct connection is tried before a tunnel is tried too. A firewall
+	// may drop the direct attempt silently.
 	headStart = 100 * time.Millisecond
-	// probeTimeout limits the question whether the cluster is on this machine.
+	// probeTimeout limits the probe that checks whether the cluster is on this machine.
 	probeTimeout = time.Second
 )
 
-// Dialer connects to advertised addresses, directly if it can. A nil Dialer always does.
+// Dialer connects to advertised addresses, directly if it can and through a tunnel otherwise. A nil
+// Dialer always connects directly.
 type Dialer struct {
 	Mode Mode
 	// Servers are the addresses that the user gave.
 	Servers []string
-	// Secure adds TLS to a connection or closes it; nil for no TLS.
+	// Secure performs the TLS handshake, and closes the connection on failure. It is nil without
+	// TLS.
 	Secure func(c net.Conn, addr string) (net.Conn, error)
-	// Token returns the login; nil for none.
+	// Token returns the login token. It is nil without a login.
 	Token func() string
 	// OnFirstUse is called for the first tunnel in mode Auto.
 	OnFirstUse func(addr, via string)
 
 	firstUse sync.Once
-	// reached has the addresses that answered directly. If one fails later, its node is down.
+	// reached holds the addresses that were reached directly. A later failure there means that the
+	// node is down, so no tunnel is tried.
 	reached sync.Map
 	// next indexes the server to try first.
 	next atomic.Uint32
@@ -61,7 +66,7 @@ func (d *Dialer) Dial(addr string, timeout time.Duration) (net.Conn, error) {
 	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnelViaAny(ctx, addr) })
 }
 
-// DialAdmin connects to addr, which server has named as its admin port.
+// DialAdmin connects to addr, which server has reported as its admin address.
 func (d *Dialer) DialAdmin(server, addr string, timeout time.Duration) (net.Conn, error) {
 	if d == nil {
 		return tcp.Dial("tcp", addr, timeout)
@@ -75,7 +80,8 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	if _, reached := d.reached.Load(addr); reached || d.Mode == Never || slices.Contains(d.Servers, addr) {
 		return tcp.Dial("tcp", addr, timeout)
 	}
-	// On this side of a port mapping, a node's loopback address may lead to another cluster.
+	// Behind a port mapping, a node's advertised loopback address may lead to a different, local
+	// cluster.
 	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -136,7 +142,7 @@ func race(parent context.Context, addr string, open openTunnel) (net.Conn, error
 	return nil, fmt.Errorf("%w (%s)", directErr, err.Error())
 }
 
-// refusal is a node's answer that it does not open the tunnel.
+// refusal is the error with which a node rejects a tunnel request.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
@@ -195,8 +201,8 @@ func (d *Dialer) ask(ctx context.Context, server string, q Request) (c net.Conn,
 	return nil, r, err
 }
 
-// behindProxy reports whether the servers are reached through a proxy, a port mapping or
-// from another machine. It is false if none says so, as with an older release.
+// behindProxy reports whether the servers are reached through a proxy, a port mapping or from
+// another machine. It is false if no server answers the probe, as with older releases.
 func (d *Dialer) behindProxy() bool {
 	d.probeMu.Lock()
 	defer d.probeMu.Unlock()

@@ -18,8 +18,8 @@ import (
 const (
 	// Preface opens a relay connection on a client port.
 	Preface = "SEQRELAY"
-	// ClientMark precedes a relayed connection to an internal port without TLS, where
-	// nothing else tells a client from a node.
+	// ClientMark precedes a relayed connection to an internal port without TLS, where the receiver
+	// has no other way to distinguish a client from a node.
 	ClientMark = "SEQGUEST"
 	// AdminPort is the target that means the relaying node's own admin port.
 	AdminPort = "admin"
@@ -42,14 +42,14 @@ const (
 	drainTime = 500 * time.Millisecond
 )
 
-// Request asks for a tunnel. Without a Target, it only asks for the reply.
+// Request asks for a tunnel. Without a Target, it is a probe that only gets the reply.
 type Request struct {
 	Target string `json:"target,omitempty"`
 	Token  string `json:"token,omitempty"`
 }
 
 type reply struct {
-	// Error says why there is no tunnel.
+	// Error is the reason why the tunnel was not opened.
 	Error string `json:"error,omitempty"`
 	// Client is the client's address as the node sees it.
 	Client string `json:"client"`
