@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Whoever knows the clients' port finds administration, and nobody has it there.
+// A caller that knows only the client port must be redirected to the admin port.
 func TestAdministrationIsFoundByTheClientsPort(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
@@ -68,7 +68,7 @@ func TestAnUnreachableAdministrationIsNamed(t *testing.T) {
 	}
 }
 
-// Whatever has the port may answer with any byte.
+// The length byte may have any value, because the port could belong to an unrelated service.
 func TestALongAnswerAboutAdministrationIsRead(t *testing.T) {
 	for n := range 256 {
 		asks, answers := net.Pipe()

@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// serves checks that the server answers a good call.
+// serves checks that the server still answers a valid call.
 func serves(t *testing.T, addr string) {
 	t.Helper()
 	if _, err := dialSeq(t, addr).Alloc(timeout(t, 5*time.Second), &seqpb.AllocRequest{Uids: []uint64{1}}); err != nil {
@@ -34,7 +34,7 @@ func frameOf(k frames.Kind, number uint64, body []byte) []byte {
 	return b
 }
 
-// frameAnnounced is a head that promises a body.
+// headerOnly returns a frame header that announces a body of the given size.
 func frameAnnounced(k frames.Kind, number uint64, size uint32) []byte {
 	b := frames.Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)
@@ -94,7 +94,7 @@ func TestEndlessGarbageIsNotBuffered(t *testing.T) {
 	f := start(t, Options{})
 	before := heap()
 	chunk := bytes.Repeat([]byte{0x42}, 1<<20)
-	// 100 MB that a length announces, and 100 MB of plain garbage.
+	// Send 100 MB of garbage twice: once after a matching length prefix, and once without.
 	for _, head := range [][]byte{append(be(100<<20), be(0x90010001)...), {0x42}} {
 		c := rawDial(t, f.addr)
 		c.Write(head)
@@ -159,7 +159,7 @@ func (h *h2) open(t *testing.T, path string, extra ...string) uint32 {
 	return id
 }
 
-// status reads until the stream ends and answers its grpc-status and message.
+// status reads until the stream ends, and returns its grpc-status and grpc-message.
 func (h *h2) status(t *testing.T, id uint32) (string, string) {
 	t.Helper()
 	for {
@@ -184,7 +184,7 @@ func (h *h2) status(t *testing.T, id uint32) (string, string) {
 			return st, msg
 		case *http2.RSTStreamFrame:
 			if f.StreamID != id {
-				continue // the end of one that was answered
+				continue // ignore resets of earlier streams
 			}
 			return "rst", f.ErrCode.String()
 		case *http2.GoAwayFrame:

@@ -25,23 +25,23 @@ import (
 
 const connectTimeout = time.Second
 
-// link is one address with its connections, which Kitex pools, opens on demand and
-// reopens; all services' clients are built on it.
+// link holds the connections to one address, which Kitex pools and opens on demand. The clients of
+// all services are built on it.
 type link struct {
 	addr  string
 	conns conns
 	opts  []kitex.Option
-	// token and cluster are those of the Dialer.
+	// token and cluster are copied from the Dialer.
 	token   func() string
 	cluster ClusterPin
 
-	// base ends with Close, and every stream with it.
+	// base is canceled by Close, which ends every stream.
 	base   context.Context
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	closed bool
-	// clients are kept until Close: one that is garbage-collected closes the pool, also
-	// when only a stream of it is in use, or the client of another service.
+	// clients keeps the Kitex clients reachable until Close. A garbage-collected client closes the
+	// shared pool, even while one of its streams or another service's client is in use.
 	clients []kitex.Client
 	calls   sync.WaitGroup
 }
@@ -49,13 +49,13 @@ type link struct {
 // errLinkClosed is wrapped by calls after Close.
 var errLinkClosed = errors.New("the connection was closed by this process")
 
-// Dialer prepares connections to nodes; the first call opens one. The zero value makes
-// plain ones.
+// Dialer creates clients for nodes. A connection is opened by the first call. The zero value uses
+// neither TLS nor a login.
 type Dialer struct {
-	// TLS secures the connections; nil: they are not.
+	// TLS secures the connections if it is not nil.
 	TLS *tls.Config
-	// Token is what to show with each call. Where it is nil or answers "", that is the
-	// token of the call's context.
+	// Token returns the token to send with each call. If it is nil or returns "", the token in the
+	// call's context is used.
 	Token func() string
 	// Cluster makes nodes of other clusters refuse the calls; nil to call any.
 	Cluster ClusterPin
@@ -63,8 +63,8 @@ type Dialer struct {
 	Relay *relay.Dialer
 }
 
-// connect makes a link, and carries a service's calls over it. admin: the service is one
-// of the node's administration, wherever that is.
+// connect returns a new link and a client for one service on it. If admin is true, the link
+// connects to the node's admin port, which it discovers through addr.
 func connect(d Dialer, addr string, admin bool, service *serviceinfo.ServiceInfo) (*link, kitex.Client, error) {
 	l, err := d.link(addr, admin)
 	if err != nil {
@@ -121,7 +121,7 @@ func (l *link) begin(method string) error {
 	return nil
 }
 
-// carrier carries a service's calls over the link; streams go by openStream.
+// carrier sends a service's unary calls over a link. Streams use openStream.
 type carrier struct {
 	*link
 	kitexClient
@@ -143,7 +143,7 @@ func (l *link) carry(service *serviceinfo.ServiceInfo) (kitex.Client, error) {
 	return carrier{l, c.(kitexClient)}, nil
 }
 
-// Call runs one call with one reply.
+// Call makes a unary call.
 func (c carrier) Call(ctx context.Context, method string, request, response any) error {
 	if err := c.begin(method); err != nil {
 		return err
@@ -161,8 +161,8 @@ func (c carrier) Call(ctx context.Context, method string, request, response any)
 	return classify(method, c.addr, err, ctx.Err())
 }
 
-// openStream opens a stream whose context ends with ctx, with the link, or by
-// the cancel it answers.
+// openStream opens a stream that ends when ctx ends, the link is closed, or the returned lifetime
+// is canceled.
 func openStream[S any](ctx context.Context, l *link, method string, open func(context.Context) (S, error)) (S, *lifetime, error) {
 	var none S
 	if err := l.begin(method); err != nil {
@@ -181,18 +181,18 @@ func openStream[S any](ctx context.Context, l *link, method string, open func(co
 	return s, &lifetime{link: l, method: method, ctx: ctx, cancel: func() { unhook(); cancel() }}, nil
 }
 
-// lifetime ends a stream properly.
+// lifetime tracks a client stream, and cleans up when it ends.
 type lifetime struct {
 	*link
 	method string
 	ctx    context.Context
 	cancel context.CancelFunc
-	// recving is held by whoever receives: Kitex allows one at a time.
+	// recving serializes receives, because Kitex allows only one at a time.
 	recving sync.Mutex
 }
 
-// resetWhenDone makes the end of the context reach the server. Kitex resets a
-// cancelled stream only from within a receive, or seconds later.
+// resetWhenDone propagates the context's cancellation to the server promptly. Kitex resets a
+// canceled stream only from within a receive, or else seconds later.
 func (f *lifetime) resetWhenDone(recv func() error) {
 	context.AfterFunc(f.ctx, func() {
 		defer f.calls.Done()
@@ -203,7 +203,7 @@ func (f *lifetime) resetWhenDone(recv func() error) {
 	})
 }
 
-// receive runs one receive and gives its error its form.
+// receive runs one receive, and converts any error other than io.EOF to an *Error.
 func (f *lifetime) receive(recv func() error) error {
 	f.recving.Lock()
 	defer f.recving.Unlock()
@@ -219,7 +219,7 @@ func (f *lifetime) receive(recv func() error) error {
 	return classify(f.method, f.addr, err, ctxErr)
 }
 
-// Watch is a stream from the server. Recv's io.EOF is the server's regular end.
+// Watch is a server stream. Recv returns io.EOF when the server ends it normally.
 type Watch[T any] struct {
 	life *lifetime
 	recv func() (*T, error)
@@ -230,7 +230,7 @@ type serverStream[T any] interface {
 	Header() (metadata.MD, error)
 }
 
-// watch opens a stream that lasts until ctx ends, Close of the stream or of the connection.
+// watch opens a server stream. It lasts until ctx ends, or the stream or its connection is closed.
 func watch[Q, T any, S serverStream[T]](ctx context.Context, l *link, method string, open func(context.Context, Q) (S, error), q Q) (*Watch[T], error) {
 	s, life, err := openStream(ctx, l, method, func(ctx context.Context) (S, error) { return open(ctx, q) })
 	if err != nil {
@@ -240,7 +240,7 @@ func watch[Q, T any, S serverStream[T]](ctx context.Context, l *link, method str
 	return &Watch[T]{life: life, recv: func() (*T, error) {
 		m, err := s.Recv()
 		if pin := l.learner(); pin != nil && err == nil {
-			header, _ := s.Header() // It precedes the first message.
+			header, _ := s.Header() // does not block, because the header precedes the first message
 			pin.Learn(clusterOf(header))
 		}
 		return m, err
@@ -262,8 +262,8 @@ func (w *Watch[T]) Close() error {
 	return nil
 }
 
-// fixedAddr is a Kitex proxy that only says where to connect, instead of a
-// resolver with a balancer, their cache and their goroutines.
+// fixedAddr is a Kitex proxy that supplies a fixed address. It avoids a resolver and a load
+// balancer, with their caches and goroutines.
 type fixedAddr struct{ instance discovery.Instance }
 
 func (fixedAddr) Configure(*proxy.Config) error { return nil }

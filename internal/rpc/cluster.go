@@ -37,7 +37,8 @@ func (p *FirstCluster) Learn(id string) {
 	}
 }
 
-// learner returns the link's pin if it still waits for its first answer.
+// unsetPin returns the link's FirstCluster if it has not learned a cluster ID yet, and nil
+// otherwise.
 func (l *link) learner() *FirstCluster {
 	if p, ok := l.cluster.(*FirstCluster); ok && p.ClusterID() == "" {
 		return p
@@ -61,8 +62,8 @@ func clusterOf(md metadata.MD) string {
 	return ""
 }
 
-// checkCluster refuses a call that is meant for another cluster. It tells an
-// administrative caller that named none which one this is.
+// checkCluster rejects a call that is meant for another cluster. If an admin call names no cluster,
+// it puts this cluster's ID in the reply header.
 func (s *Server) checkCluster(ctx context.Context, service string, reply interface{ SetHeader(metadata.MD) error }) error {
 	if s.identity == nil {
 		return nil

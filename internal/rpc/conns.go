@@ -14,12 +14,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// conns are the open connections of a link. Kitex closes one that it was told to
-// close only when it thinks that no stream is left on it, which for one that was
-// cancelled it may never do; so the link closes them itself.
+// conns tracks the open connections of a link, so that the link can close them itself. Kitex closes
+// a connection only once it believes that no stream is left on it, which may never happen after a
+// stream is canceled.
 type conns struct {
-	tls *tls.Config // nil: plain connections
-	// admin: they are for administration, wherever the address's node has that.
+	tls *tls.Config // nil for plaintext connections
+	// admin is set if the connections must go to the node's admin port.
 	admin bool
 	relay *relay.Dialer
 
@@ -28,10 +28,10 @@ type conns struct {
 	closed bool
 }
 
-// ALPN is how gRPC is named in TLS. Some clients insist on it.
+// ALPN is the TLS protocol name of HTTP/2. Some gRPC clients require it.
 const ALPN = "h2"
 
-// DialTimeout opens a Go connection.
+// DialTimeout implements Kitex's dialer, using a plain Go connection.
 func (s *conns) DialTimeout(_, address string, timeout time.Duration) (net.Conn, error) {
 	c, err := s.relay.Dial(address, timeout)
 	if err == nil {
@@ -66,7 +66,8 @@ func (s *conns) secure(c net.Conn, address string, timeout time.Duration) (net.C
 	return certs.Secure(ctx, c, s.tls, address, ALPN)
 }
 
-// toAdmin goes on with a connection to a node, or with one to where its administration is.
+// toAdmin returns a connection to the node's admin port. That is c itself if the node serves the
+// admin API there; otherwise it closes c and dials the address that the node reports.
 func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.Conn, error) {
 	at, err := askAdmin(c, address, timeout)
 	if err == nil && at == "" {
@@ -89,13 +90,14 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	return c, nil
 }
 
-// An AllocSvr has its administration, and what nodes ask of it, on a port of its own.
-// Whoever knows only the clients' port asks there, with these bytes, where that is. The
-// answer is a length and so many bytes: HOST:PORT, or :PORT on the same host, or nothing
-// where it is this port, and the connection goes on.
+// whereIsAdmin is the request for a node's admin address. An AllocSvr serves its admin and
+// node-to-node APIs on a separate port, and a caller that knows only the client port sends these
+// bytes there. The reply is a length byte followed by HOST:PORT, or :PORT for the same host. An
+// empty reply means that this port is the admin port, and the connection continues.
 const whereIsAdmin = "SEQADMIN"
 
-// askAdmin asks the node at addr. An empty answer: the connection is one to its administration.
+// askAdmin requests the admin address of the node at addr. An empty result means that c is already
+// connected to the admin port.
 func askAdmin(c net.Conn, addr string, within time.Duration) (string, error) {
 	err := c.SetDeadline(time.Now().Add(within))
 	if err == nil {
@@ -120,13 +122,13 @@ func askAdmin(c net.Conn, addr string, within time.Duration) (string, error) {
 	return at, c.SetDeadline(time.Time{})
 }
 
-// tellAdmin answers; true if the connection goes on.
+// replyAdminAddr answers a whereIsAdmin request, and reports whether the connection continues.
 func tellAdmin(c net.Conn, at string) bool {
 	_, err := c.Write(append([]byte{byte(len(at))}, at...))
 	return err == nil && at == ""
 }
 
-// close closes those that are open; no more can be opened.
+// close closes the open connections, and prevents new ones.
 func (s *conns) close() {
 	s.mu.Lock()
 	open := s.open
@@ -137,22 +139,23 @@ func (s *conns) close() {
 	}
 }
 
-// conn is out of the books when it is closed. Of HTTP/2 it writes no more than
-// the client's preface before the server has said something, as one that serves
-// the connection does at once. One that is stopping does not: it closes it, or
-// its kernel resets it unaccepted. Kitex would have requests on their way by then,
-// of which nobody could say any more that they were not executed; this way the
-// connection counts as never opened.
+// conn is a client connection that removes itself from conns when it is closed.
+//
+// It writes only the HTTP/2 client preface until the server has sent something, which a serving
+// server does immediately. A stopping server instead closes the connection, or its kernel resets it
+// before the accept. Without the wait, Kitex would already have sent requests, and their outcome
+// would be unknown. With it, they fail as not sent.
 type conn struct {
 	net.Conn
 	of *conns
-	// begun: the preface is written. Kitex writes from one goroutine at a time.
+	// begun is set once the preface is written. It needs no lock, because Kitex writes from one
+	// goroutine at a time.
 	begun bool
-	// heard is closed after the first read; ended is its error.
+	// firstRead is closed after the first read, and firstReadErr is that read's error.
 	first sync.Once
 	heard chan struct{}
 	ended error
-	// patience is how long to wait for that.
+	// timeout limits the wait for the server's first bytes.
 	patience time.Duration
 }
 
@@ -178,7 +181,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// served waits for the server's first bytes.
+// awaitServer waits for the server's first bytes.
 func (c *conn) served() error {
 	select {
 	case <-c.heard:

@@ -17,8 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A client's connections must go when it closes them, and not when the server
-// does: nodes come and go while a client runs, and each would leave one behind.
+// Close must close the connections without waiting for the server. Otherwise a long-running client
+// would leak one for each node that leaves the cluster.
 func TestCloseLeavesNoConnection(t *testing.T) {
 	f := start(t, Options{})
 	for _, c := range []struct {
@@ -102,8 +102,8 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 	}
 }
 
-// A server that stops closes connections that it has not begun to serve, or its
-// kernel does. The calls that opened them are surely not executed.
+// A stopping server, or its kernel, closes the connections that it has not begun to serve. The
+// calls that opened them were certainly not executed.
 func TestACallOnAConnectionThatIsNeverServedIsNotSent(t *testing.T) {
 	testenv.Slow(t)
 	preface := len(grpc.ClientPreface)

@@ -156,7 +156,7 @@ func TestAStreamKeepsLittleForAConsumerThatDoesNotTake(t *testing.T) {
 		t.Fatal(err)
 	}
 	pushed := f.seq.pushed.Load()
-	for still := 0; still < 5; { // until the sender stands still
+	for still := 0; still < 5; { // wait until flow control blocks the sender
 		time.Sleep(50 * time.Millisecond)
 		if now := f.seq.pushed.Load(); now != pushed {
 			still, pushed = 0, now
@@ -167,7 +167,7 @@ func TestAStreamKeepsLittleForAConsumerThatDoesNotTake(t *testing.T) {
 			t.Fatalf("%d messages were taken off the sender, and nobody has read them", pushed)
 		}
 	}
-	for v := uint64(2); v <= pushed+1000; v++ { // and goes on, with nothing lost
+	for v := uint64(2); v <= pushed+1000; v++ { // the stream resumes without losing messages
 		m, err := w.Recv()
 		if err != nil || m.Current[0] != v {
 			t.Fatalf("message %d: %+v, %v", v, m, err)

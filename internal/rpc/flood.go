@@ -6,35 +6,35 @@ import (
 	"time"
 )
 
-// HTTP/2 lets a peer make work that nothing bounds: a header that never ends, requests that
-// are taken back at once, frames that ask for nothing. Kitex's reader puts up with all of it.
-// So what comes in is looked at before Kitex sees it: the frames' heads only.
+// HTTP/2 lets a peer cause unbounded work, through endless header blocks, requests that are reset
+// immediately, and control frames. Kitex does not limit these, so the server inspects the frame
+// headers before Kitex reads them.
 
 const (
-	// prefaceRest is what is left of the client's preface when it is known to speak HTTP/2.
+	// prefaceRest is the length of the HTTP/2 client preface that remains after protocol detection.
 	prefaceRest = 24 - 8
-	// headerBlockMax bounds a header as it is sent, in all its frames; Kitex bounds what it
-	// unpacks to. A frame counts for headerFrameMin at least.
+	// headerBlockMax limits the compressed size of a header block across all its frames; Kitex
+	// limits the decompressed size. Each frame counts as at least headerFrameMin bytes.
 	headerBlockMax = 2 * maxHeaderBytes
 	headerFrameMin = 1 << 10
 )
 
-// What a connection may send of frames that only make work.
+// These are the per-connection rate limits for frames that cause work but carry no request.
 var (
-	// A client whose calls run into their deadlines takes them back, many at a time. Each
-	// call earns one and each that is taken back costs two, so it may be every second one.
+	// A client resets many calls at once when their deadlines pass. Each call earns one token and
+	// each reset costs two, so a client may reset every second call indefinitely.
 	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
-	// gRPC clients send a ping for each round trip under load. Settings come once, and cost more:
-	// each is answered, and looked at for every stream.
+	// Under load, gRPC clients send a ping per round trip. SETTINGS is normally sent once, and
+	// costs more because it is acknowledged and applied to every stream.
 	idleAllowed  = allowance{first: 20_000, most: 20_000, perSecond: 10_000}
 	settingsCost = 200
 )
 
-// allowance is what a new connection may spend at first, what it can have at most, and what
-// one with nothing left gets again.
+// allowance configures a token bucket: its initial tokens, its capacity, and its refill rate once
+// it runs out.
 type allowance struct{ first, most, perSecond int }
 
-// purse is what is left of an allowance.
+// tokenBucket holds the remaining tokens of an allowance.
 type purse struct {
 	allowance
 	left  int
@@ -45,7 +45,7 @@ func (a allowance) begin() purse { return purse{allowance: a, left: a.first, sin
 
 func (p *purse) earn() { p.left = min(p.left+1, p.most) }
 
-// spend is false when there is not so much left.
+// spend takes n tokens, and returns false if there are not enough.
 func (p *purse) spend(n int) bool {
 	if p.left < n {
 		now := time.Now()
@@ -59,7 +59,8 @@ func (p *purse) spend(n int) bool {
 	return true
 }
 
-// FloodError ends a connection that makes work and asks for nothing.
+// FloodError is the reason for closing a connection that floods the server. Of names the kind of
+// flood.
 type FloodError struct{ Of string }
 
 func (e *FloodError) Error() string {
@@ -79,28 +80,29 @@ const (
 	flagEndStream  = 1
 	flagEndHeaders = 4
 
-	// unendedMax is how many requests a client may leave without an end. Clients end or take back
-	// also those that were answered early.
+	// unendedMax limits the requests that a client has neither ended nor reset. Well-behaved
+	// clients end or reset every request, even one that was answered early.
 	unendedMax = 8 * maxStreamsPerConn
 )
 
-// http2Scan finds the frames in what a client sends.
+// http2Scan parses the frame headers that a client sends, to detect floods.
 type http2Scan struct {
-	// head has the first bytes of the next frame's head.
+	// head holds the bytes of the next frame header that have arrived so far.
 	head []byte
-	// skip is how much comes before that.
+	// skip is the number of bytes before the next frame header.
 	skip int
-	// block is the size of the header that is being sent.
+	// block is the size so far of the current header block.
 	block int
 
 	resets, idle purse
-	// unended are the requests of which more may come. Kitex keeps also what comes after the end.
+	// unended holds the streams that may still send data. It is tracked because Kitex buffers even
+	// data that follows the end of a stream.
 	unended map[uint32]struct{}
-	// active is called when the client asks for something.
+	// active is called for each request and message from the client.
 	active func()
 }
 
-// take is called with all that is read, in order.
+// scan must be called with all bytes read from the connection, in order.
 func (s *http2Scan) take(b []byte) error {
 	for len(b) > 0 {
 		if n := min(s.skip, len(b)); n > 0 {
@@ -151,7 +153,7 @@ func (s *http2Scan) frame(kind, flags byte, stream uint32, length int) error {
 		if !s.idle.spend(settingsCost) {
 			return &FloodError{"settings"}
 		}
-	case frameWindowUpdate: // each follows something that the client was sent
+	case frameWindowUpdate: // not limited, because each one acknowledges data that the server sent
 	case frameData:
 		if _, more := s.unended[stream]; !more {
 			return &FloodError{"data after the end of a request"}

@@ -19,7 +19,8 @@ import (
 
 func TestFloodsAreCutOff(t *testing.T) {
 	testenv.Slow(t)
-	// On a busy machine a flood may be slower than what is allowed in each second.
+	// Disable the refill, because on a busy machine the flood may be slower than the permitted
+	// rate.
 	resets, idle, pause := resetsAllowed, idleAllowed, suspectPause
 	resetsAllowed.perSecond, idleAllowed.perSecond, suspectPause = 0, 0, 0
 	t.Cleanup(func() { resetsAllowed, idleAllowed, suspectPause = resets, idle, pause })
@@ -27,7 +28,7 @@ func TestFloodsAreCutOff(t *testing.T) {
 	const most = 200_000
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)
-	enc.SetMaxDynamicTableSizeLimit(0) // so that the same bytes say the same each time
+	enc.SetMaxDynamicTableSizeLimit(0) // makes the encoded header block reusable
 	for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", "/seqsvr.v1.Seq/GetRoutes"}, {":authority", "x"}, {"content-type", "application/grpc"}} {
 		if err := enc.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}); err != nil {
 			t.Fatal(err)
@@ -101,7 +102,7 @@ func TestAClientMayTakeCallsBackAndPing(t *testing.T) {
 	if err := h.WriteData(id, true, grpcMessage(nil)); err != nil {
 		t.Fatal(err)
 	}
-	for { // past what the server says of the others
+	for { // skip the frames of the streams that were reset
 		fr, err := h.ReadFrame()
 		if err != nil {
 			t.Fatalf("the next call: %v", err)
@@ -116,7 +117,7 @@ func TestOneConnectionHasOnlySoManyCallsAtOnce(t *testing.T) {
 	f := start(t, Options{})
 	h := dialH2(t, f.addr)
 	for range maxStreamsPerConn {
-		h.open(t, "/seqsvr.v1.Seq/GetRoutes") // and no request
+		h.open(t, "/seqsvr.v1.Seq/GetRoutes") // send no body, so that the call stays open
 	}
 	for range 10 {
 		h.open(t, "/seqsvr.v1.Seq/GetRoutes")
@@ -199,13 +200,13 @@ func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
 		}
 	}
 	call()
-	serves(t, f.addr) // a new one gets in, too
+	serves(t, f.addr) // a new client can also connect
 	if n := f.trans.crowd.Len(); n > 40 {
 		t.Errorf("%d connections are open", n)
 	}
 }
 
-// A flood that is cut off does not go on over the next connection.
+// A flooding client must not be able to resume at once by reconnecting.
 func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
 	testenv.Slow(t)
 	pause := suspectPause
@@ -245,7 +246,7 @@ func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
 	}
 }
 
-// Whoever only asks, and is refused each time, is as good as silent.
+// A connection whose calls are all rejected counts as idle for eviction.
 func TestRefusedCallersMakeRoomForThoseWhoWereLetIn(t *testing.T) {
 	token, guard := access.NewToken(), access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Read, Token: access.HashToken(token)}}})
@@ -263,7 +264,7 @@ func TestRefusedCallersMakeRoomForThoseWhoWereLetIn(t *testing.T) {
 	if code := ask(ann, "authorization", "Bearer "+token); code != "0" {
 		t.Fatalf("ann is refused: %s", code)
 	}
-	for range 60 { // all of them later than ann
+	for range 60 { // these connections are all newer than ann's
 		if code := ask(dialH2(t, f.addr)); code != "16" {
 			t.Fatalf("a stranger was answered %q", code)
 		}
@@ -273,7 +274,7 @@ func TestRefusedCallersMakeRoomForThoseWhoWereLetIn(t *testing.T) {
 	}
 }
 
-// A long request of whoever has not logged in is refused for that, and not read.
+// A large request without a login is rejected as unauthorized, and its body is discarded.
 func TestLongRequestsNeedALogin(t *testing.T) {
 	token, guard := access.NewToken(), access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Allocate, Token: access.HashToken(token)}}})

@@ -15,20 +15,23 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
-// yieldBytes in one read are many requests. Else a goroutine that always has more to do
-// gives others the processor every 10 ms only, and a heartbeat waits for it several times.
+// yieldBytes is the read size, worth many requests, after which a connection's goroutine yields.
+// Otherwise a busy goroutine is preempted only every 10 ms, and a heartbeat would wait for it
+// several times.
 const yieldBytes = 2 << 10
 
-// strangersShare of all connections may be open without having asked for anything.
+// strangersShare limits never-active connections to 1/strangersShare of the connection limit.
 const strangersShare = 16
 
-// guestConn is a connection whose owner sees what comes in before whoever serves it.
+// guestConn is an accepted connection that is registered with the connection limiter. It lets the
+// transport inspect incoming bytes before the protocol handler does.
 type guestConn struct {
 	net.Conn
 	guest *crowd.Guest
-	// watch is told what was read, once it is known what the peer speaks. Its error ends the connection.
+	// watch is called with each read, once the protocol is known. If it returns an error, the
+	// connection is cut off.
 	watch func(b []byte) error
-	// life ends when it is closed.
+	// life is canceled when the connection is closed.
 	life context.Context
 	end  context.CancelFunc
 }
@@ -53,14 +56,14 @@ func (c *guestConn) Read(b []byte) (int, error) {
 			return 0, werr
 		}
 		if n >= yieldBytes {
-			// Whoever serves this has work for a while, and heartbeats may be waiting.
+			// The handler now has a lot of work, so let waiting heartbeats run first.
 			runtime.Gosched()
 		}
 	}
 	return n, err
 }
 
-// CloseWrite tells the peer that nothing more will come.
+// CloseWrite half-closes the connection.
 func (c *guestConn) CloseWrite() error {
 	if w, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return w.CloseWrite()
@@ -68,10 +71,10 @@ func (c *guestConn) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// NetConn is the connection itself.
+// NetConn returns the underlying connection.
 func (c *guestConn) NetConn() net.Conn { return c.Conn }
 
-// speaksFrames: what comes counts as activity once somebody has logged in who may do anything.
+// trackFrames counts incoming bytes as activity while the client has an authorized login.
 func (c *guestConn) speaksFrames(fc *frames.ServerConn) {
 	c.watch = func([]byte) error {
 		if fc.LetIn() {
@@ -81,41 +84,43 @@ func (c *guestConn) speaksFrames(fc *frames.ServerConn) {
 	}
 }
 
-// speaksHTTP2: each request and each message counts as activity once a call was let in, and
-// floods are cut off.
+// trackHTTP2 enables flood detection. Once a call has been authorized, each request and message
+// counts as activity.
 func (c *guestConn) speaksHTTP2() {
 	s := &http2Scan{skip: prefaceRest, unended: map[uint32]struct{}{}, active: c.guest.Heard, resets: resetsAllowed.begin(), idle: idleAllowed.begin()}
 	c.watch = s.take
 }
 
-// connCalls are the calls of one connection that are under way; open are those that need no login.
+// connCalls counts one connection's calls in flight. routes counts the route streams, open the
+// health and reflection calls, and all the rest.
 type connCalls struct {
 	all, routes, open atomic.Int32
-	// refused are the calls that were not let in since one was.
+	// refused counts the calls rejected since the last authorized one.
 	refused atomic.Int32
 	guest   *crowd.Guest
 }
 
-// openCallsMax is how many calls without a login a connection may have under way. Whoever
-// watches a node's health needs one.
+// openCallsMax limits a connection's concurrent health and reflection calls. A health checker needs
+// only one.
 const openCallsMax = 4
 
-// refusedCallsMax is how many calls in a row may be refused on a connection. Each costs about
-// as much as one that is answered.
+// refusedCallsMax is the number of consecutive rejected calls after which a connection is cut off.
+// Rejecting a call costs about as much as answering it.
 const refusedCallsMax = 1000
 
-// suspectPause is how long a connection waits to be served if another one from its address was
-// cut off lately. So a flood does not go on with the next connection.
+// suspectPause delays a new connection from a host that was recently cut off, so that a flood
+// cannot resume at once.
 var suspectPause = time.Second
 
 type callsKey struct{}
 
-// withCalls gives a connection's context the count of its calls.
+// withCalls attaches a connection's call counters to its context.
 func withCalls(ctx context.Context, g *crowd.Guest) context.Context {
 	return context.WithValue(ctx, callsKey{}, &connCalls{guest: g})
 }
 
-// letIn says that a call of a connection was: it is no stranger's.
+// markAuthorized records that a call was authorized, so that its connection counts as active for
+// eviction.
 func letIn(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil {
 		c.guest.Active()
@@ -123,14 +128,15 @@ func letIn(ctx context.Context) {
 	}
 }
 
-// notLetIn says that a call was refused.
+// markRejected records a rejected call, and cuts the connection off after refusedCallsMax in a row.
 func notLetIn(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil && c.refused.Add(1) == refusedCallsMax {
 		c.guest.CutOff(&FloodError{"calls that are refused"})
 	}
 }
 
-// awaitTurn has a suspect wait; false if the connection is over.
+// delaySuspect delays a connection from a suspect host. It returns false if the connection ends
+// meanwhile.
 func (t *transport) awaitTurn(c *guestConn) bool {
 	if !c.guest.Suspect() {
 		return true
@@ -145,10 +151,10 @@ func (t *transport) awaitTurn(c *guestConn) bool {
 	}
 }
 
-// beginCallOf counts a call of a connection in, unless it has too many under way: Kitex
-// tells clients how many there may be, and does not hold them to it.
+// beginCallOf registers a call on its connection, and fails if the connection has too many in
+// flight. Kitex advertises that limit to clients, but does not enforce it.
 //
-// A call that was taken back before it began does not begin: it would cost as much as any other.
+// A call that has already been canceled is not started, because it would cost as much as any other.
 func beginCallOf(ctx context.Context, method string) (end func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -11,18 +11,18 @@ import (
 	"github.com/cloudwego/kitex/pkg/streaming"
 )
 
-// healthService is gRPC's own (grpc.health.v1), by which balancers choose nodes. As with
-// reflection, its messages are a name and a number, read and written here.
+// healthService is the standard gRPC health service (grpc.health.v1), which load balancers use to
+// choose nodes. Its messages have one field each, so this file encodes them by hand.
 const healthService = "Health"
 
-// What a service is, in a HealthCheckResponse.
+// These are the status values of a HealthCheckResponse.
 const (
 	healthServing    = 1
 	healthNotServing = 2
 	healthUnknown    = 3
 )
 
-// healthPoll is how often a watch looks: nobody announces readiness.
+// healthPoll is how often a health watch polls readiness, for which there are no notifications.
 const healthPoll = 500 * time.Millisecond
 
 // serveHealth answers Check, and Watch until the client or the server ends it.

@@ -17,17 +17,18 @@ import (
 	"github.com/cloudwego/kitex/pkg/streaming"
 )
 
-// What a peer may make this process hold. Kitex's gRPC codec trusts the length
-// in a message's prefix (up to 4 GB) and unpacks gzip without end, hence the
-// receiving half is done here.
+// These constants limit the memory that a peer can make this process use. Kitex's gRPC codec trusts
+// a message's length prefix (up to 4 GB) and decompresses gzip without limit, so this file
+// implements receiving itself.
 const (
 	// DefaultMaxMessageBytes bounds one message, also after decompression.
 	DefaultMaxMessageBytes = 4 << 20
-	// budgetMessages times the message limit is what all calls together may be receiving.
+	// budgetMessages limits the memory of all messages being received at once, as a multiple of the
+	// message size limit.
 	budgetMessages = 64
-	// smallMessageBytes is not worth counting against the budget.
+	// smallMessageBytes is the size up to which a message is not counted against the budget.
 	smallMessageBytes = 64 << 10
-	// Per connection: streams, each with a window of unread bytes.
+	// These limits apply per connection. Each stream has its own window of unread bytes.
 	maxStreamsPerConn   = 1024
 	streamWindowBytes   = 128 << 10
 	connWindowBytes     = 1 << 20
@@ -62,17 +63,17 @@ func (l *limits) tooLarge(n uint64) error {
 	return status.Errorf(codes.ResourceExhausted, "message of %d bytes: at most %d are accepted", n, l.maxMessage)
 }
 
-// limitedStream receives within the limits; everything else is Kitex's stream.
+// limitedStream wraps a Kitex stream, and enforces the limits on received messages.
 type limitedStream struct {
 	streaming.Stream
 	conn   nphttp2.GRPCConn
 	ri     rpcinfo.RPCInfo
 	limits *limits
-	// once: the client has one message to send.
+	// once is set if the client may send only one message.
 	once bool
 }
 
-// protoMessage is what the generated messages are.
+// protoMessage is implemented by the generated protobuf types.
 type protoMessage interface {
 	Unmarshal(b []byte) error
 }
@@ -106,7 +107,7 @@ func (s *limitedStream) RecvMsg(m any) error {
 		}
 	}
 	if s.once {
-		// What came behind it would be kept for as long as the call lasts.
+		// Reject further data, which would stay buffered for as long as the call lasts.
 		if _, err := s.conn.Read(head[1:2]); err == nil {
 			return status.Err(codes.InvalidArgument, "more than one message: this call takes one")
 		} else if !errors.Is(err, io.EOF) {
@@ -124,7 +125,8 @@ func (s *limitedStream) RecvMsg(m any) error {
 	default:
 		return status.Errorf(codes.Internal, "message with compression flag %d: want 0 or 1", head[0])
 	}
-	// The generated Unmarshal copies out of body (a test holds it to that).
+	// buf can be freed afterwards, because the generated Unmarshal copies its input; see
+	// TestGeneratedMessagesDoNotAliasTheBuffer.
 	if err := msg.Unmarshal(body); err != nil {
 		return status.Errorf(codes.InvalidArgument, "malformed message: %v", err)
 	}

@@ -11,23 +11,23 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// kitexLog holds where Kitex's own log goes. Kitex has one logger a process and
-// sets it without a lock, so it is set once, at init, to one that can be pointed elsewhere.
+// kitexLog is the destination of Kitex's own log. Kitex has one global logger and sets it without a
+// lock, so init installs an adapter once, and SetLogger redirects the adapter.
 var kitexLog atomic.Pointer[zap.Logger]
 
 func init() {
 	rest := klog.DefaultLogger()
-	rest.SetLevel(klog.LevelFatal) // which nobody reaches below it
+	rest.SetLevel(klog.LevelFatal) // silences the levels that logAdapter does not override
 	klog.SetLogger(logAdapter{rest})
 }
 
-// SetLogger directs what Kitex itself has to say at warn and above to l; until then it is dropped.
+// SetLogger sends Kitex's warnings and errors to l. Until it is called, they are dropped.
 func SetLogger(l *zap.Logger) {
 	kitexLog.Store(l.WithOptions(zap.AddStacktrace(zapcore.FatalLevel)).Named("kitex"))
 }
 
-// everyday has what Kitex logs as an error or a warning though it only says
-// that a peer went away, or repeats an error that the caller gets anyhow.
+// routineMessages lists the prefixes of Kitex warnings and errors that are demoted to debug level.
+// They only report a disconnected peer, or repeat an error that the caller receives anyway.
 var everyday = []string{
 	"KITEX: processing gRPC request error",
 	"KITEX: processing request error",
@@ -63,8 +63,8 @@ func logAt(level zapcore.Level, format string, v []any) {
 	}
 }
 
-// logAdapter takes what Kitex says at warn and above; it has a lot to say below that. Its
-// Fatal does not end the process: that is main's decision.
+// logAdapter forwards Kitex's log from warning level up; the lower levels are too verbose. Its
+// Fatal does not exit, because only main may end the process.
 type logAdapter struct{ klog.FullLogger }
 
 func (logAdapter) Warn(v ...any)                  { logAt(zapcore.WarnLevel, "", v) }

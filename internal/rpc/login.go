@@ -15,15 +15,16 @@ import (
 )
 
 const (
-	// tokenHeader has a token, as in "Bearer seq_…".
+	// tokenHeader carries the login token, as in "Bearer seq_…".
 	tokenHeader = "authorization"
 	bearer      = "Bearer "
-	// forHeader says for whom a node passes a call on: an address, a space, and the name
-	// of a user or nothing. It is believed only of nodes.
+	// forHeader identifies the client on whose behalf a node forwards a call: its address, a space
+	// character, and its user name, if any. The header is trusted only if the caller is a node.
 	forHeader = "seqsvr-for"
 )
 
-// identified has a call show a token, and say for whom it is made.
+// withCredentials adds the token, the original caller and the expected cluster ID to a call's
+// metadata.
 func (l *link) identified(ctx context.Context) context.Context {
 	t := access.TokenOf(ctx)
 	if l.token != nil {
@@ -38,7 +39,7 @@ func (l *link) identified(ctx context.Context) context.Context {
 	return l.withCluster(ctx)
 }
 
-// shownToken is what a caller shows; "" for nothing.
+// incomingToken returns the token that the caller presented, or "".
 func shownToken(ctx context.Context) string {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if v := md.Get(tokenHeader); len(v) > 0 {
@@ -47,7 +48,8 @@ func shownToken(ctx context.Context) string {
 	return ""
 }
 
-// loginOf is who makes a call.
+// loginOf authenticates the caller. For a call that a node forwarded, it returns the original
+// client's login.
 func loginOf(ctx context.Context, g *access.Guard) *access.Login {
 	l := g.Login(access.From(ctx), shownToken(ctx))
 	md, _ := metadata.FromIncomingContext(ctx)
@@ -58,7 +60,7 @@ func loginOf(ctx context.Context, g *access.Guard) *access.Login {
 	return l
 }
 
-// admit lets a call in, or says why not. allowed asks again, for a stream that goes on.
+// admit authorizes a call. allowed repeats the check, for long-running streams.
 func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.Context, allowed func() error, err error) {
 	if g == nil {
 		return ctx, nil, nil
@@ -69,18 +71,19 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 	}
 	l := loginOf(ctx, g)
 	allowed = func() error { return l.May(rule) }
-	if !g.HasUsers() { // others may know of the first ones already, and judge
+	if !g.HasUsers() { // forward the token, because other nodes may already know of the first users
 		ctx = access.WithToken(ctx, shownToken(ctx))
 	}
 	return access.WithLogin(ctx, l), allowed, allowed()
 }
 
-// endpointOf names a call as the access rules do.
+// endpointOf returns a call's name as used in the access rules.
 func endpointOf(ri rpcinfo.RPCInfo) string {
 	return ri.Invocation().ServiceName() + "/" + ri.Invocation().MethodName()
 }
 
-// endedFor is why a call's context ended, if the server did it; else err.
+// cancelReason returns the reason if the server canceled the call, because it is stopping or access
+// was revoked. Otherwise it returns err.
 func endedFor(ctx context.Context, err error) error {
 	var denied *access.DeniedError
 	switch cause := context.Cause(ctx); {
@@ -92,10 +95,11 @@ func endedFor(ctx context.Context, err error) error {
 	return err
 }
 
-// betweenNodes are the services that nodes have for each other.
+// betweenNodes lists the node-to-node services.
 var betweenNodes = map[string]bool{"Store": true, "Sets": true, "Peer": true}
 
-// forNodes refuses callers that are no nodes where these can prove that they are.
+// requireNode rejects a call to a node-to-node service that has no node certificate, if the port
+// uses TLS or the connection is relayed.
 func (s *Server) forNodes(ctx context.Context, service string) error {
 	if betweenNodes[service] && (s.proven || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
 		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "%s is for nodes of the cluster: the caller presented no node certificate", service)

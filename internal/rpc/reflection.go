@@ -15,16 +15,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/descriptors"
 )
 
-// reflection answers gRPC's server reflection, so that grpcurl and the like can
-// list and call what is served without the .proto files. Its messages are small
-// and fixed, so they are read and written field by field here; v1 and v1alpha
-// have the same ones.
+// reflection implements gRPC server reflection, so that tools such as grpcurl can list and call the
+// services without the .proto files. Its messages are small, and identical in v1 and v1alpha, so
+// this file encodes them by hand.
 type reflection struct {
-	// services are the full names of what is served.
+	// services holds the full names of the services that this port serves.
 	services []string
 }
 
-// reflectionMethod is the service's one method, in v1 and v1alpha alike; no other service has it.
+// reflectionMethod is the reflection service's only method, in both v1 and v1alpha. No other
+// service has a method of that name.
 const reflectionMethod = "ServerReflectionInfo"
 
 type servedService struct {
@@ -55,7 +55,7 @@ func newReflection(svc Services) *reflection {
 	return r
 }
 
-// rawMessage is a message as it travels. Kitex's codec calls its methods.
+// rawMessage is an encoded protobuf message. Kitex's codec calls its methods.
 type rawMessage []byte
 
 func (m *rawMessage) Marshal(out []byte) ([]byte, error) { return append(out, *m...), nil }
@@ -65,11 +65,11 @@ func (m *rawMessage) Unmarshal(in []byte) error {
 	return nil
 }
 
-// reflectionRequestMax bounds a request: a name, in a few fields.
+// reflectionRequestMax limits the size of a request, which holds little more than a name.
 const reflectionRequestMax = 4096
 
-// serve answers one stream until its client, or the server, ends it. It waits
-// for nothing but the next request, so it is only asked in a stop whether one is there.
+// serve answers one stream until the client or the server ends it. It receives in a separate
+// goroutine, so that a server stop interrupts the wait for the next request.
 func (r *reflection) serve(ctx context.Context, stopping context.Context, stream streaming.Stream) error {
 	got := make(chan error)
 	var req rawMessage
@@ -79,7 +79,7 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 			select {
 			case got <- err:
 			case <-ctx.Done():
-			case <-stopping.Done(): // the stream has ended, or ends
+			case <-stopping.Done(): // serve has returned or is about to
 			}
 		}()
 		select {
@@ -106,7 +106,7 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 	}
 }
 
-// Fields of ServerReflectionRequest and ServerReflectionResponse.
+// These are the field numbers of ServerReflectionRequest (ask) and ServerReflectionResponse (tell).
 const (
 	askFileByName   = 3
 	askFileOfSymbol = 4
@@ -122,7 +122,7 @@ const (
 
 // answer makes the response to a request.
 func (r *reflection) answer(req []byte) ([]byte, error) {
-	// The question is the last of its fields that is set, as in any oneof.
+	// As in any oneof, the last field that is set wins.
 	field, value := uint64(0), []byte(nil)
 	for rest := req; len(rest) > 0; {
 		no, v, after, err := nextField(rest)
@@ -167,13 +167,13 @@ func filesFrom(f *descriptors.File, out []byte, done map[string]bool) []byte {
 	return out
 }
 
-// notFound is an ErrorResponse.
+// notFound encodes an ErrorResponse with the code NotFound.
 func notFound(format string, args ...any) []byte {
 	out := binary.AppendUvarint([]byte{1 << 3}, uint64(codes.NotFound))
 	return appendField(out, 2, fmt.Appendf(nil, format, args...))
 }
 
-// appendField adds a field of bytes.
+// appendField appends a length-delimited field.
 func appendField(out []byte, no uint64, value []byte) []byte {
 	out = binary.AppendUvarint(out, no<<3|2)
 	out = binary.AppendUvarint(out, uint64(len(value)))
@@ -182,7 +182,7 @@ func appendField(out []byte, no uint64, value []byte) []byte {
 
 var errField = errors.New("malformed message")
 
-// nextField takes a field of bytes, or skips a number; then value is nil.
+// nextField parses the next field of a message. For a varint field, value is nil.
 func nextField(b []byte) (no uint64, value, rest []byte, err error) {
 	tag, n := binary.Uvarint(b)
 	if n <= 0 {

@@ -13,10 +13,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/descriptors"
 )
 
-// ask is a request of one field.
+// ask encodes a reflection request with a single field.
 func ask(field uint64, value string) []byte { return appendField(nil, field, []byte(value)) }
 
-// told takes the fields of one number out of a message.
+// fieldValues returns all values of one field in a message.
 func told(t *testing.T, m []byte, field uint64) (values [][]byte) {
 	t.Helper()
 	for len(m) > 0 {
@@ -44,7 +44,7 @@ func TestReflectionListsWhatIsServed(t *testing.T) {
 	}
 }
 
-// What a tool is given must make a whole set of files that describes the symbol.
+// Each reply must contain the requested file and all its imports.
 func TestReflectionGivesWholeFiles(t *testing.T) {
 	r := newReflection(Services{})
 	for _, f := range descriptors.Files {

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// OpenRelay connects to the target of a relay request, or says why the caller may not.
+// OpenRelay authorizes a relay request and connects to its target.
 type OpenRelay func(access.Caller, relay.Request) (net.Conn, error)
 
 // relayedKey marks the context of a connection that began with relay.ClientMark.

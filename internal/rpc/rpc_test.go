@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
 }
 
-// fakeSeq answers by the space's name.
+// fakeSeq chooses the behavior of Alloc by the name of the requested space.
 type fakeSeq struct {
 	seqpb.Seq
 
@@ -33,7 +33,7 @@ type fakeSeq struct {
 	release   chan struct{}
 	executed  atomic.Int64
 	watchDone chan error
-	pushed    atomic.Uint64 // the last number that WatchKeys could get rid of
+	pushed    atomic.Uint64 // the last number that WatchKeys sent
 }
 
 func newFakeSeq() *fakeSeq {
@@ -78,7 +78,7 @@ func (f *fakeSeq) Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, e
 	return &seqpb.GapsReply{}, nil
 }
 
-// WatchKeys says 1, 2, 3 … of key 0, as fast as it is taken.
+// WatchKeys sends 1, 2, 3 … for key 0, as fast as the client reads.
 func (f *fakeSeq) WatchKeys(_ *seqpb.WatchKeysRequest, s seqpb.Seq_WatchKeysServer) error {
 	for v := uint64(1); ; v++ {
 		if err := s.Send(&seqpb.KeyValues{Index: []uint32{0}, Current: []uint64{v}}); err != nil {
@@ -136,14 +136,14 @@ func (f *fakeStore) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.Fo
 	return &seqpb.FoundingReply{}, nil
 }
 
-// fakePeer says how much it was given.
+// fakePeer reports the size of the payload that it received.
 type fakePeer struct{ seqpb.Peer }
 
 func (*fakePeer) TakeWindow(_ context.Context, q *seqpb.TakeWindowRequest) (*seqpb.TakeWindowReply, error) {
 	return &seqpb.TakeWindowReply{Refusal: &seqpb.Refusal{Message: strconv.Itoa(len(q.Parts[0].Window))}}, nil
 }
 
-// fakeSets echoes commands; fakeSetAdmin moves what it is asked to.
+// fakeSets echoes commands, and fakeSetAdmin echoes migration requests.
 type (
 	fakeSets     struct{ seqpb.Sets }
 	fakeSetAdmin struct{ seqpb.SetAdmin }
@@ -195,7 +195,7 @@ type caller interface {
 	Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error)
 }
 
-// leanConn is the SDK's way, with the errors of this package.
+// framesCaller makes calls over the frames protocol, and converts their errors to *Error.
 type leanConn struct {
 	*frames.Client
 	addr string
@@ -255,11 +255,8 @@ func Listen(addr string, svc Services, o Options) (*Server, error) {
 	return s, err
 }
 
-// NotSent reports whether err says that the call was surely not executed.
+// NotSent reports whether err shows that the call was certainly not executed.
 func NotSent(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.NotSent
 }
-
-// A client that goes on calling while the server stops must know of each call
-// whether it was executed.

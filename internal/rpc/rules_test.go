@@ -10,7 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/descriptors"
 )
 
-// The protocol's own description says what there is to call.
+// The list of methods comes from the protobuf descriptors, so new methods are covered
+// automatically.
 func TestEveryCallHasARule(t *testing.T) {
 	served := []string{"ServerReflection/" + reflectionMethod, healthService + "/Check", healthService + "/Watch"}
 	for _, f := range descriptors.Files {

@@ -39,10 +39,10 @@ import (
 	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
 
-// Services are what a server offers; nil ones are unknown to callers.
+// Services lists the services that a server offers. Those that are nil are not registered.
 type Services struct {
 	Seq seqpb.Seq
-	// GRPCSeq answers gRPC instead of Seq, which then has lean frames only.
+	// GRPCSeq, if set, serves gRPC calls, and Seq then serves only the frames protocol.
 	GRPCSeq  seqpb.Seq
 	Store    seqpb.Store
 	Admin    seqpb.Admin
@@ -53,29 +53,32 @@ type Services struct {
 	Sync     seqpb.Sync
 }
 
-// Options of a server; the zero value has the defaults.
+// Options configures a server. The zero value selects the defaults.
 type Options struct {
-	// MaxMessageBytes bounds one received message; 0: DefaultMaxMessageBytes.
+	// MaxMessageBytes limits the size of a received message. The default is DefaultMaxMessageBytes.
 	MaxMessageBytes int
-	// MaxConns bounds the open connections. For one more, others make room: package crowd says which. 0: 10 000.
+	// MaxConns limits the open connections; the default is 10,000. At the limit, a new connection
+	// evicts others, as described in package crowd.
 	MaxConns int
-	// HandshakeTimeout is how long a new connection may take to show what it speaks. 0: 10 s.
+	// HandshakeTimeout is how long a new connection may take to identify its protocol. The default
+	// is 10 s.
 	HandshakeTimeout time.Duration
-	// Admin is where this node's administration is, HOST:PORT or :PORT on the same host,
-	// for those who ask for it here; empty if it is here.
+	// Admin is the node's admin address that this port reports to callers: HOST:PORT, or :PORT for
+	// the same host. It is empty if this port serves the admin API.
 	Admin string
 	// Relay opens tunnels to other nodes; nil for none.
 	Relay OpenRelay
-	// TLS secures the port. Then only nodes, as their certificates say, may call what
-	// is for nodes; without it that is open to anybody.
+	// TLS secures the port, and restricts the node-to-node services to callers with a node
+	// certificate. Without TLS, any direct caller can use them.
 	TLS *tls.Config
-	// Guard says what callers may do; nil: everything.
+	// Guard authorizes calls. If it is nil, all calls are allowed.
 	Guard *access.Guard
 	// Identity lets the server refuse calls that are meant for another cluster; nil to serve all.
 	Identity frames.Identity
 	// Metrics receives the connection counts and the calls that Guard refuses; nil for none.
 	Metrics *dispatch.Metrics
-	// Ready is why the node serves nobody now, for grpc.health.v1; nil: it always serves.
+	// Ready returns an error while the node is not serving, for grpc.health.v1. If it is nil, the
+	// node always reports that it is serving.
 	Ready  func() error
 	Logger *zap.Logger
 }
@@ -85,7 +88,7 @@ type Server struct {
 	addr  net.Addr
 	trans *transport
 	log   *zap.Logger
-	// proven: nodes have certificates.
+	// hasNodeCerts is set if the port uses TLS, so that nodes must present certificates.
 	proven   bool
 	ready    func() error
 	identity frames.Identity
@@ -93,7 +96,7 @@ type Server struct {
 	exit chan error    // ends Kitex's Run
 	ran  chan struct{} // closed when Run has returned
 
-	// streams is cancelled first in a stop: a stream has no end of its own.
+	// streams is canceled at the start of Stop, because streams never end on their own.
 	streams     context.Context
 	stopStreams context.CancelCauseFunc
 	calls       sync.WaitGroup
@@ -184,7 +187,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	return s, nil
 }
 
-// register offers the services that there are.
+// register registers the non-nil services with Kitex.
 func (svc *Services) register(k kitex.Server) error {
 	if *svc == (Services{}) {
 		return errors.New("rpc server without a service")
@@ -220,9 +223,9 @@ func (svc *Services) register(k kitex.Server) error {
 // Addr is where the server listens.
 func (s *Server) Addr() net.Addr { return s.addr }
 
-// Stop takes no new connections, ends the streams, waits for the calls in
-// flight and tells clients to go elsewhere. If ctx ends first, connections are
-// closed and handlers' contexts end; Stop then says how it went.
+// Stop stops accepting connections, ends the streams, tells clients to disconnect, and waits for
+// the calls in flight. If ctx ends first, Stop closes the connections, cancels the handlers'
+// contexts, and returns an error.
 func (s *Server) Stop(ctx context.Context) error {
 	s.once.Do(func() { s.stopErr = s.stop(ctx) })
 	return s.stopErr
@@ -253,8 +256,8 @@ func (s *Server) beginCall() bool {
 	return true
 }
 
-// middleware asks the guard, puts the limits around receiving, ends streams when the
-// server stops, and gives errors their form.
+// middleware authorizes each call, applies the receive limits, ends streams when the server stops,
+// and converts errors to gRPC statuses.
 func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.Metrics) endpoint.Middleware {
 	return func(next endpoint.Endpoint) endpoint.Endpoint {
 		return func(ctx context.Context, req, resp any) error {
@@ -271,7 +274,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			if err := s.forNodes(ctx, ri.Invocation().ServiceName()); err != nil {
 				return encodeStatus(err).Err()
 			}
-			args, ok := req.(*streaming.Args) // as all calls over gRPC have it
+			args, ok := req.(*streaming.Args) // Kitex passes every gRPC call as a stream
 			if !ok {
 				return status.Errorf(codes.Internal, "a %T instead of a stream", req)
 			}
@@ -281,7 +284,8 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			}
 			answerInKind(ri)
 			ctx, allowed, err := admit(ctx, guard, ri)
-			// Another cluster's verdict on the login means nothing to the caller.
+			// A wrong cluster takes precedence over a login error, which would only mislead the
+			// caller.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				notLetIn(ctx)
 				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqstatus.CodeOf(err))
@@ -313,8 +317,8 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 	}
 }
 
-// answerInKind compresses a reply only if the request was: Kitex would
-// compress for every client that merely could unpack it.
+// matchCompression compresses a reply only if the request was compressed. Kitex would otherwise
+// compress for every client that accepts compression.
 func answerInKind(ri rpcinfo.RPCInfo) {
 	if remote.GetRecvCompressor(ri) == "" {
 		if ink, ok := ri.Invocation().(rpcinfo.InvocationSetter); ok {
@@ -323,7 +327,8 @@ func answerInKind(ri rpcinfo.RPCInfo) {
 	}
 }
 
-// unregistered handles what no generated code is for.
+// unregistered returns the handler for methods without generated code: health, reflection and
+// unknown methods.
 func (s *Server) unregistered(r *reflection, guard *access.Guard) func(context.Context, string, streaming.Stream) error {
 	lim := &limits{maxMessage: reflectionRequestMax}
 	return func(ctx context.Context, method string, stream streaming.Stream) error {
@@ -359,7 +364,7 @@ func (s *Server) unregistered(r *reflection, guard *access.Guard) func(context.C
 	}
 }
 
-// unknownMethod answers as gRPC wants it; Kitex would answer CANCELLED.
+// unknownMethod returns UNIMPLEMENTED, as gRPC specifies. Kitex would return CANCELLED.
 func (s *Server) unknownMethod(method string) error {
 	if s.trans.admin != "" {
 		return status.Errorf(codes.Unimplemented, "this port does not serve %s: it is for clients, and administration is at %s", method, s.trans.admin)
@@ -367,7 +372,7 @@ func (s *Server) unknownMethod(method string) error {
 	return status.Errorf(codes.Unimplemented, "this port does not serve %s: see proto/ for what it does; clients talk to an AllocSvr", method)
 }
 
-// logFailure logs what a caller cannot be told: a handler's panic.
+// logFailure logs a handler's panic, whose details are not sent to the caller.
 func (s *Server) logFailure(ri rpcinfo.RPCInfo, err error) {
 	if panicked, v := ri.Stats().Panicked(); panicked {
 		s.log.Error("rpc handler panicked", zap.String("method", ri.Invocation().MethodName()), zap.Any("panic", v), zap.Error(err))

@@ -16,8 +16,8 @@ import (
 	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
 
-// The generated calls of each service. Those with one reply are what the connections
-// have; streams get an end of their own here.
+// These aliases let the connection types embed each service's generated calls. Unary calls are used
+// as they are, and streaming calls are wrapped below to manage their lifetime.
 type (
 	seqCalls      = seq.Calls
 	storeCalls    = store.Calls
@@ -28,25 +28,26 @@ type (
 	setAdminCalls = setadmin.Calls
 )
 
-// SeqConn calls the Seq service of one AllocSvr over gRPC, as clients in other
-// languages do; the SDK has lean frames for that (package frames).
+// SeqConn calls the Seq service of one AllocSvr over gRPC, as clients in other languages do. The
+// SDK uses package frames instead.
 type SeqConn struct {
 	*link
 	*seqCalls
 }
 
-// Seq prepares a connection; the first call opens it. addr is host:port.
+// Seq returns a client for the Seq service at addr (host:port). The first call opens the
+// connection.
 func (d Dialer) Seq(addr string) (*SeqConn, error) {
 	l, c, err := connect(d, addr, false, seq.NewServiceInfo())
 	return &SeqConn{l, seq.NewCalls(c)}, err
 }
 
-// WatchRoutes streams until ctx ends, Close of the stream or of the connection.
+// WatchRoutes streams route changes until ctx ends, or the stream or the connection is closed.
 func (c *SeqConn) WatchRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*Watch[seqpb.RouteTable], error) {
 	return watch(ctx, c.link, "WatchRoutes", c.seqCalls.WatchRoutes, q)
 }
 
-// WatchKeys streams until ctx ends, Close of the stream or of the connection.
+// WatchKeys streams key values until ctx ends, or the stream or the connection is closed.
 func (c *SeqConn) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) (*Watch[seqpb.KeyValues], error) {
 	return watch(ctx, c.link, "WatchKeys", c.seqCalls.WatchKeys, q)
 }
@@ -57,7 +58,7 @@ type SyncConn struct {
 	*syncCalls
 }
 
-// Sync is as Seq.
+// Sync returns a client for the Sync service at addr, which connects on first use.
 func (d Dialer) Sync(addr string) (*SyncConn, error) {
 	l, c, err := connect(d, addr, false, syncpb.NewServiceInfo())
 	return &SyncConn{l, syncpb.NewCalls(c)}, err
@@ -69,14 +70,14 @@ type StoreConn struct {
 	*storeCalls
 }
 
-// Store is as Seq.
+// Store returns a client for the Store service at addr, which connects on first use.
 func (d Dialer) Store(addr string) (*StoreConn, error) {
 	l, c, err := connect(d, addr, false, store.NewServiceInfo())
 	return &StoreConn{l, store.NewCalls(c)}, err
 }
 
-// Session opens the session stream. It ends with ctx, with CloseSend once the
-// server has ended it too and Recv has said so, or with the connection.
+// Session opens the session stream. It ends when ctx ends, when the connection is closed, or when
+// Recv returns the server's end of stream after CloseSend.
 func (c *StoreConn) Session(ctx context.Context) (*SessionStream, error) {
 	s, life, err := openStream(ctx, c.link, "Session", c.storeCalls.Session)
 	if err != nil {
@@ -86,8 +87,8 @@ func (c *StoreConn) Session(ctx context.Context) (*SessionStream, error) {
 	return &SessionStream{life: life, s: s}, nil
 }
 
-// SessionStream is the AllocSvr's end of a session. One goroutine may send
-// while another receives; sends are put in order here.
+// SessionStream is the AllocSvr's end of a session. One goroutine may receive while others send;
+// sends are serialized.
 type SessionStream struct {
 	life *lifetime
 	s    store.Store_SessionClient
@@ -117,13 +118,12 @@ func (s *SessionStream) CloseSend() error {
 	return s.s.Close()
 }
 
-// WarmSession has the codec learn what it learns of a type at its first message: it
-// copies a table of 1.5 MB for each. These are the types that an AllocSvr needs until it
-// serves, and those of the first call to it, in this order: it does so beside the rest of
-// its start.
+// WarmSession initializes the protobuf codec for the message types that an AllocSvr needs for its
+// session and its first call, in that order. The codec copies a 1.5 MB table on the first use of
+// each type, so the AllocSvr runs this concurrently with the rest of its startup.
 func WarmSession() {
 	for _, m := range []interface{ Unmarshal([]byte) error }{&seqpb.SessionUp{}, &seqpb.SessionDown{}, &seqpb.AllocRequest{}, &seqpb.AllocReply{}} {
-		_ = m.Unmarshal(nil) // an empty message is a valid one
+		_ = m.Unmarshal(nil) // an empty message is always valid
 	}
 }
 
@@ -133,7 +133,7 @@ type SetsConn struct {
 	*setsCalls
 }
 
-// Sets is as Seq.
+// Sets returns a client for the Sets service at addr, which connects on first use.
 func (d Dialer) Sets(addr string) (*SetsConn, error) {
 	l, c, err := connect(d, addr, false, sets.NewServiceInfo())
 	return &SetsConn{l, sets.NewCalls(c)}, err
@@ -145,7 +145,8 @@ type PeerConn struct {
 	*peerCalls
 }
 
-// Peer is as Seq.
+// Peer returns a client for the Peer service of the node at addr, which connects to the node's
+// admin port on first use.
 func (d Dialer) Peer(addr string) (*PeerConn, error) {
 	l, c, err := connect(d, addr, true, peer.NewServiceInfo())
 	return &PeerConn{l, peer.NewCalls(c)}, err
@@ -156,11 +157,12 @@ type AdminConn struct {
 	*link
 	*adminCalls
 	*setAdminCalls
-	// Admin and SetAdmin make calls with one reply by their names, for who passes them on.
+	// Admin and SetAdmin make unary calls by method name, for forwarding.
 	Admin, SetAdmin kitex.Client
 }
 
-// Admin is as Seq.
+// Admin returns a client for the admin services of the node at addr, which connects to the node's
+// admin port on first use.
 func (d Dialer) Admin(addr string) (*AdminConn, error) {
 	l, a, err := connect(d, addr, true, admin.NewServiceInfo())
 	if err != nil {
@@ -175,7 +177,7 @@ func (c *AdminConn) Backup(ctx context.Context, q *seqpb.BackupRequest) (*Watch[
 	return watch(ctx, c.link, "Backup", c.adminCalls.Backup, q)
 }
 
-// Drain streams its progress.
+// Drain starts a drain and streams its progress.
 func (c *AdminConn) Drain(ctx context.Context, q *seqpb.DrainRequest) (*Watch[seqpb.DrainProgress], error) {
 	return watch(ctx, c.link, "Drain", c.adminCalls.Drain, q)
 }

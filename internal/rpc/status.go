@@ -14,11 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// encodeStatus makes what a handler's error is on the wire.
+// encodeStatus converts a handler's error to a gRPC status.
 func encodeStatus(err error) *status.Status {
 	var de *kerrors.DetailedError
 	if errors.As(err, &de) && de.Is(kerrors.ErrBiz) && de.Unwrap() != nil {
-		err = de.Unwrap() // what the handler returned, without "biz error"
+		err = de.Unwrap() // strip Kitex's "biz error" wrapper
 	}
 	f, known := frames.FailureOf(err)
 	if known {
@@ -33,21 +33,23 @@ func encodeStatus(err error) *status.Status {
 	return status.New(codes.Internal, err.Error())
 }
 
-// failure is a status as lean frames have it.
+// failure converts a gRPC status to a frames.Failure.
 func failure(st *status.Status) *frames.Failure {
 	return &frames.Failure{Code: uint32(st.Code()), Text: st.Message()}
 }
 
-// Error is what went wrong with a call.
+// Error describes a failed call.
 type Error struct {
-	// Method as in "Alloc"; Addr is who was called.
+	// Method is the method name, such as "Alloc", and Addr is the address that was called.
 	Method, Addr string
-	// Code of the refusal when the server answered; CODE_UNAVAILABLE when the
-	// call was not sent, CODE_UNKNOWN_RESULT when nobody knows.
+	// Code is the server's code if it rejected the call, CODE_UNAVAILABLE if the call was not sent,
+	// and CODE_UNKNOWN_RESULT otherwise.
 	Code seqpb.Code
-	// NotSent: the call was surely not executed; calling elsewhere is safe.
+	// NotSent is set if the call was certainly not executed, so that it is safe to retry on another
+	// node.
 	NotSent bool
-	// Answered: the server refused the call; it executed nothing unless Code is CODE_UNKNOWN_RESULT.
+	// Answered is set if the server rejected the call. It executed nothing, unless Code is
+	// CODE_UNKNOWN_RESULT.
 	Answered bool
 	// Text is the message without the code.
 	Text string
@@ -69,23 +71,23 @@ func (e *Error) Unwrap() error { return e.err }
 // SeqCode makes an Error forwardable: a handler may return it as its own.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
-// The texts by which Kitex's HTTP/2 client says that a stream never reached a
-// handler (grpc-go's Unprocessed); it exports no other sign.
+// unprocessed lists the messages with which Kitex's HTTP/2 client reports that a stream never
+// reached a handler (Unprocessed in grpc-go). Kitex exports no other way to detect that.
 var unprocessed = []string{
 	"the connection is draining",
 	"the stream is rejected because server is draining the connection",
-	// Said when the request was to be written, and so of one that was not.
+	// Kitex reports this when it tries to write the request, so the request was not sent.
 	"the stream is done",
 	reset + " with error code: REFUSED_STREAM",
 }
 
-// reset begins what Kitex says of a reset stream. It derives the status from the
-// reset's code, so that one might look like an answer of the server's; but a
-// stream can be reset at any time, also by a proxy, and also after it was served.
+// reset is the prefix of Kitex's message for a reset stream. Kitex derives a status from the
+// reset's code, which can look like a rejection by the server. But a stream can be reset at any
+// time, even by a proxy or after the call was executed.
 const reset = "stream terminated by RST_STREAM"
 
-// classify makes an *Error of what Kitex returned. ctxErr is the call's
-// context error, if it had ended when the call came back.
+// classify converts a Kitex error to an *Error. ctxErr is the error of the call's context at the
+// time that the call returned.
 func classify(method, addr string, err, ctxErr error) error {
 	if err == nil {
 		return nil
@@ -93,13 +95,14 @@ func classify(method, addr string, err, ctxErr error) error {
 	e := &Error{Method: method, Addr: addr, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Text: err.Error(), err: err}
 	st, isStatus := status.FromError(err)
 	if isStatus {
-		e.Text = strings.TrimSuffix(st.Message(), " [biz error]") // by which Kitex marks what a handler returned
+		e.Text = strings.TrimSuffix(st.Message(), " [biz error]") // Kitex adds this suffix to handler errors
 	}
 	if ctxErr == nil && errors.Is(err, kerrors.ErrRPCTimeout) {
-		ctxErr = context.DeadlineExceeded // Kitex's own timer was a hair faster than the context's
+		ctxErr = context.DeadlineExceeded // Kitex's own timer fired just before the context's
 	}
 	if ctxErr != nil {
-		// Even a failed dial may yet be followed by a sending: the worker that dials outlives the call.
+		// The outcome is unknown even after a dial error, because Kitex's dial worker outlives the
+		// call and may still send it.
 		e.Text, e.err = ctxErr.Error(), errors.Join(ctxErr, err)
 		return e
 	}
@@ -126,7 +129,7 @@ func classify(method, addr string, err, ctxErr error) error {
 	return e
 }
 
-// answer takes over what a server's status says.
+// applyStatus fills in e from a status that the server sent.
 func (e *Error) answer(st *status.Status) {
 	f := failure(st)
 	if r := f.Refusal(); r != nil {
@@ -138,7 +141,7 @@ func (e *Error) answer(st *status.Status) {
 	}
 }
 
-// dialText drops Kitex's wrapping of a failed dial, which says less than the cause.
+// dialText returns the cause of a failed dial, without Kitex's wrapping.
 func dialText(err error) string {
 	var de *kerrors.DetailedError
 	for errors.As(err, &de) && de.Unwrap() != nil {

@@ -16,8 +16,8 @@ func TestAResetStreamMayHaveBeenExecuted(t *testing.T) {
 		message string
 		want    seqpb.Code
 	}{
-		{codes.Unavailable, reset + "REFUSED_STREAM", seqpb.Code_CODE_UNAVAILABLE}, // what HTTP/2 says of it
-		{codes.Internal, "the stream is done", seqpb.Code_CODE_UNAVAILABLE},        // before the request was written
+		{codes.Unavailable, reset + "REFUSED_STREAM", seqpb.Code_CODE_UNAVAILABLE}, // HTTP/2 guarantees that a refused stream was not processed
+		{codes.Internal, "the stream is done", seqpb.Code_CODE_UNAVAILABLE},        // Kitex reports this before it writes the request
 		{codes.ResourceExhausted, reset + "ENHANCE_YOUR_CALM", seqpb.Code_CODE_UNKNOWN_RESULT},
 		{codes.ResourceExhausted, reset + "FLOW_CONTROL_ERROR", seqpb.Code_CODE_UNKNOWN_RESULT},
 		{codes.PermissionDenied, reset + "INADEQUATE_SECURITY", seqpb.Code_CODE_UNKNOWN_RESULT},

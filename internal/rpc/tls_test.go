@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// whoAsks answers who calls, as the cluster's name.
+// callerEchoSeq returns the caller's identity in the Cluster field of GetRoutes.
 type whoAsks struct{ seqpb.Seq }
 
 func (whoAsks) GetRoutes(ctx context.Context, _ *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
@@ -42,7 +42,7 @@ func startTLS(t *testing.T, own *certs.Own) string {
 	return s.Addr().String()
 }
 
-// routes asks over gRPC, or over frames.
+// routes calls GetRoutes over gRPC or, if byFrames is set, over the frames protocol.
 func routes(t *testing.T, addr string, c *tls.Config, byFrames bool) (*seqpb.RouteTable, error) {
 	t.Helper()
 	if byFrames {
@@ -125,7 +125,7 @@ func TestCallersRefuseServersWithWrongCertificates(t *testing.T) {
 	}
 }
 
-// heartbeat opens a session and sends one.
+// heartbeat opens a session, sends one heartbeat and waits for the reply.
 func heartbeat(t *testing.T, conn *StoreConn) error {
 	s, err := conn.Session(t.Context())
 	if err != nil {
@@ -165,8 +165,8 @@ func TestOnlyNodesCallWhatIsForNodes(t *testing.T) {
 	}
 }
 
-// Kitex closes the connection when a client of it is garbage-collected, which it can be as
-// soon as its last stream is being opened.
+// Kitex closes the connection when its client is garbage-collected, which could happen while the
+// client's last stream is being opened.
 func TestASessionOpensWhileMemoryIsCollected(t *testing.T) {
 	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1))

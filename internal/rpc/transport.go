@@ -25,41 +25,42 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// transport accepts Go connections, tells gRPC and lean frames apart by their first
-// bytes and runs Kitex's handler or ours, one goroutine a connection. It is Kitex's TransServer, the factory of it, and the
-// handler in one.
+// transport accepts connections, detects each one's protocol from its first bytes, and runs the
+// matching handler in one goroutine per connection. It implements Kitex's TransServer,
+// TransServerFactory and ServerTransHandlerFactory.
 type transport struct {
 	crowd            *crowd.Crowd
 	handshakeTimeout time.Duration
 	log              *zap.Logger
 
 	grpc remote.ServerTransHandler
-	// admin is where administration is; empty: here.
+	// admin is the node's admin address, or empty if this port serves the admin API.
 	admin string
 	relay OpenRelay
-	// frames is nil if nothing is served on lean frames.
+	// frames is nil if the port does not serve the frames protocol.
 	frames *frames.Service
 	// commits serves a commit stream; it is nil unless this is a store.
 	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
-	// stopped is closed when a stop begins, finished when it is over.
+	// stopped is closed when stop begins, and finished when it ends.
 	stopped, finished chan struct{}
 
 	mu       sync.Mutex
 	stopping bool
-	stopCtx  context.Context // of the stop
+	stopCtx  context.Context // the context passed to stop
 	ln       net.Listener
-	// conns has each open connection, and its end of lean frames; nil for gRPC.
+	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
-	// activating counts connections that have not said yet what they speak.
+	// serving counts the open connections, and activating counts those that are still in their
+	// handshake.
 	serving    sync.WaitGroup
 	activating sync.WaitGroup
 	count      atomic.Int64
 	// framesConns and grpcConns count the connections whose protocol is known.
 	framesConns, grpcConns atomic.Int64
-	// drains are the ends of connections of lean frames. One begins in stop, or
-	// while its connection is serving.
+	// drains counts the running drains of frames connections. A drain starts either in stop, or in
+	// serveFrames if the server is already stopping.
 	drains sync.WaitGroup
 }
 
@@ -87,8 +88,8 @@ func (t *transport) CreateListener(a net.Addr) (net.Listener, error) {
 
 func (t *transport) ConnCount() utils.AtomicInt { return utils.AtomicInt(t.count.Load()) }
 
-// BootstrapServer accepts until the listener is closed. It returns only when
-// the stop is over: Kitex would end everything at once if it returned before.
+// BootstrapServer accepts connections until the listener is closed. It returns only after stop has
+// finished, because Kitex shuts everything down as soon as it returns.
 func (t *transport) BootstrapServer(ln net.Listener) error {
 	t.accept(ln)
 	<-t.finished
@@ -109,7 +110,8 @@ func (t *transport) accept(ln net.Listener) {
 			if stopping || errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// Out of file descriptors or the like: it passes, or is seen in the log until it does.
+			// Errors such as running out of file descriptors are usually temporary, so log and
+			// retry.
 			t.log.Warn("cannot accept an rpc connection", zap.Error(err))
 			select {
 			case <-time.After(acceptBackoff):
@@ -125,7 +127,7 @@ func (t *transport) accept(ln net.Listener) {
 			continue
 		}
 		go t.serve(gc)
-		// One at a time: heartbeats do not wait behind hundreds that came together.
+		// Yield after each accept, so that a burst of connections does not delay heartbeats.
 		runtime.Gosched()
 	}
 }
@@ -163,7 +165,7 @@ func (t *transport) serve(c *guestConn) {
 		t.count.Add(-1)
 		t.serving.Done()
 	}()
-	// A timer and not a deadline, as Kitex's handler sets deadlines of its own.
+	// Use a timer instead of a deadline, because Kitex's handler sets its own deadlines.
 	slow := time.AfterFunc(t.handshakeTimeout, func() { c.Close() })
 	defer slow.Stop()
 	head, relayed, ok := t.readPreface(c)
@@ -198,7 +200,8 @@ func (t *transport) serve(c *guestConn) {
 	}
 }
 
-// readPreface returns the first bytes of the protocol, after what may precede them.
+// readPreface returns the first 8 bytes of the protocol, after handling an optional relay mark and
+// admin address request.
 func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
 	head = make([]byte, 8)
 	read := func() bool {
@@ -227,7 +230,7 @@ func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer,
 	defer t.grpc.OnInactive(ctx, c)
 	// Kitex's reader may be waiting for its writer, which has ended with the connection.
 	defer context.AfterFunc(ctx, func() { t.grpc.OnInactive(ctx, c) })()
-	_ = t.grpc.OnRead(ctx, c) // until the connection ends
+	_ = t.grpc.OnRead(ctx, c) // blocks until the connection ends
 }
 
 func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
@@ -251,11 +254,11 @@ func (t *transport) drainLocked(fc *frames.ServerConn) {
 	t.drains.Go(func() { fc.Drain(t.stopCtx) })
 }
 
-// Shutdown is Kitex's way to stop, reached after stop has done the work.
+// Shutdown does nothing, because Kitex calls it only after stop has finished.
 func (t *transport) Shutdown() error { return nil }
 
-// stop is called once. It ends the server: no new connections, GOAWAY to the open ones, a wait
-// for their calls. When ctx ends first, the connections are closed; false then.
+// stop closes the listener, tells clients to disconnect, and waits for their calls. If ctx ends
+// first, it closes the connections and returns false. It must be called only once.
 func (t *transport) stop(ctx context.Context) bool {
 	t.mu.Lock()
 	t.stopping, t.stopCtx = true, ctx
@@ -269,9 +272,10 @@ func (t *transport) stop(ctx context.Context) bool {
 		}
 	}
 	t.mu.Unlock()
-	// A connection in its handshake has a client with a call in hand.
+	// Wait for handshakes first, because each of those clients is about to send a call.
 	if waitFor(ctx, &t.activating) {
-		// Polls till no handler runs, or until ctx's deadline; then closes all.
+		// GracefulShutdown polls until no handler is running or ctx's deadline passes, and then
+		// closes all gRPC connections.
 		if g, ok := t.grpc.(remote.GracefulShutdown); ok {
 			_ = g.GracefulShutdown(ctx)
 		}
@@ -307,7 +311,7 @@ func waitFor(ctx context.Context, wg *sync.WaitGroup) bool {
 	}
 }
 
-// prefixedConn gives back the bytes that were read to tell the protocol.
+// prefixedConn replays the bytes that were read to detect the protocol.
 type prefixedConn struct {
 	net.Conn
 	head []byte

@@ -1,4 +1,4 @@
-// Package rpctest has what tests of ports need.
+// Package rpctest provides helpers for testing network servers.
 package rpctest
 
 import (
@@ -13,8 +13,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// IgnoreKitex excepts from a leak check the goroutines that Kitex keeps for the
-// whole process: timers, worker pools, and streams allocated ahead.
+// IgnoreKitex returns goleak options that ignore Kitex's process-wide goroutines: timers, worker
+// pools and stream preallocation.
 func IgnoreKitex() []goleak.Option {
 	var o []goleak.Option
 	for _, f := range []string{
@@ -29,7 +29,7 @@ func IgnoreKitex() []goleak.Option {
 	return o
 }
 
-// Dial opens a connection for a test to misbehave on.
+// Dial opens a raw TCP connection with a 10 s deadline, which is closed when the test ends.
 func Dial(t *testing.T, addr string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -43,7 +43,7 @@ func Dial(t *testing.T, addr string) net.Conn {
 	return c
 }
 
-// ClosesOn writes what the peer would send and reports whether the server closed the connection.
+// ClosesOn calls write on a new connection, and reports whether the server then closes it.
 func ClosesOn(t *testing.T, addr string, write func(c net.Conn)) bool {
 	t.Helper()
 	c := Dial(t, addr)
@@ -53,14 +53,14 @@ func ClosesOn(t *testing.T, addr string, write func(c net.Conn)) bool {
 	return !errors.As(err, &ne) || !ne.Timeout()
 }
 
-// Within is a context for one call.
+// Within returns a context with timeout d, which is canceled when the test ends.
 func Within(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Heap is how much memory is in use.
+// Heap runs a garbage collection, and returns the size of the live heap.
 func Heap() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
