@@ -1,4 +1,4 @@
-// Package stores makes a call at the store that leads, wherever that is.
+// Package stores sends a call to the leader of a Set's stores, following redirects.
 package stores
 
 import (
@@ -11,39 +11,39 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// hintsMax bounds how often a refusal's word on who leads is followed: from a Set to the
-// directory's, to its leader, and to one that was elected meanwhile.
+// hintsMax limits how many leader hints a call follows. Three are enough to go from a Set to the
+// directory's Set, to that Set's leader, and to a newly elected leader.
 const hintsMax = 3
 
-// Conns are connections to stores, and to nodes that pass calls on to them: one to each
-// address, until Close.
+// Conns caches one connection per address, to stores or to nodes that forward calls to them, until
+// Close.
 type Conns[C io.Closer] struct {
 	dial func(addr string) (C, error)
 
 	mu     sync.Mutex
 	closed bool
 	conns  map[string]C
-	// leads has the addresses at which the last call was taken.
+	// leads is true for the addresses that gave a final answer to their last call.
 	leads map[string]bool
 }
 
-// New prepares connections that dial makes.
+// New returns a Conns that opens its connections with dial.
 func New[C io.Closer](dial func(addr string) (C, error)) *Conns[C] {
 	return &Conns[C]{dial: dial, conns: map[string]C{}, leads: map[string]bool{}}
 }
 
-// Close ends the connections; there will be no others.
+// Close closes the connections, and prevents new ones.
 func (s *Conns[C]) Close() {
 	s.mu.Lock()
 	conns := s.conns
 	s.conns, s.closed = nil, true
 	s.mu.Unlock()
 	for _, c := range conns {
-		_ = c.Close() // nobody is left to tell
+		_ = c.Close() // no caller could act on the error
 	}
 }
 
-// To is the connection to an address. After an error nothing was sent.
+// To returns the connection to an address, dialing if needed. After an error, nothing was sent.
 func (s *Conns[C]) To(addr string) (C, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,9 +64,9 @@ func (s *Conns[C]) To(addr string) (C, error) {
 
 var errNone = &status.NotSent{Err: errors.New("no store is known")}
 
-// Call asks addrs in turn, and whom they say leads, until the call is carried out or
-// refused for good: once around. It is repeatable if carrying it out twice does no harm;
-// then it is also made again after an answer that was lost.
+// Call tries each of addrs once, following leader hints, until the call succeeds or is rejected
+// permanently. If repeatable is set, the call must be idempotent, and is also retried after a lost
+// reply.
 func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Refusal, error)) (*seqpb.Refusal, error) {
 	var r *seqpb.Refusal
 	var err error = errNone
@@ -92,7 +92,7 @@ func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Re
 	return r, err
 }
 
-// likely are addrs with the one first that led when it was last asked.
+// leaderFirst returns addrs with the last known leader moved to the front.
 func (s *Conns[C]) likely(addrs []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +103,8 @@ func (s *Conns[C]) likely(addrs []string) []string {
 	return slices.Concat(addrs[i:i+1], addrs[:i], addrs[i+1:])
 }
 
-// Passing tells that another store, or the same one later, may take a call that ended so.
+// Passing reports whether a call's failure is transient, so that the call may be retried later or
+// on another store.
 func Passing(r *seqpb.Refusal, err error, repeatable bool) bool {
 	if err == nil {
 		return r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_LEADER || r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_READY
