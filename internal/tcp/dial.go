@@ -13,7 +13,8 @@ const (
 	probeAfter    = 3 * time.Second
 	probeInterval = time.Second
 	probes        = 3
-	// deadAfter is how long the peer's kernel may stay silent. It still answers for a paused process.
+	// deadAfter is how long the peer's kernel may stay silent before the connection fails. A paused
+	// process does not trigger it, because its kernel still responds.
 	deadAfter = probeAfter + probes*probeInterval
 )
 
@@ -25,7 +26,7 @@ func Dial(network, addr string, timeout time.Duration) (net.Conn, error) {
 	return d.Dial(network, addr)
 }
 
-// DialContext is Dial until ctx ends.
+// DialContext is like Dial, but is bounded by ctx instead of a timeout.
 func DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	return dialer().DialContext(ctx, network, addr)
 }
