@@ -1,7 +1,7 @@
-// Package testdata has real-looking input for tests, and its readers.
+// Package testdata provides a realistic chat trace for tests, and its reader and writer.
 //
-// The tools skip folders of this name when they look for packages, so what
-// tests these readers is beside their users: scripts/gen-trace and chaos.
+// The go tool skips directories named testdata, so this package is tested through its users:
+// scripts/gen-trace and chaos.
 package testdata
 
 import (
@@ -20,32 +20,32 @@ import (
 //go:embed chat-trace.txt.gz
 var chatTrace []byte
 
-// Trace is what the clients of a chat service sent in a day.
+// Trace is one day of messages sent by the clients of a chat service.
 type Trace struct {
 	Seed          uint64
 	Conversations []Conversation
-	// Messages is how many different messages were sent.
+	// Messages is the number of distinct messages.
 	Messages int
-	// Sends are in the order of time; a message may be sent more than once.
+	// Sends is in chronological order. A message may be sent more than once.
 	Sends []Send
 }
 
-// Conversation is a stream: its name and how many people are in it.
+// Conversation describes one conversation of a trace.
 type Conversation struct {
 	Name    string
 	Members int
-	// Messages is how many different messages it got.
+	// Messages is the number of distinct messages in the conversation.
 	Messages int
 }
 
 // Send is one attempt to send a message.
 type Send struct {
 	At time.Duration
-	// Message numbers the messages from 0, in the order of their first sending.
+	// Message is the message's index, counted from 0 in order of first send.
 	Message int
 	// Conversation is an index into Conversations, Sender a member of it.
 	Conversation, Sender int
-	// Retry: the message was sent before; its client did not see the answer in time.
+	// Retry is set if the message was sent before, and its client did not get the reply in time.
 	Retry bool
 }
 
@@ -61,7 +61,7 @@ func (t *Trace) RequestID(message int) (id [16]byte) {
 	return id
 }
 
-// ChatTrace reads the committed trace, which scripts/gen-trace made.
+// ChatTrace reads the checked-in trace, which scripts/gen-trace generated.
 func ChatTrace() (*Trace, error) {
 	text, err := ChatTraceText()
 	if err != nil {
@@ -108,13 +108,13 @@ func WriteTrace(w io.Writer, t *Trace) error {
 	return b.Flush()
 }
 
-// ReadTrace reads what WriteTrace wrote, and refuses anything else with the line.
+// ReadTrace parses the format that WriteTrace writes. Errors include the line number.
 func ReadTrace(r io.Reader) (*Trace, error) {
 	t := &Trace{}
 	sc := bufio.NewScanner(r)
 	var conversations, sends int
 	at, line := time.Duration(0), 0
-	var first []Send // of each message
+	var first []Send // the first send of each message
 	bad := func(why string) error { return fmt.Errorf("trace, line %d: %s", line, why) }
 	for sc.Scan() {
 		line++
