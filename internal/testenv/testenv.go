@@ -1,4 +1,4 @@
-// Package testenv decides which tests run, by how long they take.
+// Package testenv skips slow and long tests, depending on -short and the environment.
 package testenv
 
 import (
