@@ -78,7 +78,8 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 		if setAdminMethods[method] != nil {
 			service = c.SetAdmin
 		}
-		// An attempt that was given up may still be answered, so each has a place of its own for that.
+		// An abandoned attempt may still receive its reply, so each attempt gets its own result
+		// value.
 		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
 		if err := service.Call(ctx, method, request, r); err != nil {
 			return nil, err
@@ -114,12 +115,12 @@ func (f *adminForwarder) ask(ctx context.Context, retry adminrpc.Retry, attempt 
 	return err
 }
 
-// Call is under the generated calls of both services.
+// Call is the transport for the generated stubs of both services.
 func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
 	return f.ask(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
-// Status answers a request for traffic itself, and forwards any other.
+// Status answers requests for traffic samples locally, and forwards all others.
 func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if q.GetTraffic() {
 		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
@@ -151,7 +152,8 @@ func (f *adminForwarder) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_Backu
 	return passOn(stream.Context(), f, (*rpc.AdminConn).Backup, q, stream.Send)
 }
 
-// passOn sends what a leader's stream says. Another leader is asked as long as none has begun.
+// forwardStream copies a stream from the leader to send. It retries with another leader until the
+// stream has started.
 func passOn[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(*T) error) error {
 	var begun bool
 	var streamErr error
@@ -162,7 +164,7 @@ func passOn[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.Adm
 		begun = true
 		return send(m)
 	})
-	// The stream lasts longer than the asking, so it has the caller's context.
+	// The stream outlives this attempt, so open it with the caller's context.
 	err := f.ask(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {

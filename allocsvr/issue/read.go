@@ -186,7 +186,8 @@ func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	return answered
 }
 
-// readStore has the keys answered by the store. away has the positions of those that it does not answer now.
+// readStore reads the keys from the stores. away holds the request indexes of the keys that the
+// stores cannot answer now.
 func readStore(ctx context.Context, reads []Read, asked []pending, exact bool, read readFunc) (away map[int]bool, err error) {
 	away = map[int]bool{}
 	for part := range slices.Chunk(asked, readKeysMax) {

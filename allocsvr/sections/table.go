@@ -205,7 +205,7 @@ func (t *Table) CarriedOut() uint64 { return t.manager.carried.Load() }
 // Told reports whether a directive has been applied, so that the node knows which sections it owns.
 func (t *Table) Told() bool { return t.told.Load() }
 
-// Routed takes up the newest routes, and spaces that came with them.
+// Routed applies the latest routes and the spaces listed in them.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
 // RoutedWith is Routed with the spaces of the leader's message, which may have none. After a

@@ -25,7 +25,8 @@ func (s *Space) RequestsSinceMS() uint64 {
 	return uint64(s.SwitchedMS + SwitchOverlap.Milliseconds())
 }
 
-// generatedMark starts each generated request ID. These also have 0 where a UUID has its version.
+// generatedMark is the first byte of every generated request ID. These IDs also have 0 in the UUID
+// version field.
 const generatedMark = 0xe5
 
 // IDSource generates request IDs for calls to exact spaces that have none. Each ID consists of a

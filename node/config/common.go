@@ -14,7 +14,7 @@ import (
 
 const stopTimeoutMin = 100 * time.Millisecond
 
-// Log is what a server's own log is like.
+// Log holds a server's logging settings.
 type Log struct{ Level, Format string }
 
 func (l *Log) declare(fs *pflag.FlagSet) {

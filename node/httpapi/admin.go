@@ -32,7 +32,7 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 	return notAllocated(err)
 }
 
-// ask is admin for a call of one reply.
+// callAdmin makes a unary admin call through API.admin, and converts a refusal to an error.
 func ask[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
 	return r, err

@@ -98,8 +98,8 @@ func (m *Meta) SkipDirectoryVersions() {
 	}
 }
 
-// forgot: the sender has the answer to a batch that this state does not know. So
-// this state is an old copy, put back after the batch was applied.
+// isStale reports whether a session has received the reply to a batch that this state does not
+// include, which proves that the state is an old copy.
 func (m *Meta) forgot(id terms.SessionID, incarnation terms.Incarnation, acked terms.BatchSeq) bool {
 	if acked == 0 {
 		return false

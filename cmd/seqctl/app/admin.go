@@ -81,7 +81,8 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 		return time.Since(asked)+AdminRetry < a.Timeout
 	}
 	err := f.Do(ctx, func() []string { return addrs }, how.Repeatable, AdminRetry, keepWaiting, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		// What may be asked elsewhere too has only a share of the time, for a server that hangs.
+		// Give each server only a share of the time for an idempotent call, so that a hung server
+		// cannot use it all.
 		if deadline, ok := ctx.Deadline(); ok && how.Repeatable {
 			return adminrpc.Within(time.Until(deadline)/time.Duration(len(addrs)), do)(ctx, c)
 		}

@@ -52,7 +52,7 @@ type drain struct {
 	*app.App
 	node    string
 	request *seqpb.DrainRequest
-	// before is the sum of what earlier leaders reported last; last is the present one's.
+	// before sums the final reports of earlier leaders. last is the current leader's latest report.
 	before, last answers.Drained
 	// heardAt is when the last progress message arrived.
 	heardAt time.Time
@@ -62,7 +62,7 @@ func (d *drain) total() answers.Drained {
 	return answers.Drained{Node: d.node, Moved: d.before.Moved + d.last.Moved, MS: d.before.MS + d.last.MS, Lost: d.before.Lost + d.last.Lost}
 }
 
-// follow asks for the drain and reports its progress until it is done.
+// follow requests the drain and reports its progress until it is done.
 func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 	d.before, d.last = d.total(), answers.Drained{}
 	// The receiver sets refusal and err, then closes messages. The loop below reads until then.
