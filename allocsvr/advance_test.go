@@ -27,7 +27,7 @@ func (n *node) wantAdvance(t *testing.T, a Advance, before, now terms.Seq) {
 	}
 }
 
-func TestAnAdvanceRaisesAndNeverLowers(t *testing.T) {
+func TestAdvanceNeverLowersCounter(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1")
 		fresh, held := uid(1), uid(2)
@@ -48,7 +48,7 @@ func TestAnAdvanceRaisesAndNeverLowers(t *testing.T) {
 	})
 }
 
-func TestAnAdvanceIfNoneActsOnlyWhereNoNumberExists(t *testing.T) {
+func TestAdvanceIfNoneChangesOnlyUnusedKeys(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1", idleAfter(time.Second))
 		n.wantAdvance(t, Advance{Key: uid(1), To: 50, IfNone: true}, 0, 50)
@@ -64,7 +64,7 @@ func TestAnAdvanceIfNoneActsOnlyWhereNoNumberExists(t *testing.T) {
 	})
 }
 
-func TestAdvancesUnderTrafficRepeatNoNumberAndHideNoHole(t *testing.T) {
+func TestAdvanceUnderLoadReportsGapsAndIssuesNoDuplicates(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1")
 		const rounds = 200
@@ -98,7 +98,7 @@ func TestAdvancesUnderTrafficRepeatNoNumberAndHideNoHole(t *testing.T) {
 	})
 }
 
-func TestAnAdvanceWhoseAnswerIsLostIsNotTakenForAnothers(t *testing.T) {
+func TestRetriedAdvanceReportsSuccessAfterLostReply(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1")
 		n.take(t, uid(2), 5)

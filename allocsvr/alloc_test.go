@@ -16,7 +16,7 @@ import (
 
 var auto = storetest.Config{Auto: true}
 
-func TestNumbersStartAtOneAndFollowEachOther(t *testing.T) {
+func TestNumbersStartAtOneAndAreConsecutive(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		for want := terms.Seq(1); want <= 250; want++ {
@@ -49,7 +49,7 @@ func TestPrefetchKeepsCallersFromWaiting(t *testing.T) {
 	})
 }
 
-func TestALostPrefetchIsAskedForAgain(t *testing.T) {
+func TestLostPrefetchIsRetried(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 1)
@@ -62,7 +62,7 @@ func TestALostPrefetchIsAskedForAgain(t *testing.T) {
 	})
 }
 
-func TestAnExpiredLeaseServesNothing(t *testing.T) {
+func TestAllocFailsAfterLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -78,7 +78,7 @@ func TestAnExpiredLeaseServesNothing(t *testing.T) {
 }
 
 // The owner must stop serving before the leader may reassign its sections.
-func TestTheLeaseEndsBeforeTheLeaderGivesUp(t *testing.T) {
+func TestOwnerStopsServingBeforeLeaderReassigns(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Fixed(100_000) })
 		a.wantNext(t, uid(1), 1)
@@ -107,7 +107,7 @@ func TestTheLeaseEndsBeforeTheLeaderGivesUp(t *testing.T) {
 }
 
 // The owner must check its lease again after waiting for a reservation.
-func TestALeaseThatEndsDuringAWaitServesNothing(t *testing.T) {
+func TestAllocFailsIfLeaseExpiresWhileWaiting(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		done := make(chan error, 1)
@@ -128,7 +128,7 @@ func TestALeaseThatEndsDuringAWaitServesNothing(t *testing.T) {
 	})
 }
 
-func TestAColdKeyWithoutLeaderFailsInTime(t *testing.T) {
+func TestColdKeyFailsBeforeTimeoutWithoutLeader(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		r.store.SetReady(false)
@@ -146,7 +146,7 @@ func TestAColdKeyWithoutLeaderFailsInTime(t *testing.T) {
 	})
 }
 
-func TestAnUnknownOutcomeIsRetriedUnderANewSequence(t *testing.T) {
+func TestBatchWithUnknownOutcomeIsRetriedWithNewSequenceNumber(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.net.Fates(storetest.LoseReply, storetest.LoseRequest, storetest.LoseReply)
@@ -164,7 +164,7 @@ func TestAnUnknownOutcomeIsRetriedUnderANewSequence(t *testing.T) {
 	})
 }
 
-func TestABatchOfColdAndRepeatedKeysIsAnsweredInOrder(t *testing.T) {
+func TestBatchWithColdAndRepeatedKeysIsAnsweredInOrder(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(7), 95)
@@ -206,7 +206,7 @@ func TestTenThousandColdKeysTakeFewBatches(t *testing.T) {
 	})
 }
 
-func TestTheLastNumberIsReachedAndNotPassed(t *testing.T) {
+func TestCounterReachesButNeverExceedsMaxSeq(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		r.store.Apply(state.Close{Reason: "near the end"})
 		r.store.Apply(state.Reopen{Margin: terms.MaxSeq - 150})
@@ -227,7 +227,7 @@ func TestTheLastNumberIsReachedAndNotPassed(t *testing.T) {
 	})
 }
 
-func TestAHoleIsDeclaredOnceWithTheFirstNumber(t *testing.T) {
+func TestGapIsReportedOnceWithFirstNumberAfterIt(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -254,7 +254,7 @@ func TestAHoleIsDeclaredOnceWithTheFirstNumber(t *testing.T) {
 	})
 }
 
-func TestCurrentOfAColdKeyAcquiresNothing(t *testing.T) {
+func TestReadingColdKeyReservesNoRange(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -279,7 +279,7 @@ func TestCurrentOfAColdKeyAcquiresNothing(t *testing.T) {
 	})
 }
 
-func TestALargeRequestIsNotStarvedBySmallOnes(t *testing.T) {
+func TestLargeRequestIsNotStarvedBySmallOnes(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 1)

@@ -34,7 +34,7 @@ func scratchOf(r *dispatch.Request) *scratch {
 }
 
 func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
-	sv, err := b.s.arrived(r.Context, r.Timeout)
+	sv, err := b.s.awaitServing(r.Context, r.Timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(
 }
 
 func (b backend) Alloc(r *dispatch.Request) error {
-	sv, err := b.s.present()
+	sv, err := b.s.currentServing()
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	case len(cold) == 0:
 	case r.Incremental:
 		if spaces.Exact(asks[cold[0]].Key) {
-			r.Prefer = b.besideLeader(sv)
+			r.Prefer = b.leaderAllocAddr(sv)
 		}
 		if c := sv.issuer.StartCold(asks, cold, b.timeout(r)); c != nil {
 			r.Deferred = &deferredAlloc{c, items, asks}
@@ -116,7 +116,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 
 // leaderAllocAddr returns the address of the AllocSvr that runs in the store leader's process, or
 // "" if there is none or it is this node.
-func (b backend) besideLeader(sv *serving) string {
+func (b backend) leaderAllocAddr(sv *serving) string {
 	leader := b.s.session.LeaderNode()
 	if set := sv.hub.Load().Set(sv.Set()); set != nil && leader != b.s.cfg.Node {
 		for _, n := range slices.Backward(set.Nodes) {
@@ -160,7 +160,7 @@ func (d *deferredAlloc) Park(report func(answered []int, done bool)) {
 }
 
 func (b backend) Current(r *dispatch.Request) error {
-	sv, err := b.s.present()
+	sv, err := b.s.currentServing()
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (b backend) Current(r *dispatch.Request) error {
 }
 
 func (b backend) Advance(r *dispatch.Request) error {
-	sv, err := b.s.present()
+	sv, err := b.s.currentServing()
 	if err != nil || !r.CanWait() {
 		return err
 	}
@@ -224,7 +224,7 @@ func (b backend) Advance(r *dispatch.Request) error {
 
 // Gaps reads from the stores, so it serves every key of this node's Set.
 func (b backend) Gaps(r *dispatch.Request) error {
-	sv, err := b.s.present()
+	sv, err := b.s.currentServing()
 	if err != nil || !r.CanWait() {
 		return err
 	}
@@ -258,7 +258,7 @@ func (b backend) Gaps(r *dispatch.Request) error {
 }
 
 func (b backend) Watch(r *dispatch.Request, intervalMs uint32, stream seqpb.Seq_WatchKeysServer) error {
-	sv, err := b.s.present()
+	sv, err := b.s.currentServing()
 	if err != nil {
 		return err
 	}

@@ -157,7 +157,7 @@ func TestAllocEachDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestAllocEachAnswersEachAskByItself(t *testing.T) {
+func TestAllocEachAnswersKeysIndependently(t *testing.T) {
 	s := warmServer(t, 1)
 	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(0), N: 0}, {Key: uid(7), N: 1}, {Key: uid(0), N: 3}, {Key: terms.Key{Space: 99}, N: 1}}
 	s.Local().AllocEach(context.Background(), asks, time.Second)

@@ -12,14 +12,14 @@ import (
 )
 
 // duplicateCounter counts numbers that were issued more than once.
-type issued struct {
+type duplicateCounter struct {
 	mu   sync.Mutex
 	seen map[terms.Key]map[terms.Seq]bool
 	dups int
 }
 
 // allocFromAny allocates one number from the first node that serves the key, and records it.
-func (l *issued) one(k terms.Key, nodes ...*node) bool {
+func (l *duplicateCounter) allocFromAny(k terms.Key, nodes ...*node) bool {
 	for _, n := range nodes {
 		res, err := n.AllocOne(context.Background(), k, 1, nil)
 		if err != nil {
@@ -44,24 +44,24 @@ func (l *issued) one(k terms.Key, nodes ...*node) bool {
 
 // Each scenario must issue a duplicate when its safety rule is disabled, and none when the rule is
 // enabled.
-func TestEachRuleIsNeeded(t *testing.T) {
+func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 	testenv.Slow(t)
 	scenarios := []struct {
 		name string
 		bugs Bugs
-		play func(t *testing.T, r *rig, a, b *node, l *issued)
+		play func(t *testing.T, r *rig, a, b *node, l *duplicateCounter)
 	}{
-		{"close before the hand-back", Bugs{HandBackBeforeClose: true}, func(t *testing.T, r *rig, a, b *node, l *issued) {
+		{"close before the hand-back", Bugs{HandBackBeforeClose: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			stop := make(chan struct{})
 			var wg sync.WaitGroup
-			for _, k := range spread() {
+			for _, k := range keyPerSection() {
 				wg.Go(func() {
 					for {
 						select {
 						case <-stop:
 							return
 						default:
-							l.one(k, a, b)
+							l.allocFromAny(k, a, b)
 							time.Sleep(100 * time.Microsecond)
 						}
 					}
@@ -76,9 +76,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			close(stop)
 			wg.Wait()
 		}},
-		{"never reopen a closing section", Bugs{ReopenClosing: true}, func(t *testing.T, r *rig, a, b *node, l *issued) {
+		{"never reopen a closing section", Bugs{ReopenClosing: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
-				l.one(uid(1), a)
+				l.allocFromAny(uid(1), a)
 			}
 			settle()
 			a.net.SetDelay(5 * time.Millisecond)
@@ -87,37 +87,37 @@ func TestEachRuleIsNeeded(t *testing.T) {
 			r.store.Keep(0)
 			time.Sleep(6 * time.Millisecond)
 			for range 20 {
-				l.one(uid(1), a)
+				l.allocFromAny(uid(1), a)
 			}
 			a.Kill()
 			r.store.Expire("a1")
 			r.store.Assign("b1")
 			settle()
 			for range 20 {
-				l.one(uid(1), b)
+				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *issued) {
+		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
-				l.one(uid(1), a)
+				l.allocFromAny(uid(1), a)
 			}
 			a.net.Fates(storetest.LoseRequest)
 			r.store.Move("b1", 0)
 			settle()
 			for range 20 {
-				l.one(uid(1), b)
+				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true}, func(t *testing.T, r *rig, a, b *node, l *issued) {
-			l.one(uid(1), a)
+		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+			l.allocFromAny(uid(1), a)
 			r.store.Move("b1", 0)
 			settle()
-			l.one(uid(1), b)
+			l.allocFromAny(uid(1), b)
 		}},
 	}
 	for _, sc := range scenarios {
 		for _, broken := range []bool{false, true} {
-			l := &issued{}
+			l := &duplicateCounter{}
 			inRig(t, storetest.Config{}, func(r *rig) {
 				bugs := Bugs{}
 				if broken {
@@ -142,7 +142,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 
 // Serving after the lease has expired breaks ordering, not uniqueness: the old owner issues smaller
 // numbers after the new owner has issued larger ones.
-func TestTheLeaseIsNeededForOrder(t *testing.T) {
+func TestIgnoringLeaseBreaksOrdering(t *testing.T) {
 	for _, broken := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			a := r.boot("a1", func(c *Config) { c.Bugs.IgnoreLease = broken })

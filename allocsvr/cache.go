@@ -102,7 +102,7 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 
 // updateUsers applies an encoded user list and caches it on disk. A list from a Welcome is
 // authoritative and replaces the known one regardless of version.
-func (l *leader) takeUsers(encoded []byte, welcome bool) error {
+func (l *leader) updateUsers(encoded []byte, welcome bool) error {
 	u, err := access.DecodeUsers(encoded)
 	if err != nil {
 		return err

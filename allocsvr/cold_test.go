@@ -18,7 +18,7 @@ import (
 
 // When the arena is full, most keys of a request wait on an earlier key's reservation. If that key
 // is exhausted, the others must still succeed.
-func TestAKeyThatWaitsBehindAnotherDoesNotShareItsFailure(t *testing.T) {
+func TestExhaustedKeyDoesNotFailKeysWaitingBehindIt(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
 		uidOf := func(i uint64) terms.Key { return uid(i/perPage<<terms.BlockShift | i%perPage) }
@@ -117,7 +117,7 @@ func TestReservationOutlivesAShortTimeout(t *testing.T) {
 	})
 }
 
-func TestAPartialRequestWaitsForOneCommitOnly(t *testing.T) {
+func TestPartialRequestWaitsForOnlyOneCommit(t *testing.T) {
 	const delay = 10 * time.Millisecond // one-way latency
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

@@ -12,7 +12,7 @@ import (
 
 // collidingKeys returns three name keys with the same position, which real hashes produce once in
 // 2^64 pairs. The last key covers the edge case Lo == 0.
-func twins() [3]terms.Key {
+func collidingKeys() [3]terms.Key {
 	const position = 0x5eed_5eed_5eed_5e00
 	return [3]terms.Key{{Space: 2, Hi: position, Lo: 1}, {Space: 2, Hi: position, Lo: 1 << 63}, {Space: 2, Hi: position}}
 }
@@ -23,7 +23,7 @@ type tally [3]terms.Seq
 func (y *tally) take(t *testing.T, n *node) {
 	t.Helper()
 	for round := range 5 {
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			count := uint32(1 + i + round)
 			if r := n.take(t, k, count); r.First != y[i]+1 || r.HoleTo != 0 {
 				t.Fatalf("twin %d: %+v follows %d", i, r, y[i])
@@ -36,21 +36,21 @@ func (y *tally) take(t *testing.T, n *node) {
 
 func (y *tally) read(t *testing.T, n *node) {
 	t.Helper()
-	for i, k := range twins() {
+	for i, k := range collidingKeys() {
 		n.wantCurrent(t, k, y[i])
 	}
 }
 
 // The counters must stay separate across reservations, a process crash, idle eviction and a planned
 // handover.
-func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
+func TestCollidingNamesKeepSeparateCounters(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		var y tally
 		a := r.boot("a1", idleAfter(time.Minute))
 		r.store.Assign("a1")
 		settle()
 		y.take(t, a)
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			res, err := a.AllocOne(context.Background(), k, 2, rid(1)) // All three keys use the same request ID.
 			if err != nil || res.Replayed || res.First != y[i]+1 {
 				t.Fatalf("twin %d: %+v, %v", i, res, err)
@@ -62,15 +62,15 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 		y.take(t, a)
 
 		time.Sleep(5 * time.Minute)
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			if a.holds(k) {
 				t.Errorf("twin %d is still held", i)
 			}
-			wantHandedBack(t, r, k, y[i])
+			wantReleased(t, r, k, y[i])
 		}
 		y.read(t, a)
 		// Warm one of the evicted keys first, then the others.
-		if res := a.take(t, twins()[1], 1); res.First != y[1]+1 {
+		if res := a.take(t, collidingKeys()[1], 1); res.First != y[1]+1 {
 			t.Errorf("%+v follows %d", res, y[1])
 		}
 		y[1]++
@@ -81,7 +81,7 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 		r.store.Move("b1", allSections...)
 		settle()
 		y.take(t, b)
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			if res, err := b.AllocOne(context.Background(), k, 2, rid(1)); err != nil || !res.Replayed || res.First >= y[i] {
 				t.Errorf("twin %d, by its first id: %+v, %v", i, res, err)
 			}
@@ -89,19 +89,19 @@ func TestNamesOfOnePositionKeepTheirOwnCounters(t *testing.T) {
 	})
 }
 
-func TestNamesOfOnePositionLoseNumbersByThemselves(t *testing.T) {
+func TestCollidingNamesReportSeparateGapsAfterMachineLoss(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		var y tally
 		a := r.boot("a1")
 		y.take(t, a)
 		bounds := [3]terms.Seq{}
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			bounds[i] = r.store.Record(k).Bound
 		}
 		a.Kill()
 		b := r.boot("b1")
 		time.Sleep(3 * time.Second)
-		for i, k := range twins() {
+		for i, k := range collidingKeys() {
 			if res := b.take(t, k, 1); res.First != bounds[i]+1 || res.HoleTo != bounds[i] || res.HoleFrom > y[i]+1 {
 				t.Errorf("twin %d, which had %d of %d: %+v", i, y[i], bounds[i], res)
 			}
@@ -109,19 +109,19 @@ func TestNamesOfOnePositionLoseNumbersByThemselves(t *testing.T) {
 	})
 }
 
-func TestNamesOfOnePositionLeaveTogether(t *testing.T) {
+func TestFreezeReleasesAllCollidingNames(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		var y tally
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		y.take(t, a)
-		at := twins()[0].Position()
+		at := collidingKeys()[0].Position()
 		p := r.store.Freeze(sets.Range{Space: 2, Lo: at, Last: at})
 		settle()
 		if p.Waiting() != 0 {
 			t.Fatal("not vacated")
 		}
-		for i, k := range twins() {
-			wantHandedBack(t, r, k, y[i])
+		for i, k := range collidingKeys() {
+			wantReleased(t, r, k, y[i])
 		}
 	})
 }

@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // startRealTime starts a store and the named servers on the real clock, outside a synctest bubble.
-func real(t testing.TB, cfg storetest.Config, names ...string) (*storetest.Store, []*node) {
+func startRealTime(t testing.TB, cfg storetest.Config, names ...string) (*storetest.Store, []*node) {
 	t.Helper()
 	store := storetest.New(cfg)
 	t.Cleanup(store.Close)
@@ -45,8 +45,8 @@ func real(t testing.TB, cfg storetest.Config, names ...string) (*storetest.Store
 	return store, nodes
 }
 
-func TestEachKeyIsContiguousUnderConcurrentCallersAndMoves(t *testing.T) {
-	store, nodes := real(t, storetest.Config{}, "a1", "b1")
+func TestNumbersStayContiguousUnderConcurrentCallsAndHandovers(t *testing.T) {
+	store, nodes := startRealTime(t, storetest.Config{}, "a1", "b1")
 	store.Assign("a1")
 	time.Sleep(10 * time.Millisecond)
 	const callers, keys, rounds = 8, 50, 300
@@ -161,7 +161,7 @@ func fill(t testing.TB, n *node, sections, keys int) {
 }
 
 // Set SEQSVR_MOVE_SECTIONS and SEQSVR_MOVE_KEYS (per section) to scale this test up.
-func TestMovingManySectionsIsBulkWorkAndEachIsFrozenShortly(t *testing.T) {
+func TestHandoverOfManySectionsUsesFewBatches(t *testing.T) {
 	size := func(name string, d int) int {
 		if n, err := strconv.Atoi(os.Getenv(name)); err == nil {
 			return n
@@ -169,7 +169,7 @@ func TestMovingManySectionsIsBulkWorkAndEachIsFrozenShortly(t *testing.T) {
 		return d
 	}
 	sections, keys := size("SEQSVR_MOVE_SECTIONS", 100), size("SEQSVR_MOVE_KEYS", 100)
-	store, nodes := real(t, storetest.Config{Sections: uint32(sections)}, "a1", "b1")
+	store, nodes := startRealTime(t, storetest.Config{Sections: uint32(sections)}, "a1", "b1")
 	a, b := nodes[0], nodes[1]
 	store.Assign("a1")
 	for a.Stats().Serving < sections {
@@ -220,7 +220,7 @@ func TestMovingManySectionsIsBulkWorkAndEachIsFrozenShortly(t *testing.T) {
 }
 
 func BenchmarkAllocOneWarm(b *testing.B) {
-	_, nodes := real(b, storetest.Config{Auto: true}, "a1")
+	_, nodes := startRealTime(b, storetest.Config{Auto: true}, "a1")
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		k, i := terms.Key{Space: 1}, uint64(0)
@@ -235,7 +235,7 @@ func BenchmarkAllocOneWarm(b *testing.B) {
 }
 
 func BenchmarkAllocBatch1000Warm(b *testing.B) {
-	_, nodes := real(b, storetest.Config{Auto: true}, "a1")
+	_, nodes := startRealTime(b, storetest.Config{Auto: true}, "a1")
 	req := &seqpb.AllocRequest{Space: "uid"}
 	for i := range uint64(1000) {
 		req.Uids = append(req.Uids, i*7)

@@ -226,7 +226,7 @@ func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.Spa
 }
 
 // checkSpaces returns an error if the configuration names a space that the cluster does not have.
-func (c *Config) knowsSpaces(spaces []terms.Space) error {
+func (c *Config) checkSpaces(spaces []terms.Space) error {
 	var known []string
 	for _, sp := range spaces {
 		known = append(known, sp.Name)

@@ -40,7 +40,7 @@ func (s *Server) Remaining() time.Duration { return s.session.Remaining() }
 //
 // Deprecated: Use Local().CurrentEach.
 func (s *Server) CurrentOne(ctx context.Context, key terms.Key) (terms.Seq, error) {
-	if _, err := s.arrived(func() context.Context { return ctx }, s.cfg.MaxWait); err != nil {
+	if _, err := s.awaitServing(func() context.Context { return ctx }, s.cfg.MaxWait); err != nil {
 		return 0, err
 	}
 	reads := []Read{{Key: key}}
@@ -55,7 +55,7 @@ func (s *Server) Spaces() []terms.Space { return s.Routes().Load().Spaces }
 //
 // Deprecated: Use Routes().Load().Spaces.
 func (s *Server) Space(name string) (terms.Space, error) {
-	sv, err := s.present()
+	sv, err := s.currentServing()
 	if err != nil {
 		return terms.Space{}, err
 	}

@@ -17,13 +17,13 @@ import (
 )
 
 // restartWithArena kills the node's process and restarts it with the given stale copy of its arena.
-func (r *rig) putBack(n *node, old *region.Heap) *node {
+func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 	n.Kill()
 	n.memory = old
 	return r.boot(n.name)
 }
 
-func TestAnOldCopyOfAnArenaIsNotResumed(t *testing.T) {
+func TestStaleArenaIsNotResumed(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
 		// These numbers need no reservation, so only heartbeats reveal that the copy is stale.
@@ -36,7 +36,7 @@ func TestAnOldCopyOfAnArenaIsNotResumed(t *testing.T) {
 				settle()
 				old := n.memory.Clone()
 				later(n)
-				n = r.putBack(n, old)
+				n = r.restartWithArena(n, old)
 				time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
 				got := n.take(t, uid(1), 1)
 				if fine := got.First == 101 && got.HoleFrom == 1 && got.HoleTo == 100; fine == bug {
@@ -62,7 +62,7 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 
 // The process that learns that its arena is stale dies before it gets a new session, and the leader
 // that detected this is replaced.
-func TestAnOldArenaIsNotResumedByALaterProcess(t *testing.T) {
+func TestStaleArenaIsNotResumedAfterLeaderChange(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		n.take(t, uid(1), 10)
@@ -90,7 +90,7 @@ func TestAnOldArenaIsNotResumedByALaterProcess(t *testing.T) {
 	})
 }
 
-func TestTheLastArenaIsResumedHoweverOftenItsProcessDies(t *testing.T) {
+func TestCurrentArenaIsResumedAfterRepeatedCrashes(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		for i := range terms.Seq(5) {
@@ -108,7 +108,7 @@ func TestTheLastArenaIsResumedHoweverOftenItsProcessDies(t *testing.T) {
 
 // wantSetClosed checks that the Set is closed because of a stale replica, and that the nodes reject
 // calls with that reason.
-func (r *rig) everybodyStops(nodes ...*node) {
+func (r *rig) wantSetClosed(nodes ...*node) {
 	r.t.Helper()
 	if !strings.Contains(r.store.Closed(), "old copy") {
 		r.t.Fatalf("the set is closed for %q", r.store.Closed())
@@ -127,7 +127,7 @@ func (r *rig) everybodyStops(nodes ...*node) {
 	}
 }
 
-func TestStoresThatForgotWhatARunningNodeWasAnsweredCloseTheSet(t *testing.T) {
+func TestRunningNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, b := r.boot("a"), r.boot("b")
 		settle()
@@ -139,7 +139,7 @@ func TestStoresThatForgotWhatARunningNodeWasAnsweredCloseTheSet(t *testing.T) {
 		owner().take(t, uid(1), 250)
 		r.store.PutBack(old)
 		time.Sleep(time.Second)
-		r.everybodyStops(a, b)
+		r.wantSetClosed(a, b)
 		r.store.Apply(state.Reopen{Margin: 10_000})
 		settle()
 		if got := owner().take(t, uid(1), 1); got.First <= 250 || got.HoleTo != got.First-1 {
@@ -148,7 +148,7 @@ func TestStoresThatForgotWhatARunningNodeWasAnsweredCloseTheSet(t *testing.T) {
 	})
 }
 
-func TestStoresThatForgotWhatADeadProcessWasAnsweredCloseTheSet(t *testing.T) {
+func TestRestartedNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true, Bugs: state.Bugs{TrustOldStore: bug}}, func(r *rig) {
 			old := r.store.Data() // a snapshot from before the session existed
@@ -161,12 +161,12 @@ func TestStoresThatForgotWhatADeadProcessWasAnsweredCloseTheSet(t *testing.T) {
 				n.wantNext(t, uid(1), 1) // With the check disabled, 1 is issued twice.
 				return
 			}
-			r.everybodyStops(n)
+			r.wantSetClosed(n)
 		})
 	}
 }
 
-func TestACopyThatLacksNothingIsNoReasonToClose(t *testing.T) {
+func TestUpToDateStoreCopyDoesNotCloseSet(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		n.take(t, uid(1), 10)
@@ -177,7 +177,7 @@ func TestACopyThatLacksNothingIsNoReasonToClose(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutKeysGoesOnInASetThatWasFoundedAnew(t *testing.T) {
+func TestNodeWithoutKeysJoinsRebootstrappedSet(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			n := r.boot("a", func(c *Config) { c.IdleAfter = time.Second })
@@ -196,7 +196,7 @@ func TestANodeWithoutKeysGoesOnInASetThatWasFoundedAnew(t *testing.T) {
 	}
 }
 
-func TestAnArenaWithKeysOfAFoundingThatIsGoneStopsItsNode(t *testing.T) {
+func TestNodeFailsIfArenaHasKeysFromEarlierBootstrap(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			n := r.boot("a")
@@ -233,7 +233,7 @@ func TestAnArenaWithKeysOfAFoundingThatIsGoneStopsItsNode(t *testing.T) {
 	}
 }
 
-func TestNobodyServesWhereEachStoreWasFoundedOnItsOwn(t *testing.T) {
+func TestNodeDoesNotServeWhenStoresHaveDifferentBootstrapIDs(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		r.store.Found("store-2", "another")
 		n := r.boot("a")

@@ -18,7 +18,7 @@ import (
 // These tests combine eviction with freezes, watchers and multi-key requests.
 
 // releasedValues returns the counter value of every release sent for a key, including retries.
-func returnsOf(r *rig, k terms.Key) (curs []terms.Seq) {
+func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	for _, b := range r.store.Executed() {
 		for _, op := range b.Ops {
 			if op.Kind == state.OpReturn && op.Key == k {
@@ -31,7 +31,7 @@ func returnsOf(r *rig, k terms.Key) (curs []terms.Seq) {
 
 // A key that is being evicted when its range freezes is not released twice, and the range release
 // waits for the key's release.
-func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
+func TestFreezeWaitsForInFlightEviction(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a := r.boot("a1", idleAfter(2*time.Second))
@@ -45,7 +45,7 @@ func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
 			for a.Stats().Returning == 0 {
 				time.Sleep(time.Millisecond)
 			}
-			p := r.store.Freeze(leaving)
+			p := r.store.Freeze(migratingRange)
 			for range 100 {
 				if p.Waiting() == 0 {
 					break
@@ -56,8 +56,8 @@ func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
 				t.Fatalf("fate %d: not vacated", fate)
 			}
 			for i := range uint64(200) {
-				wantHandedBack(t, r, uid(i), terms.Seq(1+i%7))
-				got := returnsOf(r, uid(i))
+				wantReleased(t, r, uid(i), terms.Seq(1+i%7))
+				got := releasedValues(r, uid(i))
 				if len(got) > 1 && fate == storetest.Deliver || len(slices.Compact(got)) != 1 || got[0] != terms.Seq(1+i%7) {
 					t.Fatalf("fate %d: key %d was handed back as %v", fate, i, got)
 				}
@@ -74,7 +74,7 @@ func TestAFreezeWaitsForAnEvictionUnderWay(t *testing.T) {
 	}
 }
 
-func TestAKeyUnderARaiseIsNotHandedBack(t *testing.T) {
+func TestKeyWithPendingReservationIsNotEvicted(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(time.Second))
 		a.take(t, uid(1), 1)
@@ -95,7 +95,7 @@ func TestAKeyUnderARaiseIsNotHandedBack(t *testing.T) {
 	})
 }
 
-func TestFreezesAndEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
+func TestFreezesAndEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", idleAfter(20*time.Millisecond), func(c *Config) { c.Steps = sections.Fixed(10) })
 		r.store.Assign("a1")
@@ -115,7 +115,7 @@ func TestFreezesAndEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 				time.Sleep(time.Duration(i%7) * time.Millisecond)
 			}
 		}()
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		for i := 0; ; i++ {
 			time.Sleep(time.Duration(i%41) * time.Millisecond)
 			p.Thaw()
@@ -133,7 +133,7 @@ func TestFreezesAndEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
 }
 
 // A watcher must read an evicted key from the stores, even if it never saw the key in the arena.
-func TestAWatcherLearnsWhatWasIssuedBeforeAnEviction(t *testing.T) {
+func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 	for _, seen := range []bool{true, false} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a := r.boot("a1", idleAfter(100*time.Millisecond))
@@ -168,12 +168,12 @@ func TestAWatcherLearnsWhatWasIssuedBeforeAnEviction(t *testing.T) {
 
 // One request contains a frozen key and more new keys than fit in the arena. Only the frozen key
 // may fail.
-func TestKeysBesideCrowdedAndFrozenOnesAreServed(t *testing.T) {
+func TestFrozenKeyDoesNotBlockOtherKeysInFullArena(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
 		r.store.Assign("a1")
 		settle()
-		r.store.Freeze(leaving)
+		r.store.Freeze(migratingRange)
 		settle()
 		req := &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1}, TimeoutMs: 2000}
 		for i := uint64(10); i < 1200; i++ { // Each key needs its own page, which overfills the arena.
@@ -197,7 +197,7 @@ func TestKeysBesideCrowdedAndFrozenOnesAreServed(t *testing.T) {
 
 // Between the sweep's scan and its close of a key, the key may be freed and reserved again in
 // another cell. The sweep must ignore the stale cell.
-func TestASweepDoesNotForgetAKeyThatWasAcquiredAnew(t *testing.T) {
+func TestEvictionSweepIgnoresStaleCellOfReacquiredKey(t *testing.T) {
 	conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 	for _, k := range []terms.Key{uid(1), conv} {
 		inRig(t, auto, func(r *rig) {

@@ -24,7 +24,7 @@ func (n *node) holds(k terms.Key) bool {
 	return ok
 }
 
-func TestIdleKeysAreHandedBackExactlyAndGoOnWhereTheyWere(t *testing.T) {
+func TestIdleKeysAreEvictedAndContinueWithoutGap(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(10*time.Second))
 		conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
@@ -56,7 +56,7 @@ func TestIdleKeysAreHandedBackExactlyAndGoOnWhereTheyWere(t *testing.T) {
 }
 
 // The pages must be freed even though no later call touches those sections.
-func TestPagesThatNamesHaveLeftServeOtherKeys(t *testing.T) {
+func TestPagesAreFreedAfterNamesAreEvicted(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
 		for i := range 300 {
@@ -70,7 +70,7 @@ func TestPagesThatNamesHaveLeftServeOtherKeys(t *testing.T) {
 	})
 }
 
-func TestAKeyIsNotIdleBeforeItsTime(t *testing.T) {
+func TestKeyIsNotEvictedBeforeIdleTimeout(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(10*time.Second))
 		for range 50 {
@@ -107,7 +107,7 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 }
 
 // The 2 MiB arena holds at most 20,000 of the 100,000 keys.
-func TestManyMoreKeysThanTheArenaHolds(t *testing.T) {
+func TestNodeServesMoreKeysThanFitInArena(t *testing.T) {
 	testenv.Slow(t)
 	keys, arenaBytes, perPage := uint64(100_000), int64(2<<20), uint64(80)
 	if os.Getenv("SEQ_LONG") != "" {
@@ -132,7 +132,7 @@ func TestManyMoreKeysThanTheArenaHolds(t *testing.T) {
 	})
 }
 
-func TestTheOldestPagesGoFirst(t *testing.T) {
+func TestLeastRecentlyUsedPagesAreEvictedFirst(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true, Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
 		hot := func() {
@@ -171,7 +171,7 @@ func TestTheOldestPagesGoFirst(t *testing.T) {
 
 // A call for a key that is being evicted waits for the release to be acknowledged, then gets the
 // next number.
-func TestACallForAKeyOnItsWayOutWaits(t *testing.T) {
+func TestAllocWaitsForInFlightEviction(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
 		a.take(t, uid(1), 5)
@@ -189,7 +189,7 @@ func TestACallForAKeyOnItsWayOutWaits(t *testing.T) {
 
 // The process is killed with closed keys, only some of which were released. The next process
 // continues every key without a gap.
-func TestAKillAmidEvictionsLosesNoNumber(t *testing.T) {
+func TestCrashDuringEvictionLeavesNoGap(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.LoseRequest, storetest.LoseReply} {
 		inRig(t, auto, func(r *rig) {
 			a := r.boot("a1", idleAfter(2*time.Second))
@@ -224,7 +224,7 @@ func TestAKillAmidEvictionsLosesNoNumber(t *testing.T) {
 	}
 }
 
-func TestALostMachineCostsOnlyKeysThatWereHeld(t *testing.T) {
+func TestMachineLossLeavesNoGapInEvictedKeys(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", idleAfter(4*time.Second))
 		r.store.Assign("a1")
@@ -246,7 +246,7 @@ func TestALostMachineCostsOnlyKeysThatWereHeld(t *testing.T) {
 	})
 }
 
-func TestADrainAmidEvictionsLosesNoNumber(t *testing.T) {
+func TestDrainDuringEvictionLeavesNoGap(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Millisecond, 3 * time.Millisecond} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a := r.boot("a1", idleAfter(2*time.Second))
@@ -272,7 +272,7 @@ func TestADrainAmidEvictionsLosesNoNumber(t *testing.T) {
 	}
 }
 
-func TestEvictionsUnderTrafficSkipAndRepeatNothing(t *testing.T) {
+func TestEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(20*time.Millisecond), func(c *Config) { c.Steps = sections.Fixed(10) })
 		var wg sync.WaitGroup
@@ -320,7 +320,7 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 
 // If the store's record contradicts a release, that key stays closed and other keys are still
 // served.
-func TestAKeyThatTheStoreContradictsStaysClosed(t *testing.T) {
+func TestKeyStaysClosedIfStoreRecordContradictsRelease(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
 		a.take(t, uid(1), 5)

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 )
 
-func TestAQuietKeyIsRecordedOnceAndStaysWarm(t *testing.T) {
+func TestQuietKeyRecordsFloorOnceAndStaysWarm(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")

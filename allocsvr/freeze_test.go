@@ -17,22 +17,22 @@ import (
 )
 
 // migratingRange covers the first four blocks of uids, and so the first four keys of keyPerSection.
-var leaving = sets.Range{Space: 1, Lo: 0, Last: 4<<terms.BlockShift - 1}
+var migratingRange = sets.Range{Space: 1, Lo: 0, Last: 4<<terms.BlockShift - 1}
 
-func wantHandedBack(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
+func wantReleased(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
 	t.Helper()
 	if got := r.store.Record(k); got != (state.Record{Floor: cur, Bound: cur}) {
 		t.Errorf("record of %v is %+v, want everything handed back at %d", k, got, cur)
 	}
 }
 
-func TestAFrozenRangeIsHandedBackExactlyAndTheRestServes(t *testing.T) {
+func TestFreezeReleasesRangeWhileOtherKeysAreServed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
-		for i, k := range spread() {
+		a, b := bootPair(r)
+		for i, k := range keyPerSection() {
 			a.take(t, k, uint32(i+1))
 		}
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		if p.Seal() != state.RefusedWaiting {
 			t.Error("sealed before anybody had vacated")
 		}
@@ -40,9 +40,9 @@ func TestAFrozenRangeIsHandedBackExactlyAndTheRestServes(t *testing.T) {
 		if n := p.Waiting(); n != 0 {
 			t.Fatalf("%d sessions are waited for", n)
 		}
-		for i, k := range spread() {
+		for i, k := range keyPerSection() {
 			if i < 4 {
-				wantHandedBack(t, r, k, terms.Seq(i+1))
+				wantReleased(t, r, k, terms.Seq(i+1))
 				if _, held := a.arena.Find(k); held {
 					t.Errorf("%v is still held", k)
 				}
@@ -55,7 +55,7 @@ func TestAFrozenRangeIsHandedBackExactlyAndTheRestServes(t *testing.T) {
 		}
 		p.Commit(false)
 		settle()
-		for i, k := range spread()[:4] {
+		for i, k := range keyPerSection()[:4] {
 			if f := a.wantFailure(t, k, seqpb.Code_CODE_NOT_OWNER); !strings.Contains(f.Message, storetest.OtherSet) || !strings.Contains(f.Message, storetest.OtherStores[0]) {
 				t.Errorf("%v: %+v", k, f)
 			}
@@ -75,13 +75,13 @@ func TestAFrozenRangeIsHandedBackExactlyAndTheRestServes(t *testing.T) {
 	})
 }
 
-func TestCallersWaitForAFreezeToEnd(t *testing.T) {
+func TestCallersWaitForFreezeToEnd(t *testing.T) {
 	for _, thaw := range []bool{true, false} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, _ := two(r)
+			a, _ := bootPair(r)
 			a.take(t, uid(1), 57)
 			a.take(t, uid(2), 1)
-			p := r.store.Freeze(leaving)
+			p := r.store.Freeze(migratingRange)
 			settle()
 			start := time.Now()
 			var wg sync.WaitGroup
@@ -116,16 +116,16 @@ func TestCallersWaitForAFreezeToEnd(t *testing.T) {
 					t.Error("the key is not acquired anew")
 				}
 				settle()
-				wantHandedBack(t, r, uid(1), 59)
+				wantReleased(t, r, uid(1), 59)
 			}
 		})
 	}
 }
 
-func TestKeysBesideAFrozenOneAreServed(t *testing.T) {
+func TestFrozenKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
-		r.store.Freeze(leaving)
+		a, _ := bootPair(r)
+		r.store.Freeze(migratingRange)
 		settle()
 		rep, err := a.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1, 5 << 8}, TimeoutMs: 200})
 		if err != nil || rep.First[1] != 1 || len(rep.Failures) != 1 || rep.Failures[0].Index != 0 || rep.Failures[0].Code != seqpb.Code_CODE_NOT_READY {
@@ -136,18 +136,18 @@ func TestKeysBesideAFrozenOneAreServed(t *testing.T) {
 
 // The node's copy of the directory can be stale in either direction. The store's ranges are
 // authoritative.
-func TestTheStoreKnowsTheRangesBetter(t *testing.T) {
+func TestIncomingRangeIsNotServedBeforeActivation(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		settle()
 		p.Seal()
 		p.Commit(false)
 		settle()
 		rec := r.store.Export(uid(1))
 		rec.Floor, rec.Bound = 67, 67 // The other Set issued ten numbers.
-		activate := r.store.Back(leaving, true, rec)
+		activate := r.store.Back(migratingRange, true, rec)
 		settle()
 		short, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
@@ -168,9 +168,9 @@ func TestTheStoreKnowsTheRangesBetter(t *testing.T) {
 	})
 }
 
-func TestAKeyWithAnUndeclaredHoleLeavesWithIt(t *testing.T) {
+func TestUnreportedGapSurvivesFreeze(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 7)
 		a.Kill()
 		r.store.Expire("a1")
@@ -183,7 +183,7 @@ func TestAKeyWithAnUndeclaredHoleLeavesWithIt(t *testing.T) {
 			t.Fatal("answered too soon for this test")
 		}
 		settle()
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		time.Sleep(200 * time.Millisecond)
 		if p.Waiting() != 0 {
 			t.Fatal("not vacated")
@@ -200,10 +200,10 @@ func TestAKeyWithAnUndeclaredHoleLeavesWithIt(t *testing.T) {
 
 // A reservation is applied before the freeze, but its reply arrives after the range was blocked.
 // The node must not issue from it, and no gap may result.
-func TestARaiseUnderWayWhenTheRangeFreezes(t *testing.T) {
+func TestFreezeDuringInFlightReservationLeavesNoGap(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, _ := two(r)
+			a, _ := bootPair(r)
 			a.take(t, uid(1), 40)
 			settle()
 			a.net.SetDelay(20 * time.Millisecond)
@@ -213,12 +213,12 @@ func TestARaiseUnderWayWhenTheRangeFreezes(t *testing.T) {
 			waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(2), 1, nil) })
 			time.Sleep(22 * time.Millisecond) // The reservation has been applied by now, unless it was lost.
 			a.net.SetDelay(time.Millisecond)
-			p := r.store.Freeze(leaving)
+			p := r.store.Freeze(migratingRange)
 			time.Sleep(300 * time.Millisecond)
 			if p.Waiting() != 0 {
 				t.Fatal("not vacated")
 			}
-			wantHandedBack(t, r, uid(1), 60)
+			wantReleased(t, r, uid(1), 60)
 			if e := r.store.Export(uid(2)); e.Floor != 0 {
 				t.Errorf("fate %d: a key that issued nothing leaves at %d", fate, e.Floor)
 			}
@@ -230,14 +230,14 @@ func TestARaiseUnderWayWhenTheRangeFreezes(t *testing.T) {
 	}
 }
 
-func TestAProcessThatDiesInAFreezeVacatesWhenItIsBack(t *testing.T) {
+func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
 	for _, at := range []time.Duration{0, time.Millisecond, 3 * time.Millisecond, 5 * time.Millisecond, 8 * time.Millisecond, 50 * time.Millisecond} {
 		for _, fates := range [][]storetest.Fate{nil, {storetest.LoseReply, storetest.LoseReply}, {storetest.Hold, storetest.Hold}} {
 			inRig(t, storetest.Config{}, func(r *rig) {
-				a, _ := two(r)
+				a, _ := bootPair(r)
 				a.take(t, uid(1), 57)
 				a.net.Fates(fates...)
-				p := r.store.Freeze(leaving)
+				p := r.store.Freeze(migratingRange)
 				time.Sleep(at)
 				a.Kill()
 				a = r.boot("a1")
@@ -246,7 +246,7 @@ func TestAProcessThatDiesInAFreezeVacatesWhenItIsBack(t *testing.T) {
 					t.Fatalf("died after %v: not vacated", at)
 				}
 				r.store.Redeliver(a.net)
-				wantHandedBack(t, r, uid(1), 57)
+				wantReleased(t, r, uid(1), 57)
 				p.Thaw()
 				a.wantNext(t, uid(1), 58)
 			})
@@ -256,12 +256,12 @@ func TestAProcessThatDiesInAFreezeVacatesWhenItIsBack(t *testing.T) {
 
 // The process dies with closed keys, and the range is unfrozen before the restart, so the new
 // process never learns of the freeze.
-func TestClosedKeysOfAFreezeThatIsOverAreHandedBackAtTheNextCall(t *testing.T) {
+func TestKeysClosedByEndedFreezeAreReleasedOnNextCall(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.net.Fates(storetest.Hold, storetest.Hold, storetest.Hold)
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		time.Sleep(3 * time.Millisecond) // Wait until the key is closed.
 		a.Kill()
 		p.Thaw()
@@ -281,14 +281,14 @@ func TestClosedKeysOfAFreezeThatIsOverAreHandedBackAtTheNextCall(t *testing.T) {
 // The process dies after the store applied its key releases and range release, but before the
 // reply. The next process finds closed keys that belong to another Set and must not treat them as a
 // conflict. When the range returns, the other Set's counters apply.
-func TestClosedKeysOfARangeThatIsGoneAreForgotten(t *testing.T) {
+func TestClosedKeysOfMigratedRangeAreFreed(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, _ := two(r)
+			a, _ := bootPair(r)
 			a.take(t, uid(1), 57)
 			settle()
 			a.net.Fates(storetest.LoseRequest, storetest.LoseRequest, storetest.LoseRequest)
-			p := r.store.Freeze(leaving)
+			p := r.store.Freeze(migratingRange)
 			time.Sleep(10 * time.Millisecond)
 			if got := p.Vacate("a1", uid(1), 57); got != state.OK {
 				t.Fatalf("not vacated: %v", got)
@@ -316,39 +316,39 @@ func TestClosedKeysOfARangeThatIsGoneAreForgotten(t *testing.T) {
 			}
 			rec := r.store.Export(uid(1))
 			rec.Floor, rec.Bound = 67, 67 // The other Set issued ten numbers.
-			r.store.Back(leaving, false, rec)
+			r.store.Back(migratingRange, false, rec)
 			settle()
 			a.wantNext(t, uid(1), 68)
 		})
 	}
 }
 
-func TestADrainAndAFreezeAtOnce(t *testing.T) {
+func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
 	for _, first := range []string{"drain", "freeze"} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, b := two(r, unannounced)
-			for i, k := range spread() {
+			a, b := bootPair(r, noPeerTransfer)
+			for i, k := range keyPerSection() {
 				a.take(t, k, uint32(i+1))
 			}
 			var p storetest.Part
 			if first == "freeze" {
-				p = r.store.Freeze(leaving)
+				p = r.store.Freeze(migratingRange)
 				time.Sleep(time.Millisecond)
 			}
 			r.store.Move("b1", allSections...)
 			if first == "drain" {
 				time.Sleep(time.Millisecond)
-				p = r.store.Freeze(leaving)
+				p = r.store.Freeze(migratingRange)
 			}
 			settle()
 			if p.Waiting() != 0 {
 				t.Fatalf("%s first: not vacated", first)
 			}
-			for i, k := range spread() {
-				wantHandedBack(t, r, k, terms.Seq(i+1))
+			for i, k := range keyPerSection() {
+				wantReleased(t, r, k, terms.Seq(i+1))
 			}
 			p.Thaw()
-			for i, k := range spread() {
+			for i, k := range keyPerSection() {
 				b.wantNext(t, k, terms.Seq(i+2))
 			}
 		})
@@ -357,9 +357,9 @@ func TestADrainAndAFreezeAtOnce(t *testing.T) {
 
 // A section is released while the key releases of a freeze are still queued, and takes those keys
 // over. The range release must not be sent before the keys are released.
-func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
+func TestRangeReleaseWaitsForKeysOfReleasedSection(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
 		settle()
 		a.take(t, uid(1), 3) // The store's record does not include these numbers.
@@ -368,7 +368,7 @@ func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
 		waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
 		time.Sleep(time.Millisecond) // Wait until that call's batch is in flight.
 		a.net.SetDelay(time.Millisecond)
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		time.Sleep(3 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		settle()
@@ -376,7 +376,7 @@ func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
 		if p.Waiting() != 0 {
 			t.Error("not vacated")
 		}
-		wantHandedBack(t, r, uid(1), 60)
+		wantReleased(t, r, uid(1), 60)
 		p.Thaw()
 		b.wantNext(t, uid(1), 61)
 	})
@@ -384,12 +384,12 @@ func TestAVacationDoesNotOvertakeTheReturnsOfARelease(t *testing.T) {
 
 // After the owner's machine is lost, the freeze stops waiting for it, and the numbers that it may
 // have issued become a gap.
-func TestAMachineLostInAFreeze(t *testing.T) {
+func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 7)
 		a.net.Cut(true)
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		time.Sleep(time.Second)
 		if p.Waiting() != 1 || p.Seal() != state.RefusedWaiting {
 			t.Fatal("sealed under an owner that may still serve")
@@ -405,12 +405,12 @@ func TestAMachineLostInAFreeze(t *testing.T) {
 }
 
 // If the store rejects a key's release as inconsistent, the node does not release the range.
-func TestARangeWithAContradictedKeyIsNotVacated(t *testing.T) {
+func TestRangeWithInconsistentKeyIsNotReleased(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		r.store.Put(uid(1), state.Record{Floor: 3, Bound: 3})
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		settle()
 		if p.Waiting() != 1 {
 			t.Error("vacated")
@@ -421,11 +421,11 @@ func TestARangeWithAContradictedKeyIsNotVacated(t *testing.T) {
 
 func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		nodes := []*node{a, b}
 		stop := make(chan struct{})
 		var wg sync.WaitGroup
-		for _, k := range spread()[:5] {
+		for _, k := range keyPerSection()[:5] {
 			wg.Go(func() {
 				want := terms.Seq(1)
 				for i := 0; ; i++ {
@@ -447,7 +447,7 @@ func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
 				}
 			})
 		}
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		for i := range 30 {
 			time.Sleep(time.Duration(i) * time.Millisecond)
 			if i%7 == 3 {
@@ -465,17 +465,17 @@ func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
 }
 
 // After keys migrate into a Set, it must not claim to know request IDs from before the migration.
-func TestTheWindowBeginsAnewWhenKeysComeIn(t *testing.T) {
+func TestDeduplicationWindowRestartsWhenKeysMigrateIn(t *testing.T) {
 	for name, missed := range map[string]bool{"heard of": false, "not heard of while they were away": true} {
-		t.Run(name, func(t *testing.T) { comeBack(t, missed) })
+		t.Run(name, func(t *testing.T) { migrateOutAndBack(t, missed) })
 	}
 }
 
 // migrateOutAndBack migrates keys to another Set and back. If missed is true, their owner learns of
 // both migrations at once.
-func comeBack(t *testing.T, missed bool) {
+func migrateOutAndBack(t *testing.T, missed bool) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		id := make([]byte, 16)
 		id[0] = 1
 		since := func(u uint64, x byte) uint64 {
@@ -488,7 +488,7 @@ func comeBack(t *testing.T, missed bool) {
 			return rep.WindowSinceMs
 		}
 		begin, far := since(1, 1), since(5<<8, 1)
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		settle()
 		p.Thaw()
 		if got := since(1, 2); got != begin {
@@ -500,7 +500,7 @@ func comeBack(t *testing.T, missed bool) {
 		p.Commit(missed)
 		time.Sleep(time.Second)
 		back := uint64(time.Now().UnixMilli())
-		r.store.Back(leaving, false, r.store.Export(uid(1)))
+		r.store.Back(migratingRange, false, r.store.Export(uid(1)))
 		settle()
 		if got := since(1, 3); got < back {
 			t.Errorf("claims to know all since %d, %d ms before they were back", got, back-got)

@@ -14,7 +14,7 @@ import (
 )
 
 // bootPair starts a1, which owns all sections, and b1, which owns none.
-func two(r *rig, change ...func(*Config)) (a, b *node) {
+func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 	a = r.boot("a1", change...)
 	r.store.Assign("a1")
 	b = r.boot("b1", change...)
@@ -24,12 +24,12 @@ func two(r *rig, change ...func(*Config)) (a, b *node) {
 
 // noPeerTransfer stops a node from sending its key list to the next owner. The next owner then
 // prefetches nothing, so the released records stay unchanged until a caller allocates.
-func unannounced(c *Config) { c.DialPeer = nil }
+func noPeerTransfer(c *Config) { c.DialPeer = nil }
 
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
 
 // keyPerSection returns one key from each section of the test store.
-func spread() []terms.Key {
+func keyPerSection() []terms.Key {
 	var ks []terms.Key
 	for i := range uint64(8) {
 		ks = append(ks, uid(i<<terms.BlockShift))
@@ -37,15 +37,15 @@ func spread() []terms.Key {
 	return ks
 }
 
-func TestDrainHandsBackTheExactLastNumbers(t *testing.T) {
+func TestDrainReleasesExactLastNumbers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r, unannounced)
-		for i, k := range spread() {
+		a, b := bootPair(r, noPeerTransfer)
+		for i, k := range keyPerSection() {
 			a.take(t, k, uint32(i+1))
 		}
 		r.store.Move("b1", allSections...)
 		settle()
-		for i, k := range spread() {
+		for i, k := range keyPerSection() {
 			want := state.Record{Floor: terms.Seq(i + 1), Bound: terms.Seq(i + 1)}
 			if got := r.store.Record(k); got != want {
 				t.Errorf("record of %v is %+v, want %+v", k, got, want)
@@ -63,9 +63,9 @@ func TestDrainHandsBackTheExactLastNumbers(t *testing.T) {
 }
 
 // A call during a handover waits briefly, so that its error can name the new owner.
-func TestACallerDuringAMoveIsToldTheNewOwner(t *testing.T) {
+func TestCallDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.wantNext(t, uid(1), 1)
 		a.net.SetDelay(20 * time.Millisecond)
 		r.store.Move("b1", allSections...)
@@ -82,10 +82,10 @@ func TestACallerDuringAMoveIsToldTheNewOwner(t *testing.T) {
 
 func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		stop := make(chan struct{})
 		done := make(chan terms.Seq)
-		ks := spread()
+		ks := keyPerSection()
 		for _, k := range ks {
 			go func() {
 				at, last := a, terms.Seq(0)
@@ -124,9 +124,9 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 	})
 }
 
-func TestASectionThatIsNoLongerRevokedStaysClosed(t *testing.T) {
+func TestClosingSectionStaysClosedWhenRevocationIsCanceled(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.net.Fates(storetest.LoseRequest)
 		r.store.Move("b1", 0)
@@ -144,9 +144,9 @@ func TestASectionThatIsNoLongerRevokedStaysClosed(t *testing.T) {
 }
 
 // A delayed duplicate of a key release must not lower the key's bound.
-func TestADelayedCopyOfAReturnIsFenced(t *testing.T) {
+func TestDelayedDuplicateReleaseIsFenced(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.net.Fates(storetest.Hold)
 		r.store.Move("", 0)
@@ -171,16 +171,16 @@ func TestADelayedCopyOfAReturnIsFenced(t *testing.T) {
 	})
 }
 
-func TestAResumedProcessContinuesAtTheNextNumber(t *testing.T) {
+func TestResumedProcessContinuesAtNextNumber(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
-		for i, k := range spread() {
+		a, _ := bootPair(r)
+		for i, k := range keyPerSection() {
 			a.take(t, k, uint32(i+1))
 		}
 		a.Kill()
 		start := time.Now()
 		a = r.boot("a1")
-		for i, k := range spread() {
+		for i, k := range keyPerSection() {
 			a.wantNext(t, k, terms.Seq(i+2))
 		}
 		if took := time.Since(start); took > 100*time.Millisecond {
@@ -192,7 +192,7 @@ func TestAResumedProcessContinuesAtTheNextNumber(t *testing.T) {
 	})
 }
 
-func TestAProcessWithoutItsMemoryWaitsForItsOldLeaseAndStartsEmpty(t *testing.T) {
+func TestProcessWithoutArenaWaitsForOldLeaseAndStartsEmpty(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 57)
@@ -212,7 +212,7 @@ func TestAProcessWithoutItsMemoryWaitsForItsOldLeaseAndStartsEmpty(t *testing.T)
 
 // A dead process's key releases may be in flight or already applied, so the next process must not
 // serve those keys.
-func TestAResumedProcessFinishesAHalfDoneRelease(t *testing.T) {
+func TestResumedProcessFinishesInterruptedRelease(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys  int
 		fates []storetest.Fate
@@ -223,7 +223,7 @@ func TestAResumedProcessFinishesAHalfDoneRelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, storetest.Config{}, func(r *rig) {
-				a, b := two(r)
+				a, b := bootPair(r)
 				var ks []terms.Key
 				req := &seqpb.AllocRequest{Space: "uid"}
 				for i := range uint64(c.keys) {
@@ -262,9 +262,9 @@ func TestAResumedProcessFinishesAHalfDoneRelease(t *testing.T) {
 	}
 }
 
-func TestAnExpiredSessionDropsAllAndStartsAnew(t *testing.T) {
+func TestExpiredSessionDropsKeysAndRegistersAgain(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
 		old := r.store.SessionOf("a1")
 		r.store.Expire("a1")
@@ -286,9 +286,9 @@ func TestAnExpiredSessionDropsAllAndStartsAnew(t *testing.T) {
 	})
 }
 
-func TestAReconnectLosesNothing(t *testing.T) {
+func TestReconnectKeepsEpochAndLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		want := terms.Seq(1)
 		for i := range 20 {
 			a.net.Break()
@@ -305,9 +305,9 @@ func TestAReconnectLosesNothing(t *testing.T) {
 }
 
 // If the reply to a reservation is lost, the store has a record that the owner does not know about.
-func TestADrainAfterALostAnswerCostsNoStep(t *testing.T) {
+func TestDrainAfterLostReservationReplyLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.net.Fates(storetest.LoseReply)
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Millisecond)
 		defer cancel()
@@ -318,9 +318,9 @@ func TestADrainAfterALostAnswerCostsNoStep(t *testing.T) {
 	})
 }
 
-func TestAHoleThatNobodyWasToldOfTravelsWithTheSection(t *testing.T) {
+func TestUnreportedGapIsReportedByNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.Kill()
 		r.store.Expire("a1")
@@ -342,9 +342,9 @@ func TestAHoleThatNobodyWasToldOfTravelsWithTheSection(t *testing.T) {
 	})
 }
 
-func TestStopHandsEverythingBackAndSaysWhereToGo(t *testing.T) {
+func TestStopReleasesSectionsAndRedirectsCallers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
 		done := make(chan error)
 		go func() { done <- a.Stop(context.Background()) }()
@@ -367,7 +367,7 @@ func TestStopHandsEverythingBackAndSaysWhereToGo(t *testing.T) {
 
 func TestStopWithoutLeaderKeepsTheArena(t *testing.T) {
 	inRig(t, storetest.Config{TTL: time.Minute}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.net.Cut(true)
 		start := time.Now()
@@ -383,7 +383,7 @@ func TestStopWithoutLeaderKeepsTheArena(t *testing.T) {
 	})
 }
 
-func TestTheLastNodeStopsAndStartsWithoutALoss(t *testing.T) {
+func TestOnlyNodeRestartsWithoutGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		for i := range 5 {
@@ -396,7 +396,7 @@ func TestTheLastNodeStopsAndStartsWithoutALoss(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsRefusedSaysWhy(t *testing.T) {
+func TestRejectedNodeReportsFailure(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		r.store.Refuse("this is cluster other")
 		a := r.boot("a1")
@@ -416,9 +416,9 @@ func TestANodeThatIsRefusedSaysWhy(t *testing.T) {
 
 // An epoch must not end cleanly if a store record contradicts the arena. The node retries the
 // release and then abandons the session, so that the section does not stay closed.
-func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
+func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		k := uid(1)
 		a.wantNext(t, k, 1)
 		a.take(t, k, 56)
@@ -457,7 +457,7 @@ func TestASectionThatCannotBeReleasedIsGivenUpWithItsSession(t *testing.T) {
 }
 
 // A rejection from one store is fatal only after the node's lease has expired.
-func TestARefusalEndsOnlyANodeThatDoesNotServe(t *testing.T) {
+func TestRejectionIsFatalOnlyAfterLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.wantNext(t, uid(1), 1)

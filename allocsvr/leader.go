@@ -42,14 +42,14 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	if len(spaces) == 0 {
 		return errors.New("welcome without spaces")
 	}
-	if err := l.cfg.knowsSpaces(spaces); err != nil {
+	if err := l.cfg.checkSpaces(spaces); err != nil {
 		l.fail(err)
 		return err
 	}
 	// Store the cluster ID before serving starts, because the listeners check it after the guard
 	// has admitted a call.
 	l.clusterID.Store(&w.ClusterId)
-	if err := l.takeUsers(w.Users, true); err != nil {
+	if err := l.updateUsers(w.Users, true); err != nil {
 		return err
 	}
 	if now := l.serving.Load(); now != nil && !now.Lost() && now.Session() == id.Session {
@@ -81,12 +81,12 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next := &serving{cfg: &l.cfg, hub: l.hub, Table: sections.New(sections.Config{
 		ClusterID: w.ClusterId, Set: w.Set, Session: id.Session, Pass: w.Pass, Spaces: spaces, Sections: w.Sections, Addr: l.cfg.Addr,
 		Arena: l.arena, Queue: l.queue, Window: l.window, Routes: l.hub, Steps: l.cfg.stepsOf, DialPeer: l.cfg.DialPeer,
-		Count: &l.held, Logger: l.log, Changed: l.changed, Abandon: l.session.Abandon,
+		Count: &l.sectionCounters, Logger: l.log, Changed: l.changed, Abandon: l.session.Abandon,
 		Bugs: l.cfg.Bugs,
 	})}
 	next.evicter = evict.Start(evict.Config{
 		Window: l.window,
-		Arena:  l.arena, Table: next.Table, Queue: l.queue, IdleAfter: l.cfg.IdleAfter, HighWater: l.cfg.ArenaHighWater, Crowded: &l.issued.Crowded, Returning: &l.held.Returning,
+		Arena:  l.arena, Table: next.Table, Queue: l.queue, IdleAfter: l.cfg.IdleAfter, HighWater: l.cfg.ArenaHighWater, Crowded: &l.issueCounters.Crowded, Returning: &l.sectionCounters.Returning,
 	})
 	makeRoom := next.evicter.MakeRoom
 	if l.cfg.ArenaHighWater < 0 {
@@ -95,7 +95,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next.issuer = issue.New(issue.Config{
 		Arena: l.arena, Table: next.Table, Window: l.window, Store: l.session, MakeRoom: makeRoom,
 		MaxInFlight: l.cfg.MaxInFlight, MaxWatchedKeys: l.cfg.MaxWatchedKeys, MaxWait: l.cfg.MaxWait,
-		News: l.news.Wait, Settled: l.settled.Wait, Stopping: l.dying, Leaving: l.leaving.Load, Jitter: l.cfg.Jitter, Count: &l.issued,
+		News: l.changes.Wait, Settled: l.settled.Wait, Stopping: l.dying, Leaving: l.leaving.Load, Jitter: l.cfg.Jitter, Count: &l.issueCounters,
 	})
 	l.serving.Store(next)
 	l.changed()
@@ -104,7 +104,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 
 // Admitted implements storelink.Handler.
 func (l *leader) Admitted(users []byte) {
-	if err := l.takeUsers(users, false); err != nil {
+	if err := l.updateUsers(users, false); err != nil {
 		l.log.Error("user list rejected; the previous one stays in effect", zap.Error(err))
 	}
 }
@@ -233,7 +233,7 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 	}
 	sv.Stage().Sweep()
 	hb.Directive, hb.LastEpoch = sv.CarriedOut(), sv.lastEpochs()
-	load := l.load.look(l.arena, sv)
+	load := l.load.sample(l.arena, sv)
 	hb.Keys, hb.Rate = uint64(load.keys), load.rate
 	hb.StoreMs = float64(l.queue.Stats().Took) / float64(time.Millisecond)
 	hb.Steps = stepsPB(sv.Spaces().Steps())

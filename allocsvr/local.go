@@ -33,7 +33,7 @@ func (s *Server) Local() Local { return Local{s} }
 // the arguments are invalid or the node is not serving. The call waits until ctx's deadline, and no
 // longer than Config.MaxWait.
 func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID *[issue.IDBytes]byte) (Result, error) {
-	sv, err := l.s.arrived(func() context.Context { return ctx }, l.s.cfg.MaxWait)
+	sv, err := l.s.awaitServing(func() context.Context { return ctx }, l.s.cfg.MaxWait)
 	if err != nil {
 		return Result{}, err
 	}
@@ -72,7 +72,7 @@ func (l Local) AllocReady(asks []Ask) (waiting int) {
 // admit validates the asks and sets the error of each invalid one. It returns nil if the whole
 // request was rejected.
 func (l Local) admit(asks []Ask) *serving {
-	sv, err := l.presentFor(len(asks))
+	sv, err := l.servingFor(len(asks))
 	for i := range asks {
 		a := &asks[i]
 		if a.Result, a.Err = (Result{}), err; err == nil {
@@ -94,8 +94,8 @@ func (v *serving) check(a *Ask) error {
 }
 
 // servingFor is Server.currentServing with a check of the request's key count against MaxBatchKeys.
-func (l Local) presentFor(keys int) (*serving, error) {
-	sv, err := l.s.present()
+func (l Local) servingFor(keys int) (*serving, error) {
+	sv, err := l.s.currentServing()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {
 		sv, err = nil, invalid("%d keys in one request, at most %d are allowed: split it", keys, l.s.cfg.MaxBatchKeys)
 	}
@@ -125,7 +125,7 @@ func (l Local) CurrentReady(reads []Read) (waiting int) {
 }
 
 func (l Local) admitReads(reads []Read) *serving {
-	sv, err := l.presentFor(len(reads))
+	sv, err := l.servingFor(len(reads))
 	for i := range reads {
 		if err == nil && !sv.Spaces().Have(reads[i].Key) {
 			sv, err = nil, invalid("there is no space %d", reads[i].Key.Space)

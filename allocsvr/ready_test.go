@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestWhatIsReadyIsAnsweredAndWhatWouldWaitIsLeft(t *testing.T) {
+func TestNonBlockingCallsAnswerWarmKeysAndSkipColdKeys(t *testing.T) {
 	s := warmServer(t, 1)
 	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(7), N: 1}, {Key: uid(0), N: 1}, {Key: uid(0), N: 0}, {Key: uid(7), N: 5}}
 	if n := s.Local().AllocReady(asks); n != 2 {
@@ -58,7 +58,7 @@ func TestManyColdKeysOfOneRequestKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestWhatIsReadyAllocatesNothing(t *testing.T) {
+func TestNonBlockingCallsDoNotAllocateMemory(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector has pools forget what they were given")
 	}

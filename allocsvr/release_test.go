@@ -12,12 +12,12 @@ import (
 
 // A node releases a range but misses the reply. The range migrates to another Set, and then its
 // section moves to another node. The migrated keys must not make the section's release fail.
-func TestASectionIsReleasedWithKeysWhoseRangeHasLeft(t *testing.T) {
+func TestSectionReleaseToleratesMigratedKeys(t *testing.T) {
 	for _, others := range []int{10, 5000} { // The release takes one batch or several.
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {
-					a, b := two(r)
+					a, b := bootPair(r)
 					a.take(t, uid(1), 57) // a key in the migrating range
 					asks := make([]Ask, others)
 					for i := range asks { // keys in the same section but outside the range
@@ -33,7 +33,7 @@ func TestASectionIsReleasedWithKeysWhoseRangeHasLeft(t *testing.T) {
 					a.take(t, bystander, 7)
 					settle()
 					a.net.Fates(storetest.LoseRequest, storetest.LoseRequest, storetest.LoseRequest, storetest.LoseRequest)
-					p := r.store.Freeze(leaving)
+					p := r.store.Freeze(migratingRange)
 					time.Sleep(10 * time.Millisecond)
 					if got := p.Vacate("a1", uid(1), 57); got != state.OK {
 						t.Fatalf("not vacated: %v", got)

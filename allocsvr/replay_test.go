@@ -13,9 +13,9 @@ import (
 
 func rid(b byte) *[16]byte { return &[16]byte{15: b} }
 
-func TestARepeatedRequestGetsTheSameNumbers(t *testing.T) {
+func TestRepeatedRequestGetsSameNumbers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		ctx := context.Background()
 		first, err := a.AllocOne(ctx, uid(1), 5, rid(1))
 		if err != nil || first.Replayed {
@@ -41,9 +41,9 @@ func TestARepeatedRequestGetsTheSameNumbers(t *testing.T) {
 	})
 }
 
-func TestARetryThatRacesItsOriginalGetsTheSameNumber(t *testing.T) {
+func TestRetryConcurrentWithOriginalGetsSameNumber(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.net.SetDelay(20 * time.Millisecond) // The key is cold, so the original request is slow.
 		var wg sync.WaitGroup
 		replayed := make([]bool, 8)
@@ -71,9 +71,9 @@ func TestARetryThatRacesItsOriginalGetsTheSameNumber(t *testing.T) {
 	})
 }
 
-func TestARetryTakesOverWhenItsOriginalGaveUp(t *testing.T) {
+func TestRetryProceedsAfterOriginalTimesOut(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		r.store.SetReady(false)
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
@@ -97,9 +97,9 @@ func TestARetryTakesOverWhenItsOriginalGaveUp(t *testing.T) {
 	})
 }
 
-func TestABatchMixesNewRepeatedAndUnidentifiedKeys(t *testing.T) {
+func TestBatchMixesNewRepeatedAndMissingRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		start := uint64(time.Now().UnixMilli())
 		if _, err := a.AllocOne(context.Background(), uid(2), 1, rid(2)); err != nil {
 			t.Fatal(err)
@@ -127,9 +127,9 @@ func TestABatchMixesNewRepeatedAndUnidentifiedKeys(t *testing.T) {
 	})
 }
 
-func TestAnIdentifiedRequestDuringAMoveIsToldTheNewOwner(t *testing.T) {
+func TestRequestWithIDDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.wantNext(t, uid(1), 1)
 		a.net.SetDelay(20 * time.Millisecond)
 		r.store.Move("b1", allSections...)
@@ -143,7 +143,7 @@ func TestAnIdentifiedRequestDuringAMoveIsToldTheNewOwner(t *testing.T) {
 
 // The first reply after a machine loss may itself be lost, so a replay must report the gap too,
 // even after a process restart.
-func TestARepeatedAnswerDeclaresTheHoleAgain(t *testing.T) {
+func TestReplayedReplyReportsGapAgain(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -181,7 +181,7 @@ func TestARepeatedAnswerDeclaresTheHoleAgain(t *testing.T) {
 	})
 }
 
-func TestRetriesThatWaitForTheirOriginalAreLimited(t *testing.T) {
+func TestWaitingRetriesCountAgainstMaxInFlight(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		r.boot("b1")
 		a := r.boot("a1", func(c *Config) { c.MaxInFlight = 2 })

@@ -35,9 +35,9 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		// Reaching the limit is normal as long as eviction makes progress. Recently used keys are
 		// evicted only while a request waits for arena space.
 		_, used, limit := s.arena.Usage()
-		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.held.Evicted.Load()
+		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.sectionCounters.Evicted.Load()
 		r.ArenaFull = atLimit && wasStuck && evicted == evictedBefore
-		wasStuck, evictedBefore = r.ArenaFull || atLimit && (s.cfg.ArenaHighWater < 0 || s.issued.Crowded.Load() > 0), evicted
+		wasStuck, evictedBefore = r.ArenaFull || atLimit && (s.cfg.ArenaHighWater < 0 || s.issueCounters.Crowded.Load() > 0), evicted
 
 		before := s.report.Swap(r)
 		if r.ArenaFull && !before.GetArenaFull() {

@@ -139,7 +139,7 @@ func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 
 // AdvanceEach advances every key, waiting no longer than wait.
 func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Duration) {
-	sv, err := s.Local().presentFor(len(asks))
+	sv, err := s.Local().servingFor(len(asks))
 	for i := range asks {
 		if err == nil && !sv.Spaces().Have(asks[i].Key) {
 			err = invalid("there is no space %d", asks[i].Key.Space)

@@ -17,7 +17,7 @@ import (
 
 // overflowLoad is a workload that uses many more keys than fit in the arena, half uids and half
 // names.
-type crowd struct {
+type overflowLoad struct {
 	sections      uint32
 	arenaMB       int64
 	each, perPage uint64 // keys of each kind, and uids per page
@@ -25,7 +25,7 @@ type crowd struct {
 	batch         uint64
 }
 
-func (c crowd) request(n uint64) *seqpb.AllocRequest {
+func (c overflowLoad) request(n uint64) *seqpb.AllocRequest {
 	req := &seqpb.AllocRequest{Space: "uid"}
 	if n%2 == 1 {
 		req.Space = "conv"
@@ -41,7 +41,7 @@ func (c crowd) request(n uint64) *seqpb.AllocRequest {
 }
 
 // touch allocates once for each key and returns the duration of the slowest call.
-func (c crowd) touch(t *testing.T, a *node, want uint64) time.Duration {
+func (c overflowLoad) touch(t *testing.T, a *node, want uint64) time.Duration {
 	var next, longest atomic.Int64
 	var wg sync.WaitGroup
 	calls := int64(2 * ((c.each + c.batch - 1) / c.batch))
@@ -72,7 +72,7 @@ func (c crowd) touch(t *testing.T, a *node, want uint64) time.Duration {
 
 // livelockWatchdog panics when the node has made more per-key checks than most. In a livelock no
 // simulated time passes, so no timeout would end the test.
-func count(most uint64) (watch func(a *node), stop func()) {
+func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 	var looks atomic.Pointer[atomic.Uint64]
 	done, gone := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -88,16 +88,16 @@ func count(most uint64) (watch func(a *node), stop func()) {
 			}
 		}
 	}()
-	return func(a *node) { looks.Store(&a.issued.ColdLooks) }, func() { close(done); <-gone }
+	return func(a *node) { looks.Store(&a.issueCounters.ColdLooks) }, func() { close(done); <-gone }
 }
 
 // With a full arena, the work must be proportional to the keys served, not to the keys waiting.
-func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
+func TestFullArenaNeedsFewChecksPerKey(t *testing.T) {
 	testenv.Long(t)
 	if raceEnabled {
 		t.Skip("it counts millions of looks, for minutes; the tests below race over the same room")
 	}
-	for name, c := range map[string]crowd{
+	for name, c := range map[string]overflowLoad{
 		"dense":                    {sections: 64, arenaMB: 4, each: 100_000, perPage: 80, callers: 4, batch: 2000},
 		"large calls":              {sections: 256, arenaMB: 3, each: 100_000, perPage: 250, callers: 6, batch: 5000},
 		"a page each":              {sections: 64, arenaMB: 4, each: 10_000, perPage: 1, callers: 8, batch: 1000},
@@ -105,7 +105,7 @@ func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			keys := 4 * c.each // total single-key allocations
-			watch, stop := count(8 * keys)
+			watch, stop := livelockWatchdog(8 * keys)
 			defer stop()
 			inRig(t, storetest.Config{Auto: true, Sections: c.sections}, func(r *rig) {
 				a := r.boot("a1", func(cfg *Config) { cfg.ArenaMaxBytes = c.arenaMB << 20 })
@@ -129,10 +129,10 @@ func TestAFullArenaOfUidsAndNamesCostsAFewLooksAKey(t *testing.T) {
 
 // Warm keys and small requests for new keys are served promptly while large requests wait for arena
 // space.
-func TestAFullArenaServesWarmAndSingleKeys(t *testing.T) {
+func TestFullArenaServesWarmKeysAndSmallRequestsPromptly(t *testing.T) {
 	testenv.Slow(t)
-	c := crowd{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}
-	watch, stop := count(20 * c.each)
+	c := overflowLoad{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}
+	watch, stop := livelockWatchdog(20 * c.each)
 	defer stop()
 	inRig(t, storetest.Config{Auto: true, Sections: c.sections}, func(r *rig) {
 		a := r.boot("a1", func(cfg *Config) { cfg.ArenaMaxBytes = c.arenaMB << 20 })

@@ -43,15 +43,15 @@ type Server struct {
 	serving atomic.Pointer[serving]
 
 	// starting is closed when the node first becomes ready, or when startupWait has elapsed.
-	starting <-chan struct{}
-	started  context.CancelFunc
-	news     *notify.Signal    // signals a change of sections, routes or the lease
-	settled  *notify.Signal    // signals that queued operations have completed
-	seq      *dispatch.Seq     // serves the methods of seqpb.Seq
-	issued   issue.Counters    // cumulative across sessions
-	held     sections.Counters // cumulative across sessions
-	load     loadBook
-	report   atomic.Pointer[seqpb.NodeReport]
+	starting        <-chan struct{}
+	started         context.CancelFunc
+	changes         *notify.Signal    // signals a change of sections, routes or the lease
+	settled         *notify.Signal    // signals that queued operations have completed
+	seq             *dispatch.Seq     // serves the methods of seqpb.Seq
+	issueCounters   issue.Counters    // cumulative across sessions
+	sectionCounters sections.Counters // cumulative across sessions
+	load            loadTracker
+	report          atomic.Pointer[seqpb.NodeReport]
 
 	cutoverFailure atomic.Value // holds a string
 
@@ -100,7 +100,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	log := cfg.Logger.With(zap.String("node", cfg.Node))
 	s := &Server{
-		cfg: cfg, log: log, news: notify.NewSignal(), settled: notify.NewSignal(),
+		cfg: cfg, log: log, changes: notify.NewSignal(), settled: notify.NewSignal(),
 		ended: make(chan struct{}), down: make(chan struct{}), failed: make(chan error, 1),
 	}
 	table, err := cachedRoutes(&cfg, log)
@@ -261,7 +261,7 @@ func (s *Server) Ready() error {
 
 // changed wakes all waiters after a change of sections, routes or the lease.
 func (s *Server) changed() {
-	s.news.Give()
+	s.changes.Give()
 	if !isClosed(s.starting) && s.Ready() == nil {
 		s.started()
 	}

@@ -26,19 +26,19 @@ const startupWait = time.Second
 //
 // After a crash, clients reconnect before the new process has resumed the session. If they were
 // rejected, their own backoff would make up most of the outage.
-func (s *Server) arrived(waits func() context.Context, wait time.Duration) (*serving, error) {
+func (s *Server) awaitServing(waits func() context.Context, wait time.Duration) (*serving, error) {
 	if !isClosed(s.starting) {
 		ctx, cancel := context.WithTimeout(waits(), wait)
 		defer cancel()
-		defer s.issued.Waiting.Add(-1)
-		if s.issued.Waiting.Add(1) <= int64(s.cfg.MaxInFlight) {
+		defer s.issueCounters.Waiting.Add(-1)
+		if s.issueCounters.Waiting.Add(1) <= int64(s.cfg.MaxInFlight) {
 			select {
 			case <-s.starting:
 			case <-ctx.Done():
 			}
 		}
 	}
-	return s.present()
+	return s.currentServing()
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -51,7 +51,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 // currentServing returns the current session's components, or an error if there is no session.
-func (s *Server) present() (*serving, error) {
+func (s *Server) currentServing() (*serving, error) {
 	sv := s.serving.Load()
 	if sv == nil && isClosed(s.dying) {
 		return nil, status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
@@ -118,7 +118,7 @@ func (s *Server) WatchKeys(req *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKe
 
 // CheckKeys validates the keys of a request.
 func (s *Server) CheckKeys(space string, uids []uint64, names []string) error {
-	if _, err := s.present(); err != nil {
+	if _, err := s.currentServing(); err != nil {
 		return err
 	}
 	return s.seq.CheckKeys(context.Background(), space, uids, names)

@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-func TestAWrongRequestIsRefusedWholeAndIssuesNothing(t *testing.T) {
+func TestInvalidRequestIsRejectedAndIssuesNothing(t *testing.T) {
 	id := rid(1)[:]
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.MaxBatchKeys = 3; c.MaxN = 50 })
@@ -52,9 +52,9 @@ func TestAWrongRequestIsRefusedWholeAndIssuesNothing(t *testing.T) {
 	})
 }
 
-func TestOneKeyThatFailsLeavesTheOthersAlone(t *testing.T) {
+func TestFailedKeyDoesNotAffectOthersInRequest(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		r.store.Move("b1", 1)
 		settle()
 		rep, err := a.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1, 257, 2}})
@@ -71,9 +71,9 @@ func TestOneKeyThatFailsLeavesTheOthersAlone(t *testing.T) {
 	})
 }
 
-func TestACallerThatIsBehindGetsTheRoutesItLacks(t *testing.T) {
+func TestCallerWithStaleRoutesGetsDelta(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		pb, err := a.GetRoutes(context.Background(), &seqpb.RoutesRequest{Cluster: "test"})
 		if err != nil {
 			t.Fatal(err)
@@ -116,7 +116,7 @@ func TestACallerThatIsBehindGetsTheRoutesItLacks(t *testing.T) {
 }
 
 // Two Sets must never serve the same key, whichever sections their nodes own.
-func TestAKeyOfAnotherSetIsNotServedThoughItsSectionIsOurs(t *testing.T) {
+func TestKeyOfAnotherSetIsRejectedInOwnedSection(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.wantNext(t, uid(5000), 1)
@@ -160,9 +160,9 @@ func (w *watcher) Send(t *seqpb.RouteTable) error {
 	}
 }
 
-func TestASlowWatcherGetsTheNewestAndHoldsNobodyUp(t *testing.T) {
+func TestSlowRouteWatcherGetsLatestTableWithoutBacklog(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		ctx, cancel := context.WithCancel(context.Background())
 		w := &watcher{ctx: ctx, sent: make(chan *seqpb.RouteTable)}
 		done := make(chan error)
@@ -200,7 +200,7 @@ func TestASlowWatcherGetsTheNewestAndHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-func TestRoutesAreKnownBeforeAnyStoreAnswers(t *testing.T) {
+func TestCachedRoutesAreServedWhileStoresAreUnreachable(t *testing.T) {
 	dir := t.TempDir()
 	in := func(c *Config) { c.DataDir = dir }
 	inRig(t, storetest.Config{}, func(r *rig) {
@@ -235,9 +235,9 @@ func TestRoutesAreKnownBeforeAnyStoreAnswers(t *testing.T) {
 	})
 }
 
-func TestGapsAreAnsweredByAnyNode(t *testing.T) {
+func TestAnyNodeAnswersGapsRequest(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		a.take(t, uid(1), 1)
 		r.store.Expire("a1")
 		r.store.Assign("b1")
@@ -255,7 +255,7 @@ func TestGapsAreAnsweredByAnyNode(t *testing.T) {
 	})
 }
 
-func TestAFullArenaIsATypedErrorAndAcquiresNothing(t *testing.T) {
+func TestFullArenaReturnsBusyAndReservesNothing(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes, c.ArenaHighWater = 3<<20, -1 })
 		req := &seqpb.AllocRequest{Space: "uid"}
@@ -281,7 +281,7 @@ func TestAFullArenaIsATypedErrorAndAcquiresNothing(t *testing.T) {
 	})
 }
 
-func TestAStoppedNodeSaysSo(t *testing.T) {
+func TestKilledNodeReturnsUnavailable(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.Kill()
@@ -295,7 +295,7 @@ func TestAStoppedNodeSaysSo(t *testing.T) {
 	})
 }
 
-func TestKillLetsWaitingCallersGo(t *testing.T) {
+func TestKillUnblocksWaitingCallers(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.net.Cut(true)
@@ -316,7 +316,7 @@ func TestKillLetsWaitingCallersGo(t *testing.T) {
 	})
 }
 
-func TestMetricsShowWhatHappened(t *testing.T) {
+func TestMetricsCountAllocationsAndReservations(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 70)
@@ -348,7 +348,7 @@ func TestMetricsShowWhatHappened(t *testing.T) {
 	})
 }
 
-func TestACountThatNoRecordCanHoldIsNotConfigured(t *testing.T) {
+func TestStartRejectsOversizedMaxN(t *testing.T) {
 	_, err := Start(Config{Node: "a1", Cluster: "test", Addr: "a1:1", Stores: []string{"s"}, Dial: func(string) (StoreConn, error) { return nil, nil }, MaxN: 1 << 31})
 	if err == nil || !strings.Contains(err.Error(), "MaxN") {
 		t.Error(err)

@@ -11,7 +11,7 @@ import (
 
 // Calls that reach a restarting process are answered as soon as it has resumed its session, without
 // a retry.
-func TestCallersOfAStartingProcessAreServedWhenItIsReady(t *testing.T) {
+func TestCallsDuringStartupAreServedOnceReady(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a")
 		a.wantNext(t, uid(7), 1)
@@ -40,7 +40,7 @@ func TestCallersOfAStartingProcessAreServedWhenItIsReady(t *testing.T) {
 
 // A starting node that finds no leader holds a call until the call's timeout or the end of
 // startupWait. After that it fails calls immediately.
-func TestTheDoorDoesNotHoldCallersForLong(t *testing.T) {
+func TestStartupWaitIsBounded(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a")
 		a.Kill()
@@ -70,7 +70,7 @@ func TestTheDoorDoesNotHoldCallersForLong(t *testing.T) {
 	})
 }
 
-func TestKillLetsCallersAtTheDoorGo(t *testing.T) {
+func TestKillUnblocksCallersWaitingForStartup(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a")
 		a.Kill()

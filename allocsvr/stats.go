@@ -75,15 +75,15 @@ func (s *Server) Stats() Stats {
 	q, a, win := s.queue.Stats(), s.arena.Stats(), s.window.Stats()
 	st := Stats{
 		Node: s.cfg.Node, Keys: a.Keys, ArenaBytes: a.Bytes, ArenaLimit: a.Limit,
-		Raises: s.held.Raises.Load(), Prefetches: s.held.Prefetches.Load(), ColdWaits: s.issued.ColdWaits.Load(), ColdLooks: s.issued.ColdLooks.Load(),
-		Waiting: s.issued.Waiting.Load(), Crowded: s.issued.Crowded.Load(), Watched: s.issued.Watched.Load(), Busy: s.issued.Busy.Load() + q.Refused, Discontinuities: s.held.Discontinuities.Load(),
-		Released: s.held.Released.Load(), Evicted: s.held.Evicted.Load(), Returning: s.held.Returning.Load(), Batches: q.Batches, BatchRetries: q.Retries, Queued: q.Queued,
+		Raises: s.sectionCounters.Raises.Load(), Prefetches: s.sectionCounters.Prefetches.Load(), ColdWaits: s.issueCounters.ColdWaits.Load(), ColdLooks: s.issueCounters.ColdLooks.Load(),
+		Waiting: s.issueCounters.Waiting.Load(), Crowded: s.issueCounters.Crowded.Load(), Watched: s.issueCounters.Watched.Load(), Busy: s.issueCounters.Busy.Load() + q.Refused, Discontinuities: s.sectionCounters.Discontinuities.Load(),
+		Released: s.sectionCounters.Released.Load(), Evicted: s.sectionCounters.Evicted.Load(), Returning: s.sectionCounters.Returning.Load(), Batches: q.Batches, BatchRetries: q.Retries, Queued: q.Queued,
 		LeaseRemaining: s.session.Remaining(), Heartbeat: s.session.Heartbeat(), Rate: s.load.lastRate(),
 		RequestIDs: win.Entries, RequestIDsMax: win.EntriesMax, RequestIDBytes: win.Bytes, RequestIDsForgotten: win.Forgotten,
-		WindowsSent: s.held.WindowsSent.Load(), WindowsUnsent: s.held.WindowsUnsent.Load(), WindowsTaken: s.held.WindowsTaken.Load(),
+		WindowsSent: s.sectionCounters.WindowsSent.Load(), WindowsUnsent: s.sectionCounters.WindowsUnsent.Load(), WindowsTaken: s.sectionCounters.WindowsTaken.Load(),
 	}
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
-	st.Allocated = s.held.Exact.Load()
+	st.Allocated = s.sectionCounters.Exact.Load()
 	sv := s.serving.Load()
 	if sv == nil {
 		return st
@@ -116,7 +116,7 @@ type load struct {
 }
 
 // loadTracker computes smoothed allocation rates from successive samples.
-type loadBook struct {
+type loadTracker struct {
 	mu   sync.Mutex
 	sv   *serving
 	last time.Time
@@ -134,7 +134,7 @@ type sectionRate struct {
 }
 
 // sample updates the smoothed rates and returns the load of the serving sections.
-func (b *loadBook) look(a *arena.Arena, sv *serving) load {
+func (b *loadTracker) sample(a *arena.Arena, sv *serving) load {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
@@ -172,7 +172,7 @@ func (b *loadBook) look(a *arena.Arena, sv *serving) load {
 }
 
 // lastRate returns the total rate as of the last heartbeat.
-func (b *loadBook) lastRate() float64 {
+func (b *loadTracker) lastRate() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.rate

@@ -19,7 +19,7 @@ func adaptiveSteps(c *Config) {
 
 // Small calls run concurrently with calls for much more than a step. The numbers at risk are those
 // reserved but not yet issued.
-func TestAMachineLossCostsAtMostOneStepBeyondWhatCallsAskedFor(t *testing.T) {
+func TestMachineLossSkipsAtMostOneStep(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"fixed":    func(*Config) {}, // The rig's default step is 100.
 		"adaptive": adaptiveSteps,
@@ -81,7 +81,7 @@ func TestAMachineLossCostsAtMostOneStepBeyondWhatCallsAskedFor(t *testing.T) {
 	}
 }
 
-func TestAdaptiveStepsFollowTheRateAndKeepCallersFromWaiting(t *testing.T) {
+func TestAdaptiveStepsTrackAllocationRate(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.Steps = sections.Steps{Adaptive: true, Min: 10, Max: 100_000, Target: 10 * time.Second}
@@ -144,7 +144,7 @@ func TestEachSpaceHasItsOwnSteps(t *testing.T) {
 	})
 }
 
-func TestASpaceThatTheClusterDoesNotHaveIsRefused(t *testing.T) {
+func TestUnknownSpaceInConfigIsRejected(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.Spaces = map[string]SpaceConfig{"cnov": {Steps: sections.Fixed(7)}}
@@ -160,7 +160,7 @@ func TestASpaceThatTheClusterDoesNotHaveIsRefused(t *testing.T) {
 	})
 }
 
-func TestAdaptiveStepsGoOnAfterAProcessCrash(t *testing.T) {
+func TestAdaptiveStepsLeaveNoGapAfterProcessCrash(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", adaptiveSteps)
 		next := terms.Seq(1)
@@ -178,7 +178,7 @@ func TestAdaptiveStepsGoOnAfterAProcessCrash(t *testing.T) {
 	})
 }
 
-func TestALostMachineCostsAQuietConversationTenNumbersUnlessToldOtherwise(t *testing.T) {
+func TestMachineLossSkipsAtMostTenNumbersOfQuietNameByDefault(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Steps{} })
 		conv, _ := terms.DefaultSpaces()[1].NameKey("c")

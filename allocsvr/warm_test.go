@@ -18,9 +18,9 @@ const many = 2500
 
 func largeSteps(c *Config) { c.Steps = sections.Fixed(10_000) }
 
-func TestASectionArrivesWarm(t *testing.T) {
+func TestNewOwnerPrefetchesKeysAfterHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r, largeSteps)
+		a, b := bootPair(r, largeSteps)
 		for u := range uint64(many) {
 			a.take(t, uid(u), 7)
 		}
@@ -42,9 +42,9 @@ func TestASectionArrivesWarm(t *testing.T) {
 
 // A key that was handed over may no longer be in use, so the new owner prefetches only a small
 // range for it.
-func TestAKeyThatNobodyAskedForPutsFewNumbersAtRisk(t *testing.T) {
+func TestPrefetchAfterHandoverReservesSmallRange(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r, largeSteps)
+		a, b := bootPair(r, largeSteps)
 		a.take(t, uid(1), 57)
 		r.store.Move("b1", allSections...)
 		settle()
@@ -59,9 +59,9 @@ func TestAKeyThatNobodyAskedForPutsFewNumbersAtRisk(t *testing.T) {
 	})
 }
 
-func TestWhatALostOwnerHeldIsRaisedAhead(t *testing.T) {
+func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		var keys []terms.Key
 		for u := range uint64(many) {
 			a.take(t, uid(u), 7)
@@ -86,16 +86,16 @@ func TestWhatALostOwnerHeldIsRaisedAhead(t *testing.T) {
 }
 
 // The key list is only a hint. Without it, keys start cold but their numbers are still correct.
-func TestWithoutTheListKeysAreCold(t *testing.T) {
+func TestKeysStayColdIfKeyListIsLost(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		r.peers.Hook(func(*seqpb.TakeWindowRequest) bool { return false })
-		for _, k := range spread() {
+		for _, k := range keyPerSection() {
 			a.take(t, k, 5)
 		}
 		r.store.Move("b1", allSections...)
 		time.Sleep(5 * time.Second)
-		for _, k := range spread() {
+		for _, k := range keyPerSection() {
 			if got := r.store.Record(k); got.Epoch != 0 {
 				t.Errorf("%v was raised: %+v", k, got)
 			}
@@ -104,9 +104,9 @@ func TestWithoutTheListKeysAreCold(t *testing.T) {
 	})
 }
 
-func TestACallerGoesBeforeTheKeysOfTheList(t *testing.T) {
+func TestCallerHasPriorityOverHandoverPrefetches(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
+		a, b := bootPair(r)
 		for u := range uint64(many) {
 			a.take(t, uid(u), 1)
 		}
@@ -122,11 +122,11 @@ func TestACallerGoesBeforeTheKeysOfTheList(t *testing.T) {
 }
 
 // Without pacing, cold keys would pile up at the next owner until nearly every caller had to wait.
-func TestAMoveWaitsForTheNextOwner(t *testing.T) {
+func TestHandoverPacingLimitsColdKeys(t *testing.T) {
 	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const keys = 5000
-		a, b := two(r)
+		a, b := bootPair(r)
 		for u := range uint64(keys) {
 			a.take(t, uid(u), 1)
 		}
@@ -158,10 +158,10 @@ func TestAMoveWaitsForTheNextOwner(t *testing.T) {
 
 // Handovers are paced to protect callers, but Stop must shorten the pauses to finish within its
 // timeout.
-func TestAStopHandsEverythingBackInTime(t *testing.T) {
+func TestStopPacesReleasesWithinTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const limit = time.Second
-		a, _ := two(r, func(c *Config) { c.StopTimeout = limit })
+		a, _ := bootPair(r, func(c *Config) { c.StopTimeout = limit })
 		for u := range uint64(many) {
 			a.take(t, uid(u), 7)
 		}

@@ -94,9 +94,9 @@ func (w *keyWatcher) until(what string, ok func() bool) {
 	}
 }
 
-func TestAWatchedKeyComesOnceAndThenWhenItHasMoved(t *testing.T) {
+func TestWatchSendsInitialValuesAndThenChanges(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 7)
 		records := r.store.Record(uid(300))
 		w := a.watch(t, uid(1), uid(300))
@@ -122,9 +122,9 @@ func TestAWatchedKeyComesOnceAndThenWhenItHasMoved(t *testing.T) {
 	})
 }
 
-func TestASlowConsumerIsToldAndGetsTheNewest(t *testing.T) {
+func TestSlowWatcherGetsLatestValueAndMissedCount(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		w := a.watch(t, uid(1))
 		w.until("first value", func() bool { return len(w.values) == 1 })
 		for range 100 { // The consumer receives nothing during this loop.
@@ -146,10 +146,10 @@ func TestASlowConsumerIsToldAndGetsTheNewest(t *testing.T) {
 	})
 }
 
-func TestAMovedKeyLeavesWithAHintAndItsLastValueIsAtTheNewOwner(t *testing.T) {
+func TestWatchRedirectsMovedKeyToNewOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := two(r)
-		keys := spread()
+		a, b := bootPair(r)
+		keys := keyPerSection()
 		for _, k := range keys {
 			a.take(t, k, 3)
 		}
@@ -179,9 +179,9 @@ func TestAMovedKeyLeavesWithAHintAndItsLastValueIsAtTheNewOwner(t *testing.T) {
 	})
 }
 
-func TestWatchedKeysLeaveWithTheLease(t *testing.T) {
+func TestWatchedKeysFailWhenLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 1)
 		w := a.watch(t, uid(1), uid(300))
 		w.until("first values", func() bool { return len(w.values) == 2 })
@@ -193,7 +193,7 @@ func TestWatchedKeysLeaveWithTheLease(t *testing.T) {
 	})
 }
 
-func TestWatchedKeysAreBoundedInAll(t *testing.T) {
+func TestWatchedKeyLimitAppliesAcrossSubscriptions(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.MaxWatchedKeys = 3 })
 		r.store.Assign("a1")
@@ -208,9 +208,9 @@ func TestWatchedKeysAreBoundedInAll(t *testing.T) {
 	})
 }
 
-func TestWatchRefusesWrongKeys(t *testing.T) {
+func TestWatchRejectsInvalidKeys(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		for _, req := range []*seqpb.WatchKeysRequest{
 			{Space: "uid"}, {Space: "none", Uids: []uint64{1}}, {Space: "uid", Uids: []uint64{1 << 40}},
 			{Space: "conv", Names: []string{""}}, {Space: "conv", Names: []string{"\xff"}}, {Space: "conv", Uids: []uint64{1}},
@@ -225,16 +225,16 @@ func TestWatchRefusesWrongKeys(t *testing.T) {
 // Between two polls for a slow consumer, a range may migrate to another Set, be used there and come
 // back. The subscription must report the new values, even for a key that was never in this node's
 // arena.
-func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
+func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		held, cold, other := uid(1), uid(2), uid(5<<8)
 		a.take(t, held, 57)
 		w := a.watch(t, held, cold, other)
 		w.until("first values", func() bool { return len(w.values) == 3 })
 		a.take(t, other, 1)
 		settle() // The subscription is now blocked sending that update.
-		p := r.store.Freeze(leaving)
+		p := r.store.Freeze(migratingRange)
 		settle()
 		p.Seal()
 		p.Commit(false)
@@ -247,7 +247,7 @@ func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
 			rec.Bound = rec.Floor
 			recs = append(recs, rec)
 		}
-		r.store.Back(leaving, false, recs...)
+		r.store.Back(migratingRange, false, recs...)
 		settle()
 		w.until("the held key's number", func() bool { return w.values[0] == 67 })
 		w.until("the cold key's number", func() bool { return w.values[1] == 10 })
@@ -261,9 +261,9 @@ func TestNumbersOfARangeThatLeftAndIsBackAreTold(t *testing.T) {
 
 // Subscriptions read cold keys from the stores one subscription at a time. Keys that wait to be
 // read stay subscribed and delay no other caller.
-func TestWatchedKeysAreReadInTurn(t *testing.T) {
+func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		cold := make([]terms.Key, 2*watchReadKeys+1)
 		for i := range cold {
 			cold[i] = uid(uint64(i))
@@ -312,9 +312,9 @@ func TestWatchedKeysAreReadInTurn(t *testing.T) {
 	})
 }
 
-func TestUnreadWatchedKeysLeaveWithTheLease(t *testing.T) {
+func TestUnreadWatchedKeysFailWhenLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _ := two(r)
+		a, _ := bootPair(r)
 		a.take(t, uid(1), 1)
 		a.serving.Load().issuer.WatchReads <- struct{}{}
 		w := a.watch(t, uid(1), uid(2), uid(300))

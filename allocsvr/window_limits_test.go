@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestAnIDIsRememberedForTheWindowOfItsSpace(t *testing.T) {
+func TestRequestIDRetentionIsPerSpace(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.Spaces = map[string]SpaceConfig{"conv": {Window: time.Minute}}
@@ -48,7 +48,7 @@ func TestAnIDIsRememberedForTheWindowOfItsSpace(t *testing.T) {
 
 // A full deduplication cache evicts its oldest entries, and every reply states the time since which
 // the cache is complete.
-func TestAFullWindowSaysSinceWhenItIsComplete(t *testing.T) {
+func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the node":  func(c *Config) { c.WindowEntriesMax = 1000 },
 		"of the space": func(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {WindowEntriesMax: 1000}} },

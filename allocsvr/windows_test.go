@@ -13,7 +13,7 @@ import (
 
 // allocWithID allocates one number with a request ID. since is the time from which the node's
 // deduplication cache is complete.
-func (n *node) identified(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
+func (n *node) allocWithID(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
 	t.Helper()
 	rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{k.Hi}, RequestIds: [][]byte{rid(id)[:]}})
 	if err != nil || len(rep.Failures) > 0 {
@@ -23,12 +23,12 @@ func (n *node) identified(t *testing.T, k terms.Key, id byte) (first uint64, rep
 }
 
 // bootWithRequestIDs starts two nodes and has a1 answer request ID 1 for one key in each section.
-func begun(t *testing.T, r *rig) (a, b *node, since []uint64) {
+func bootWithRequestIDs(t *testing.T, r *rig) (a, b *node, since []uint64) {
 	t.Helper()
-	a, b = two(r)
-	for _, k := range spread() {
+	a, b = bootPair(r)
+	for _, k := range keyPerSection() {
 		a.take(t, k, 10)
-		first, _, s := a.identified(t, k, 1)
+		first, _, s := a.allocWithID(t, k, 1)
 		if first != 11 {
 			t.Fatal(first)
 		}
@@ -41,8 +41,8 @@ func begun(t *testing.T, r *rig) (a, b *node, since []uint64) {
 
 func wantRemembered(t *testing.T, n *node, since []uint64) {
 	t.Helper()
-	for i, k := range spread() {
-		if first, replayed, s := n.identified(t, k, 1); first != 11 || !replayed || s != since[i] {
+	for i, k := range keyPerSection() {
+		if first, replayed, s := n.allocWithID(t, k, 1); first != 11 || !replayed || s != since[i] {
 			t.Errorf("%s: key %v: %d, replayed %v, since %d; want 11, replayed, since %d", n.name, k, first, replayed, s, since[i])
 		}
 	}
@@ -50,21 +50,21 @@ func wantRemembered(t *testing.T, n *node, since []uint64) {
 
 func wantForgotten(t *testing.T, n *node, k terms.Key, moved uint64) {
 	t.Helper()
-	if first, replayed, since := n.identified(t, k, 1); replayed || first != 12 || since < moved {
+	if first, replayed, since := n.allocWithID(t, k, 1); replayed || first != 12 || since < moved {
 		t.Errorf("%s: key %v: %d, replayed %v, since %d; want a new number, and since %d or later", n.name, k, first, replayed, since, moved)
 	}
 }
 
-func TestRequestIDsTravelWithTheirSections(t *testing.T) {
+func TestHandoverTransfersRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, since := begun(t, r)
+		a, b, since := bootWithRequestIDs(t, r)
 		r.store.Move("b1", allSections...)
 		settle()
 		if n := r.peers.Calls(); n != 1 {
 			t.Errorf("%d messages for 8 small windows", n)
 		}
 		wantRemembered(t, b, since)
-		for _, k := range spread() {
+		for _, k := range keyPerSection() {
 			b.wantNext(t, k, 12)
 		}
 		r.store.Move("a1", allSections...)
@@ -76,9 +76,9 @@ func TestRequestIDsTravelWithTheirSections(t *testing.T) {
 	})
 }
 
-func TestAStoppedNodeLeavesItsRequestIDsToTheOthers(t *testing.T) {
+func TestStopTransfersRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, since := begun(t, r)
+		a, b, since := bootWithRequestIDs(t, r)
 		if err := a.Stop(context.Background()); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func TestAStoppedNodeLeavesItsRequestIDsToTheOthers(t *testing.T) {
 	})
 }
 
-func TestStopLeavesRequestIDsBehindRatherThanTimeOut(t *testing.T) {
+func TestStopDiscardsRequestIDsToMeetTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
@@ -117,7 +117,7 @@ func TestStopLeavesRequestIDsBehindRatherThanTimeOut(t *testing.T) {
 	})
 }
 
-func TestAHoleIsDeclaredAgainByTheNextOwner(t *testing.T) {
+func TestNextOwnerReplaysReplyWithGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -141,9 +141,9 @@ func TestAHoleIsDeclaredAgainByTheNextOwner(t *testing.T) {
 	})
 }
 
-func TestSectionsWithoutKeysSendNothing(t *testing.T) {
+func TestHandoverOfEmptySectionsSendsNoPeerMessages(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		_, b := two(r)
+		_, b := bootPair(r)
 		r.store.Move("b1", allSections...)
 		settle()
 		b.wantNext(t, uid(1), 1)
@@ -153,7 +153,7 @@ func TestSectionsWithoutKeysSendNothing(t *testing.T) {
 	})
 }
 
-func TestAWindowThatDoesNotArriveWholeIsNotUsed(t *testing.T) {
+func TestIncompleteOrCorruptCacheTransferIsDiscarded(t *testing.T) {
 	for name, hook := range map[string]func(*seqpb.TakeWindowRequest) bool{
 		"lost":            func(*seqpb.TakeWindowRequest) bool { return false },
 		"one part of two": func(q *seqpb.TakeWindowRequest) bool { return halve(q) },
@@ -163,7 +163,7 @@ func TestAWindowThatDoesNotArriveWholeIsNotUsed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, storetest.Config{}, func(r *rig) {
-				_, b, _ := begun(t, r)
+				_, b, _ := bootWithRequestIDs(t, r)
 				r.peers.Hook(hook)
 				moved := uint64(time.Now().UnixMilli())
 				r.store.Move("b1", 0)
@@ -171,7 +171,7 @@ func TestAWindowThatDoesNotArriveWholeIsNotUsed(t *testing.T) {
 				if node, _ := r.store.Owner(0); node != "b1" {
 					t.Fatalf("the section is %q's", node)
 				}
-				wantForgotten(t, b, spread()[0], moved)
+				wantForgotten(t, b, keyPerSection()[0], moved)
 			})
 		})
 	}
@@ -179,9 +179,9 @@ func TestAWindowThatDoesNotArriveWholeIsNotUsed(t *testing.T) {
 
 // An unresponsive next owner delays the first section about as long as a machine loss would, and
 // barely delays later sections.
-func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
+func TestUnresponsiveNextOwnerDelaysHandoverOnlyBriefly(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		_, b, _ := begun(t, r)
+		_, b, _ := bootWithRequestIDs(t, r)
 		r.peers.SetDelay(time.Hour)
 		moved := uint64(time.Now().UnixMilli())
 		r.store.Move("b1", 0)
@@ -197,22 +197,22 @@ func TestANextOwnerThatDoesNotAnswerHoldsNothingUp(t *testing.T) {
 			if node, _ := r.store.Owner(no); node != "b1" {
 				t.Errorf("section %d is %q's", no, node)
 			}
-			wantForgotten(t, b, spread()[no], moved)
+			wantForgotten(t, b, keyPerSection()[no], moved)
 		}
 		// Once the node responds again, later caches reach it.
 		r.peers.SetDelay(time.Millisecond)
 		time.Sleep(2 * time.Second)
 		r.store.Move("b1", 3)
 		settle()
-		if first, replayed, _ := b.identified(t, spread()[3], 1); first != 11 || !replayed {
+		if first, replayed, _ := b.allocWithID(t, keyPerSection()[3], 1); first != 11 || !replayed {
 			t.Errorf("%d, replayed %v", first, replayed)
 		}
 	})
 }
 
-func TestRequestIDsWaitForASlowNextOwner(t *testing.T) {
+func TestRequestIDsReachSlowNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		_, b, since := begun(t, r)
+		_, b, since := bootWithRequestIDs(t, r)
 		r.peers.SetDelay(2400 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		time.Sleep(2500 * time.Millisecond)
@@ -222,9 +222,9 @@ func TestRequestIDsWaitForASlowNextOwner(t *testing.T) {
 
 // The leader picks a different next owner while the caches are being sent to an unresponsive node.
 // The caches must follow their sections.
-func TestRequestIDsGoWhereTheirSectionsGoInTheEnd(t *testing.T) {
+func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, since := begun(t, r)
+		a, b, since := bootWithRequestIDs(t, r)
 		c := r.boot("c1")
 		r.peers.Listen("b1:1", nil)
 		r.store.Move("b1", allSections...)
@@ -243,9 +243,9 @@ func TestRequestIDsGoWhereTheirSectionsGoInTheEnd(t *testing.T) {
 
 // The next owner is drained after it received the caches but before it got the sections. The
 // sections return to the previous owner, which must still know the request IDs.
-func TestRequestIDsAreStillKnownWhenSectionsComeStraightBack(t *testing.T) {
+func TestRequestIDsSurviveWhenSectionsReturnImmediately(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, since := begun(t, r)
+		a, b, since := bootWithRequestIDs(t, r)
 		a.net.SetDelay(30 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		time.Sleep(45 * time.Millisecond)
@@ -262,9 +262,9 @@ func TestRequestIDsAreStillKnownWhenSectionsComeStraightBack(t *testing.T) {
 }
 
 // The next owner is unresponsive, and the leader reassigns the sections to their current owner.
-func TestSectionsThatTurnHomeWaitForNobody(t *testing.T) {
+func TestCanceledHandoverDoesNotWaitForUnresponsivePeer(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, _, since := begun(t, r)
+		a, _, since := bootWithRequestIDs(t, r)
 		r.peers.Listen("b1:1", nil)
 		r.store.Move("b1", allSections...)
 		time.Sleep(500 * time.Millisecond)
@@ -279,27 +279,27 @@ func TestSectionsThatTurnHomeWaitForNobody(t *testing.T) {
 
 // The cache that an owner keeps in case a section returns immediately is stale once another node
 // has owned the section.
-func TestRequestIDsOfSectionsThatWereElsewhereAreNotTakenForTheNewest(t *testing.T) {
+func TestKeptRequestIDsAreDiscardedAfterAnotherOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, _ := begun(t, r)
+		a, b, _ := bootWithRequestIDs(t, r)
 		r.store.Move("b1", 0)
 		settle()
-		b.take(t, spread()[0], 1)
+		b.take(t, keyPerSection()[0], 1)
 		b.Kill()
 		moved := uint64(time.Now().UnixMilli())
 		r.store.Expire("b1")
 		r.store.Assign("a1", 0)
 		settle()
-		if first, replayed, since := a.identified(t, spread()[0], 1); replayed || first <= 12 || since < moved {
+		if first, replayed, since := a.allocWithID(t, keyPerSection()[0], 1); replayed || first <= 12 || since < moved {
 			t.Errorf("%d, replayed %v, since %d; want a new number, and since %d or later", first, replayed, since, moved)
 		}
 	})
 }
 
 // If none of the successive next owners responds, the section is handed over without its cache.
-func TestNextOwnersThatDoNotAnswerHoldNothingUpForLong(t *testing.T) {
+func TestHandoverCompletesAfterSeveralUnresponsiveNextOwners(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		_, b, _ := begun(t, r)
+		_, b, _ := bootWithRequestIDs(t, r)
 		r.boot("c1")
 		r.peers.SetDelay(time.Hour)
 		moved := uint64(time.Now().UnixMilli())
@@ -312,13 +312,13 @@ func TestNextOwnersThatDoNotAnswerHoldNothingUpForLong(t *testing.T) {
 		if node, _ := r.store.Owner(0); node != "b1" {
 			t.Fatalf("the section is %q's", node)
 		}
-		wantForgotten(t, b, spread()[0], moved)
+		wantForgotten(t, b, keyPerSection()[0], moved)
 	})
 }
 
-func TestAWindowIsForItsEpochAtItsTargetOnly(t *testing.T) {
+func TestTransferredCacheIsValidOnlyForItsEpochAndTarget(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, _ := begun(t, r)
+		a, b, _ := bootWithRequestIDs(t, r)
 		c := r.boot("c1")
 		// Delay the release, so that the next owner changes while it is in flight.
 		a.net.SetDelay(30 * time.Millisecond)
@@ -330,20 +330,20 @@ func TestAWindowIsForItsEpochAtItsTargetOnly(t *testing.T) {
 		moved := uint64(time.Now().UnixMilli())
 		r.store.Move("c1", 0)
 		time.Sleep(400 * time.Millisecond)
-		wantForgotten(t, c, spread()[0], moved)
-		c.take(t, spread()[0], 1)
+		wantForgotten(t, c, keyPerSection()[0], moved)
+		c.take(t, keyPerSection()[0], 1)
 		r.peers.Listen("b1:1", nil)
 		r.store.Move("b1", 0)
 		time.Sleep(2700 * time.Millisecond)
-		if first, replayed, since := b.identified(t, spread()[0], 1); replayed || first != 14 || since < moved {
+		if first, replayed, since := b.allocWithID(t, keyPerSection()[0], 1); replayed || first != 14 || since < moved {
 			t.Errorf("b1 used what was sent for an earlier epoch: %d, %v, %d", first, replayed, since)
 		}
 	})
 }
 
-func TestASourceThatDiesInBetweenSendsItAllAgain(t *testing.T) {
+func TestRestartedOwnerResendsRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b, since := begun(t, r)
+		a, b, since := bootWithRequestIDs(t, r)
 		a.net.SetDelay(30 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		time.Sleep(45 * time.Millisecond)
@@ -357,9 +357,9 @@ func TestASourceThatDiesInBetweenSendsItAllAgain(t *testing.T) {
 	})
 }
 
-func TestTakeWindowRefusesWhatIsNotForIt(t *testing.T) {
+func TestTakeWindowRejectsWrongClusterOrSession(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		_, b, _ := begun(t, r)
+		_, b, _ := bootWithRequestIDs(t, r)
 		seen := make(chan *seqpb.TakeWindowRequest, 8)
 		r.peers.Hook(func(q *seqpb.TakeWindowRequest) bool { seen <- q; return true })
 		r.store.Move("b1", 3)

@@ -22,16 +22,16 @@ import (
 // can drop replies.
 type backend struct {
 	*fleet
-	lines map[string]*line
-	next  uint64 // the next unused uid
+	proxies map[string]*lossyProxy
+	next    uint64 // the next unused uid
 }
 
 // Covers the bulk operations that a chat back end needs (fan-out, bulk reads and watches) over each
 // protocol.
-func TestAChatBackEndIsServedThroughEachDoor(t *testing.T) {
+func TestChatBackendBulkOperationsOverEachProtocol(t *testing.T) {
 	testenv.Long(t)
-	w := lines(t, "a1", "a2")
-	f := startBeside(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
+	w := startProxies(t, "a1", "a2")
+	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
 		if w[node] == nil {
 			return nil
 		}
@@ -40,20 +40,20 @@ func TestAChatBackEndIsServedThroughEachDoor(t *testing.T) {
 	for _, a := range f.p.Allocs {
 		w[a.ID].connect(a.RPCAddr)
 	}
-	b := &backend{fleet: f, lines: w}
+	b := &backend{fleet: f, proxies: w}
 	_, err := f.client.AllocMany(t.Context(), fanOut(b.uids(1000)))
 	must(t, err)
 	t.Run("a fan-out outlives lost answers", b.fanOutOverLostAnswers)
 	t.Run("a slow watcher is told and holds nobody up", b.watchSlowly)
-	t.Run("a fan-out is answered key by key while an owner is down", b.staying(b.fanOutToSome))
+	t.Run("a fan-out is answered key by key while an owner is down", b.withStableOwners(b.fanOutWithOwnerDown))
 	t.Run("10 000 keys are read in a call, warm and cold", b.readMany)
-	t.Run("a watch follows its keys", b.watchThroughTrouble)
+	t.Run("a watch follows its keys", b.watchAcrossFailures)
 }
 
 const (
-	group    = 10_000 // the maximum number of keys in one call
-	losesMax = 20
-	staysMax = 4
+	group             = 10_000 // the maximum number of keys in one call
+	maxDropAttempts   = 20
+	maxStableAttempts = 4
 )
 
 // uidStride is the distance between test uids. Adjacent uids share a section, so the stride spreads
@@ -87,9 +87,9 @@ func (b *backend) uidsOf(t *testing.T, owner string, n int) []uint64 {
 // withStableOwners wraps a subtest f that needs its keys to keep their owners. f reports whether
 // they did, and is retried if not: on a machine that stalls for seconds, an owner may lose its
 // lease and regain its sections one by one much later.
-func (b *backend) staying(f func(t *testing.T) bool) func(t *testing.T) {
+func (b *backend) withStableOwners(f func(t *testing.T) bool) func(t *testing.T) {
 	return func(t *testing.T) {
-		for range staysMax {
+		for range maxStableAttempts {
 			b.until(t, "each node has its share", func(set *seqpb.SetStatus) bool {
 				return set.Moving == 0 && share(set, "a1") >= set.Sections/3 && share(set, "a2") >= set.Sections/3
 			})
@@ -97,7 +97,7 @@ func (b *backend) staying(f func(t *testing.T) bool) func(t *testing.T) {
 				return
 			}
 		}
-		t.Errorf("keys did not stay where they were, in none of %d tries", staysMax)
+		t.Errorf("keys did not stay where they were, in none of %d tries", maxStableAttempts)
 	}
 }
 
@@ -166,7 +166,7 @@ func (b *backend) readMany(t *testing.T) {
 	})
 	t.Run("grpc", func(t *testing.T) {
 		began := time.Now()
-		rep, err := b.conn(t, b.lines["a1"].addr()).Current(ctx, &seqpb.CurrentRequest{Space: "conv", Names: names})
+		rep, err := b.conn(t, b.proxies["a1"].addr()).Current(ctx, &seqpb.CurrentRequest{Space: "conv", Names: names})
 		must(t, err)
 		if len(rep.Failures) > 0 {
 			t.Errorf("%d keys were not answered: %v", len(rep.Failures), rep.Failures[0])
@@ -205,23 +205,23 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	// lose makes each proxy drop its next reply. The returned function counts the dropped replies.
 	lose := func() (lost func() int) {
 		before := int32(0)
-		for _, l := range b.lines {
+		for _, l := range b.proxies {
 			before += l.lost.Load()
 			l.losing.Store(true)
 		}
 		return func() int {
 			now := int32(0)
-			for _, l := range b.lines {
+			for _, l := range b.proxies {
 				l.losing.Store(false)
 				now += l.lost.Load()
 			}
 			return int(now - before)
 		}
 	}
-	t.Run("sdk", b.staying(func(t *testing.T) (stayed bool) {
+	t.Run("sdk", b.withStableOwners(func(t *testing.T) (stayed bool) {
 		replayed := 0
 		for try := 0; replayed == 0; try++ {
-			if try == losesMax {
+			if try == maxDropAttempts {
 				t.Fatal("no answer to a fan-out was lost")
 			}
 			pause(t, 200*time.Millisecond) // let the connections reload their routes
@@ -240,12 +240,12 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 				}
 			}
 			t.Logf("%d answers were lost, %d keys answered again", n, replayed)
-			stayed = b.sameAgain(t, reqs, res, began)
+			stayed = b.repeatFanOut(t, reqs, res, began)
 		}
 		return stayed
 	}))
-	t.Run("grpc", b.staying(func(t *testing.T) bool {
-		conn := b.conn(t, b.lines["a1"].addr())
+	t.Run("grpc", b.withStableOwners(func(t *testing.T) bool {
+		conn := b.conn(t, b.proxies["a1"].addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}}) // establishes the connection
@@ -254,7 +254,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 		var asked time.Time
 		err = nil
 		for try := 0; err == nil; try++ {
-			if try == losesMax {
+			if try == maxDropAttempts {
 				t.Fatal("no answer to a fan-out was lost")
 			}
 			req = &seqpb.AllocRequest{Space: "uid", Uids: b.uidsOf(t, "a1", group)}
@@ -299,7 +299,7 @@ func forgotten(r client.Result, asked time.Time) bool {
 
 // repeatFanOut repeats a completed fan-out and reports whether at least 90% of its keys kept their
 // request IDs.
-func (b *backend) sameAgain(t *testing.T, reqs []client.Request, before []client.Result, asked time.Time) (stayed bool) {
+func (b *backend) repeatFanOut(t *testing.T, reqs []client.Request, before []client.Result, asked time.Time) (stayed bool) {
 	t.Helper()
 	again, err := b.client.AllocMany(t.Context(), reqs)
 	must(t, err)
@@ -325,7 +325,7 @@ func (b *backend) sameAgain(t *testing.T, reqs []client.Request, before []client
 	return lost <= len(reqs)/10
 }
 
-func (b *backend) fanOutToSome(t *testing.T) (stayed bool) {
+func (b *backend) fanOutWithOwnerDown(t *testing.T) (stayed bool) {
 	reqs := fanOut(b.uids(group))
 	down, downs := map[client.Key]bool{}, 0
 	for _, r := range reqs {
@@ -380,13 +380,13 @@ func (b *backend) fanOutToSome(t *testing.T) (stayed bool) {
 			t.Fatalf("repeated: %+v, was %+v", r, res[i])
 		}
 	}
-	stayed = b.sameAgain(t, reqs, whole, asked) && stayed
+	stayed = b.repeatFanOut(t, reqs, whole, asked) && stayed
 
 	// A plain gRPC client can allocate the keys of all owners through one node.
 	req := &seqpb.AllocRequest{Space: "uid", Uids: b.uids(group)}
 	cctx, ccancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer ccancel()
-	rep, err := b.conn(t, b.lines["a1"].addr()).Alloc(cctx, req)
+	rep, err := b.conn(t, b.proxies["a1"].addr()).Alloc(cctx, req)
 	must(t, err)
 	if len(rep.Failures) > 0 {
 		t.Fatalf("%d keys failed: %v", len(rep.Failures), rep.Failures[0])

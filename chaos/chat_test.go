@@ -20,7 +20,7 @@ import (
 
 // startParallel starts a cluster for a test that may run in parallel with others, because its short
 // mode asserts no time limits.
-func startBeside(t *testing.T, o cluster.ProcessOptions) *fleet {
+func startParallel(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	if long() == 0 {
 		t.Parallel()
@@ -30,9 +30,9 @@ func startBeside(t *testing.T, o cluster.ProcessOptions) *fleet {
 
 // Runs the reference chat application (client/examples/im) and a chat traffic trace while AllocSvrs
 // are killed and then three machines are lost.
-func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
+func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 	testenv.Long(t)
-	f := startBeside(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
+	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	tr := newTraceRun(t, f)
@@ -49,7 +49,7 @@ func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
 	for i := range 3 {
 		node := f.Allocs()[i]
 		pause(t, time.Duration(100+5000*long())*time.Millisecond)
-		tr.harm(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
+		tr.inject(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
 			must(t, f.Kill(node))
 			must(t, f.LoseMemory(node))
 			pause(t, f.LeaseTTL()+500*time.Millisecond)
@@ -57,10 +57,10 @@ func TestAChatGoesOnWhileItsOwnersDie(t *testing.T) {
 		})
 	}
 	tr.hurry()
-	c.enough()
+	c.stop()
 	running.Wait()
-	c.judge(ctx)
-	tr.judge()
+	c.verify(ctx)
+	tr.verify()
 }
 
 // chat simulates a chat service whose message store and push delivery are also unreliable.
@@ -152,7 +152,7 @@ func (c *chat) follow(ctx context.Context) {
 	}
 }
 
-func (c *chat) enough() { close(c.end) }
+func (c *chat) stop() { close(c.end) }
 
 // write runs simulated users who send messages until stop is called. Some messages are sent twice,
 // and some sends are abandoned partway and resumed later.
@@ -241,7 +241,7 @@ func (c *chat) push(rng *rand.Rand) func(im.Message) {
 
 // verify sends a final message to each conversation, which resolves all earlier numbers, and
 // compares each device's view with the stored messages.
-func (c *chat) judge(ctx context.Context) {
+func (c *chat) verify(ctx context.Context) {
 	t := c.t
 	c.mu.Lock()
 	c.lost = false

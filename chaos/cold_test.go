@@ -17,13 +17,13 @@ import (
 // Allocates once from each of far more keys than the arena holds, while one warm key is called
 // continuously. It runs only with SEQ_LONG=1; package allocsvr has a short version in simulated
 // time.
-func TestTenMillionKeysAreCalledInAnArenaForTwo(t *testing.T) {
+func TestArenaForTwoMillionKeysServesTenMillion(t *testing.T) {
 	if long() == 0 {
 		t.Skip("it takes five minutes")
 	}
 	// One megabyte holds 256 pages of 256 uids each.
 	const keys, mb = 10_000_000, 31
-	f := startBeside(t, arenaOf(mb+1))
+	f := startParallel(t, arenaOf(mb+1))
 	warm := f.keepWarm(t)
 	most := f.mostKeys(t)
 

@@ -23,7 +23,7 @@ type conversation struct {
 
 // runCallers runs concurrent callers that allocate from the key until play returns. Each caller
 // models a member who sends messages sequentially, with a UUID as the request ID.
-func (c *conversation) crowd(t *testing.T, clients []*client.Client, callers int, play func()) {
+func (c *conversation) runCallers(t *testing.T, clients []*client.Client, callers int, play func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var wg sync.WaitGroup
@@ -97,7 +97,7 @@ func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray
 
 // Thousands of callers share one key while its owner is killed and restarted, and then while the
 // owner's machine is lost.
-func TestAHotConversationIsOneChain(t *testing.T) {
+func TestHotKeyResultsFormOneChainAcrossKillAndMachineLoss(t *testing.T) {
 	testenv.Long(t)
 	const callers, step = 2000, 5000
 	settings := func(node string) map[string]string {
@@ -120,7 +120,7 @@ func TestAHotConversationIsOneChain(t *testing.T) {
 	answers := int64(5000 * (1 + 9*long()))
 
 	begin := time.Now()
-	c.crowd(t, clients, callers, func() {
+	c.runCallers(t, clients, callers, func() {
 		c.more(t, answers)
 		node := owner()
 		must(t, f.Kill(node))
@@ -137,7 +137,7 @@ func TestAHotConversationIsOneChain(t *testing.T) {
 	}
 
 	before := last
-	c.crowd(t, clients, callers, func() {
+	c.runCallers(t, clients, callers, func() {
 		c.more(t, answers)
 		node := owner()
 		must(t, f.Kill(node))

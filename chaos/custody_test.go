@@ -14,7 +14,7 @@ import (
 
 // ownershipProbe continuously allocates the same keys from the AllocSvrs of several Sets. It calls
 // each one directly, so no call is routed to the Set that owns the key.
-type custody struct {
+type ownershipProbe struct {
 	t    *testing.T
 	mu   sync.Mutex
 	seen []served
@@ -30,9 +30,9 @@ type served struct {
 }
 
 // probeOwnership starts a probe that runs until the test ends.
-func (f *fleet) watchCustody(t *testing.T, uids []uint64, sets ...string) *custody {
+func (f *fleet) probeOwnership(t *testing.T, uids []uint64, sets ...string) *ownershipProbe {
 	t.Helper()
-	c := &custody{t: t, total: map[string]int{}}
+	c := &ownershipProbe{t: t, total: map[string]int{}}
 	ctx, stop := context.WithCancel(context.Background())
 	var asking sync.WaitGroup
 	for _, set := range sets {
@@ -53,7 +53,7 @@ func (f *fleet) watchCustody(t *testing.T, uids []uint64, sets ...string) *custo
 }
 
 // ask allocates from one uid in a loop, slowly enough to add no significant load.
-func (c *custody) ask(ctx context.Context, conn *frames.Client, set string, uid uint64) {
+func (c *ownershipProbe) ask(ctx context.Context, conn *frames.Client, set string, uid uint64) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -85,7 +85,7 @@ func (c *custody) ask(ctx context.Context, conn *frames.Client, set string, uid 
 }
 
 // since discards the calls made before begin and returns the rest.
-func (c *custody) since(begin time.Time) []served {
+func (c *ownershipProbe) since(begin time.Time) []served {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.seen = slices.DeleteFunc(c.seen, func(s served) bool { return s.call.Before(begin) })
@@ -94,10 +94,10 @@ func (c *custody) since(begin time.Time) []served {
 
 // oneOwner checks the calls made since begin, a period with at most one migration between the two
 // Sets. The source must not serve a key after the target has, and each key's numbers must increase.
-func (c *custody) oneOwner(begin time.Time, from, to string) {
+func (c *ownershipProbe) oneOwner(begin time.Time, from, to string) {
 	c.t.Helper()
 	all := c.since(begin)
-	if err := checkCustody(all, from, to); err != nil {
+	if err := checkSingleOwner(all, from, to); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, s := range all {
@@ -105,7 +105,7 @@ func (c *custody) oneOwner(begin time.Time, from, to string) {
 	}
 }
 
-func checkCustody(all []served, from, to string) error {
+func checkSingleOwner(all []served, from, to string) error {
 	of := map[uint64][]served{}
 	for _, s := range all {
 		of[s.uid] = append(of[s.uid], s)
@@ -128,7 +128,7 @@ func checkCustody(all []served, from, to string) error {
 	return nil
 }
 
-func TestCustodyNoticesTwoOwners(t *testing.T) {
+func TestOwnershipProbeDetectsKeyServedByTwoSets(t *testing.T) {
 	at := func(ms int) time.Time { return time.UnixMilli(int64(ms)) }
 	call := func(set string, first uint64, from, till int) served {
 		return served{set, 7, first, at(from), at(till)}
@@ -143,7 +143,7 @@ func TestCustodyNoticesTwoOwners(t *testing.T) {
 		"a number twice":        {[]served{call("s2", 1, 0, 9), call("s3", 1, 2, 8)}, false},
 		"a number that is late": {[]served{call("s2", 2, 0, 1), call("s3", 1, 2, 3)}, false},
 	} {
-		if err := checkCustody(tt.all, "s2", "s3"); (err == nil) != tt.good {
+		if err := checkSingleOwner(tt.all, "s2", "s3"); (err == nil) != tt.good {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // buildBinary builds a command of this module, once for all tests, and returns its path.
-var program = func() func(t *testing.T, name string) string {
+var buildBinary = func() func(t *testing.T, name string) string {
 	var mu sync.Mutex
 	built := map[string]string{}
 	return func(t *testing.T, name string) string {
@@ -75,7 +75,7 @@ func startDev(t *testing.T, dir string) *dev {
 func (d *dev) start(t *testing.T) {
 	t.Helper()
 	begin := time.Now()
-	d.cmd = exec.Command(program(t, "seqsvr"), "dev", "--data", d.dir, "--listen", d.listen, "--redis", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	d.cmd = exec.Command(buildBinary(t, "seqsvr"), "dev", "--data", d.dir, "--listen", d.listen, "--redis", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	d.cmd.SysProcAttr = cluster.ChildAttr()
 	d.cmd.Stderr = t.Output()
 	stdout, err := d.cmd.StdoutPipe()

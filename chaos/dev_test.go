@@ -15,7 +15,7 @@ import (
 
 // Kills the single-process cluster repeatedly with SIGKILL while clients allocate, and restarts it
 // on the same directory.
-func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
+func TestDevModeNeverRepeatsNumberAcrossKills(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel() // mostly idle, and asserts no time limit
 	const kills = 20
@@ -43,14 +43,14 @@ func TestKillingDevTwentyTimesNeverRepeatsANumber(t *testing.T) {
 	stop()
 	must(t, <-done)
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))
-	r := judge(t, rec.History(), check.Options{})
+	r := checkHistory(t, rec.History(), check.Options{})
 	if r.NumbersLost > 0 {
 		t.Logf("%d numbers were lost in %d kills, though the arenas were there", r.NumbersLost, kills)
 	}
 }
 
 // A clean stop releases all unused ranges, so every key continues without a gap.
-func TestRestartingDevContinuesExactly(t *testing.T) {
+func TestDevModeRestartLeavesNoGap(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel() // mostly idle, and asserts no time limit
 	d := startDev(t, t.TempDir())

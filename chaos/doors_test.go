@@ -23,7 +23,7 @@ import (
 )
 
 // listenPort is an address on which a node accepts connections.
-type door struct {
+type listenPort struct {
 	name, addr string
 	grpc       bool
 }
@@ -33,14 +33,14 @@ const growthMax = 64 << 20
 
 // sendMalformedInput sends malformed input to every listening port. A node may close the
 // connection, but must not crash, grow in memory or stop serving.
-func knock(t *testing.T, f *fleet) {
+func sendMalformedInput(t *testing.T, f *fleet) {
 	before := map[string]int64{}
 	for _, n := range append(f.Allocs(), f.Stores()...) {
 		before[n] = memory(t, f, n)
 	}
-	for _, d := range f.doors() {
-		for name, send := range rubbish() {
-			t.Run(d.name+"/"+name, func(t *testing.T) { throw(t, d, send) })
+	for _, d := range f.listenPorts() {
+		for name, send := range malformedInputs() {
+			t.Run(d.name+"/"+name, func(t *testing.T) { sendAndExpectClose(t, d, send) })
 		}
 		if d.grpc {
 			t.Run(d.name+"/unknown method", func(t *testing.T) {
@@ -50,7 +50,7 @@ func knock(t *testing.T, f *fleet) {
 			})
 		}
 	}
-	t.Run("requests that are wrong", func(t *testing.T) { askWrongly(t, f) })
+	t.Run("requests that are wrong", func(t *testing.T) { sendInvalidRequests(t, f) })
 
 	for _, n := range append(f.Allocs(), f.Stores()...) {
 		if after := memory(t, f, n); after > before[n]+growthMax {
@@ -67,7 +67,7 @@ func knock(t *testing.T, f *fleet) {
 
 // malformedInputs returns the inputs by name. Each function writes until it is done or the peer
 // closes the connection.
-func rubbish() map[string]func(io.Writer) {
+func malformedInputs() map[string]func(io.Writer) {
 	rng := rand.New(rand.NewPCG(5, 5))
 	random := make([]byte, 64<<10)
 	for i := range random {
@@ -105,7 +105,7 @@ func rubbish() map[string]func(io.Writer) {
 }
 
 // sendAndExpectClose sends one input, half-closes the connection, and expects the node to close it.
-func throw(t *testing.T, d door, send func(io.Writer)) {
+func sendAndExpectClose(t *testing.T, d listenPort, send func(io.Writer)) {
 	conn, err := net.DialTimeout("tcp", d.addr, 5*time.Second)
 	must(t, err)
 	defer func() { _ = conn.Close() }()
@@ -144,7 +144,7 @@ func callUnknown(t *testing.T, addr string) string {
 
 // sendInvalidRequests sends well-formed requests with invalid arguments, and expects each to be
 // rejected.
-func askWrongly(t *testing.T, f *fleet) {
+func sendInvalidRequests(t *testing.T, f *fleet) {
 	conn, err := rpc.Dialer{}.Seq(f.p.Allocs[0].RPCAddr)
 	must(t, err)
 	defer func() { _ = conn.Close() }()

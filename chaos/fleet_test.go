@@ -30,7 +30,7 @@ const leaseTTL = 2 * time.Second
 func startFleet(t *testing.T, o fleetOptions) *fleet {
 	t.Helper()
 	for _, name := range []string{"storesvr", "allocsvr"} {
-		program(t, name)
+		buildBinary(t, name)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
@@ -67,9 +67,9 @@ func (f *fleet) process(node string) *cluster.Process {
 }
 
 // listenPorts returns the listening addresses of the first AllocSvr and the first store.
-func (f *fleet) doors() []door {
+func (f *fleet) listenPorts() []listenPort {
 	a, s := f.p.Allocs[0], f.p.Stores[0]
-	return []door{
+	return []listenPort{
 		{name: "allocsvr", addr: a.RPCAddr, grpc: true},
 		{name: "allocsvr redis", addr: a.RedisAddr},
 		{name: "allocsvr http", addr: a.HTTPAddr},

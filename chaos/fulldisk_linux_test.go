@@ -18,7 +18,7 @@ import (
 
 // Fills a store's dedicated file system, once while the store is a follower and once while it is
 // the leader.
-func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
+func TestStoreLogsFullDiskAndRecoversWhenSpaceIsFreed(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
 	small := filepath.Join(dir, "s1", "data")
@@ -39,7 +39,7 @@ func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
 		t.Run(role, func(t *testing.T) {
 			f.lead(t, s1, role == "leader")
 			h := f.underLoad(t, c, func(s *stage) {
-				s.harm(history.Fault{Name: "full-" + role, Node: s1.ID}, func() {
+				s.inject(history.Fault{Name: "full-" + role, Node: s1.ID}, func() {
 					fill(t, filler)
 					colds, told := 0, logged(t, s1, "the disk is full")
 					for ; logged(t, s1, "the disk is full") == told; colds++ {
@@ -54,7 +54,7 @@ func TestAStoreWithAFullDiskSaysSoAndComesBackWhenThereIsRoom(t *testing.T) {
 					f.caughtUp(t, s1)
 				})
 			})
-			lossless(t, judge(t, h, check.Options{}))
+			lossless(t, checkHistory(t, h, check.Options{}))
 			logLatencies(t, h)
 		})
 	}

@@ -30,7 +30,7 @@ func mixedKeys(n int) []string {
 }
 
 // checkHistory checks a history, logs its statistics, and saves it if the check fails.
-func judge(t *testing.T, h *history.History, o check.Options) *check.Report {
+func checkHistory(t *testing.T, h *history.History, o check.Options) *check.Report {
 	t.Helper()
 	r := check.Check(h, o)
 	t.Logf("%d operations on %d keys: %d numbers, %d failed, %d unknown, %d declared gaps, %d numbers lost; longest unserved (ms) %v",
@@ -47,7 +47,7 @@ func judge(t *testing.T, h *history.History, o check.Options) *check.Report {
 
 // Runs three stores, two AllocSvrs and eight clients on fifty keys. The leader is killed, and then
 // one AllocSvr, which is not restarted.
-func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
+func TestGuaranteesHoldAfterLeaderAndOwnerAreKilled(t *testing.T) {
 	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
 	keys := mixedKeys(50)
@@ -83,11 +83,11 @@ func TestKillingTheLeaderAndThenAnOwnerBreaksNothing(t *testing.T) {
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))
 	// The design limit is the lease plus half a second. The extra time allows for a busy test
 	// machine.
-	judge(t, rec.History(), check.Options{Limits: map[string]time.Duration{"kill-alloc": f.LeaseTTL() + 3*time.Second}})
+	checkHistory(t, rec.History(), check.Options{Limits: map[string]time.Duration{"kill-alloc": f.LeaseTTL() + 3*time.Second}})
 }
 
 // Injects each kind of process fault once, in random order.
-func TestEveryFaultOnProcessesBreaksNothing(t *testing.T) {
+func TestGuaranteesHoldUnderEveryProcessFault(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	keys := mixedKeys(60)
@@ -109,5 +109,5 @@ func TestEveryFaultOnProcessesBreaksNothing(t *testing.T) {
 	stop()
 	must(t, <-done)
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))
-	judge(t, rec.History(), check.Options{Settle: time.Second})
+	checkHistory(t, rec.History(), check.Options{Settle: time.Second})
 }

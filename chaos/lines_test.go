@@ -10,7 +10,7 @@ import (
 
 // lossyProxy is a TCP proxy whose address a node advertises to clients. It can drop a reply, so
 // that the node has executed the request but the client only sees the connection close.
-type line struct {
+type lossyProxy struct {
 	ln net.Listener
 	// ready is closed once the node's address has been stored in the field to.
 	ready chan struct{}
@@ -31,16 +31,16 @@ const requestBytes = 8 << 10
 // firstNumbers is a byte pattern that identifies a successful reply to a fan-out over new keys,
 // where every first number is 1. A reply that rejects its keys, for example after a reservation
 // timeout, lacks the pattern; dropping it would lose no number.
-var numbered = bytes.Repeat([]byte{1}, 64)
+var firstNumbers = bytes.Repeat([]byte{1}, 64)
 
 // startProxies starts one proxy for each node. The nodes are started later.
-func lines(t *testing.T, nodes ...string) map[string]*line {
+func startProxies(t *testing.T, nodes ...string) map[string]*lossyProxy {
 	t.Helper()
-	all := map[string]*line{}
+	all := map[string]*lossyProxy{}
 	for _, node := range nodes {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		must(t, err)
-		w := &line{ln: ln, ready: make(chan struct{}), conns: map[net.Conn]struct{}{}}
+		w := &lossyProxy{ln: ln, ready: make(chan struct{}), conns: map[net.Conn]struct{}{}}
 		w.wg.Go(w.accept)
 		t.Cleanup(w.end)
 		all[node] = w
@@ -48,14 +48,14 @@ func lines(t *testing.T, nodes ...string) map[string]*line {
 	return all
 }
 
-func (w *line) addr() string { return w.ln.Addr().String() }
+func (w *lossyProxy) addr() string { return w.ln.Addr().String() }
 
-func (w *line) connect(to string) {
+func (w *lossyProxy) connect(to string) {
 	w.to = to
 	close(w.ready)
 }
 
-func (w *line) accept() {
+func (w *lossyProxy) accept() {
 	for {
 		conn, err := w.ln.Accept()
 		if err != nil {
@@ -66,7 +66,7 @@ func (w *line) accept() {
 }
 
 // keep registers a connection to be closed when the proxy stops.
-func (w *line) keep(conn net.Conn) {
+func (w *lossyProxy) keep(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.over {
@@ -76,14 +76,14 @@ func (w *line) keep(conn net.Conn) {
 	w.conns[conn] = struct{}{}
 }
 
-func (w *line) drop(conn net.Conn) {
+func (w *lossyProxy) drop(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.conns, conn)
 	_ = conn.Close()
 }
 
-func (w *line) carry(client net.Conn) {
+func (w *lossyProxy) carry(client net.Conn) {
 	w.keep(client)
 	defer w.drop(client)
 	<-w.ready
@@ -113,7 +113,7 @@ func (w *line) carry(client net.Conn) {
 		if err != nil {
 			return
 		}
-		numbers := bytes.Contains(buf[:n], numbered)
+		numbers := bytes.Contains(buf[:n], firstNumbers)
 		if numbers && asked.Load() >= requestBytes && w.losing.CompareAndSwap(true, false) {
 			w.lost.Add(1)
 			return
@@ -125,7 +125,7 @@ func (w *line) carry(client net.Conn) {
 }
 
 // end closes all connections and waits for their goroutines.
-func (w *line) end() {
+func (w *lossyProxy) end() {
 	_ = w.ln.Close()
 	select {
 	case <-w.ready:

@@ -28,7 +28,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 		f.wantMembers(t, "s1", "s2", "s3", "s4")
 
 		dead := f.p.Stores[1]
-		s.harm(history.Fault{Name: "kill-store", Node: dead.ID}, func() {
+		s.inject(history.Fault{Name: "kill-store", Node: dead.ID}, func() {
 			must(t, f.Kill(dead.ID))
 			must(t, dead.RemoveData())
 			pause(t, time.Second) // let the leader notice that the store is down
@@ -49,7 +49,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 		if l, err := f.Leader(s.ctx); err == nil && l == down {
 			down, keep = keep, down
 		}
-		s.harm(history.Fault{Name: "kill-store", Node: down}, func() {
+		s.inject(history.Fault{Name: "kill-store", Node: down}, func() {
 			must(t, f.Kill(down))
 			pause(t, time.Second)
 			if err := f.removeStore(keep); err == nil || !strings.Contains(err.Error(), "needed") {
@@ -61,7 +61,7 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 			t.Errorf("removing a stranger: %v", err)
 		}
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 }
 

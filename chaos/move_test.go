@@ -22,7 +22,7 @@ import (
 // A section's frozen time is read from the logs of its two owners, which share one machine and one
 // clock. It runs from "section shut", when the old owner may begin to reject callers, to "section
 // opened" on the new owner. The clients' latencies show the effect on callers.
-func TestAPlannedMoveFreezesEachSectionShortlyAndLosesNothing(t *testing.T) {
+func TestPlannedHandoverFreezesSectionsBrieflyWithoutGaps(t *testing.T) {
 	testenv.Long(t)
 	const sections = 1000
 	keys := sections * 1000
@@ -51,7 +51,7 @@ func TestAPlannedMoveFreezesEachSectionShortlyAndLosesNothing(t *testing.T) {
 		})
 		s.until("it owns them all", func(set *seqpb.SetStatus) bool { return share(set, to.ID) == sections })
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 
 	frozen := frozenTimes(t, from, to)

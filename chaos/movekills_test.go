@@ -34,17 +34,17 @@ const seqctlItself = "seqctl"
 // keys.
 type moveKills struct {
 	*stage
-	custody *custody
+	probe *ownershipProbe
 	// at is the Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
 	// starting is the last measured delay between launching seqctl and the start of its migration.
 	starting time.Duration
-	tries    map[string]*aim
+	tries    map[string]*killStats
 }
 
 // killStats counts the kills aimed at a migration step, and how many landed in that step.
-type aim struct{ kills, hits int }
+type killStats struct{ kills, hits int }
 
 // Kills participants of a migration in each of its steps. The migration must end without
 // intervention, no key may be served by two Sets, and no number may be duplicated or lost. Short
@@ -53,7 +53,7 @@ type aim struct{ kills, hits int }
 //
 // Some steps last only milliseconds. A kill that misses its step is retried, and the hit rate is
 // logged.
-func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
+func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 3}, map[string]string{"part_keys": "300"})
 	seed := uint64(time.Now().UnixNano())
@@ -63,8 +63,8 @@ func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 	c := clients{targets: f.targets(t, 4), keys: 100, rate: 50, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		f.move(t, "s1", "s2", halfOf(s.no))
-		k := &moveKills{stage: s, at: "s2", rng: rand.New(rand.NewPCG(seed, 1)), starting: 50 * time.Millisecond, tries: map[string]*aim{}}
-		k.custody = f.watchCustody(t, []uint64{5, s.no<<20 + 2}, "s1", "s2", "s3")
+		k := &moveKills{stage: s, at: "s2", rng: rand.New(rand.NewPCG(seed, 1)), starting: 50 * time.Millisecond, tries: map[string]*killStats{}}
+		k.probe = f.probeOwnership(t, []uint64{5, s.no<<20 + 2}, "s1", "s2", "s3")
 		if long() == 1 {
 			for _, late := range []bool{false, true} {
 				for _, step := range moveSteps {
@@ -81,8 +81,8 @@ func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 		}
 		// In the migration back to s1, the directory's leader is also the target's leader.
 		k.kill("directory leader", moveSteps[k.rng.IntN(len(moveSteps))], "s1", false)
-		t.Logf("numbers by Set, asked directly: %v", k.custody.total)
-		if k.custody.total["s2"] == 0 || k.custody.total["s3"] == 0 {
+		t.Logf("numbers by Set, asked directly: %v", k.probe.total)
+		if k.probe.total["s2"] == 0 || k.probe.total["s3"] == 0 {
 			t.Error("the watch over who serves has seen one Set only")
 		}
 		for _, step := range moveSteps {
@@ -93,7 +93,7 @@ func TestAMoveOutlivesTheKillOfAnyParticipantInAnyStep(t *testing.T) {
 	})
 	// An owner that restarts after its lease has expired loses numbers, as a lost machine does, and
 	// declares them as gaps.
-	if r := judge(t, h, check.Options{}); r.DeclaredGaps == 0 && long() == 0 {
+	if r := checkHistory(t, h, check.Options{}); r.DeclaredGaps == 0 && long() == 0 {
 		currentAll(t, f.client, warm, 1)
 		allocAll(t, f.client, warm, 2)
 	}
@@ -152,7 +152,7 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	if in {
 		fault := history.Fault{Name: "kill-" + strings.ReplaceAll(who, " ", "-")}
 		if victim == nil {
-			k.harm(fault, func() {
+			k.inject(fault, func() {
 				must(t, ctl.kill())
 				must(t, abort.kill())
 				hit = w.stillIn(ctx, was)
@@ -162,7 +162,7 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 			if strings.HasSuffix(who, "owner") && late {
 				fault.Losses = 1
 			}
-			k.harm(fault, func() {
+			k.inject(fault, func() {
 				must(t, syscall.Kill(victim.PID(), syscall.SIGKILL))
 				hit = w.stillIn(ctx, was)
 				_ = victim.Wait(ctx)
@@ -183,9 +183,9 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	}
 	t.Logf("%-16s killed in %-9s (%s): move %d %s → %s ended %s after %d ms, %d parts%s",
 		who, step, aimed(in, hit, was), m.Id, from, to, m.State, m.EndedMs-m.StartedMs, m.Parts, reason(m))
-	k.told(ctl, m)
+	k.checkSeqctlOutput(ctl, m)
 	k.settle(ctx, m)
-	k.custody.oneOwner(begin, from, to)
+	k.probe.oneOwner(begin, from, to)
 	return hit
 }
 
@@ -236,7 +236,7 @@ func (k *moveKills) outcome(ctx context.Context, id uint64, ctl *ctlRun) *seqpb.
 		}
 	}
 	if ctl.killed {
-		k.tellsOf(ctx, id)
+		k.checkStatusCommand(ctx, id)
 	}
 	m, err := k.f.awaitMove(ctx, id)
 	must(k.t, err)
@@ -279,7 +279,7 @@ func aimed(in, hit bool, was *seqpb.MoveStatus) string {
 func (k *moveKills) note(step string, in, hit bool) {
 	a := k.tries[step]
 	if a == nil {
-		a = &aim{}
+		a = &killStats{}
 		k.tries[step] = a
 	}
 	if in {
@@ -317,7 +317,7 @@ func (k *moveKills) seqctl(ctx context.Context, args ...string) *ctlRun {
 	k.t.Helper()
 	r := &ctlRun{ended: make(chan struct{})}
 	servers := append(k.f.p.Addrs(), k.f.p.StoreAddrs()...)
-	r.cmd = exec.CommandContext(ctx, program(k.t, "seqctl"), append([]string{"--server", strings.Join(servers, ","), "--timeout", "30s"}, args...)...)
+	r.cmd = exec.CommandContext(ctx, buildBinary(k.t, "seqctl"), append([]string{"--server", strings.Join(servers, ","), "--timeout", "30s"}, args...)...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.err
 	must(k.t, r.cmd.Start())
 	go func() {
@@ -363,7 +363,7 @@ func (r *ctlRun) end() {
 
 // checkSeqctlOutput checks that seqctl, unless it was killed, reported either the migration's
 // outcome or that the migration continues.
-func (k *moveKills) told(r *ctlRun, m *seqpb.MoveStatus) {
+func (k *moveKills) checkSeqctlOutput(r *ctlRun, m *seqpb.MoveStatus) {
 	k.t.Helper()
 	if r.killed {
 		return
@@ -385,7 +385,7 @@ func (k *moveKills) told(r *ctlRun, m *seqpb.MoveStatus) {
 
 // checkStatusCommand checks that `seqctl set status` reports a migration whose original seqctl was
 // killed.
-func (k *moveKills) tellsOf(ctx context.Context, id uint64) {
+func (k *moveKills) checkStatusCommand(ctx context.Context, id uint64) {
 	k.t.Helper()
 	r := k.seqctl(ctx, "set", "status", fmt.Sprint(id), "--output", "json")
 	err := r.wait()

@@ -54,7 +54,7 @@ func (w *moveWatch) close() {
 
 // poll returns the migration's status, or nil if the directory's leader does not reply or does not
 // know the migration yet.
-func (w *moveWatch) look(ctx context.Context) *seqpb.MoveStatus {
+func (w *moveWatch) poll(ctx context.Context) *seqpb.MoveStatus {
 	m, _ := w.ask(ctx)
 	return m
 }
@@ -81,7 +81,7 @@ func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m *seqpb.MoveStatus, in bool) {
 	for ; ctx.Err() == nil; pause(w.t, 200*time.Microsecond) {
 		failed := w.ctl.over() // must be read before polling
-		m = w.look(ctx)
+		m = w.poll(ctx)
 		if m != nil && w.seen.IsZero() {
 			w.seen = time.Now()
 		}

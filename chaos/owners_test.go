@@ -14,7 +14,7 @@ import (
 )
 
 // Runs each kind of owner failure, and a leader failure, against one cluster.
-func TestOwnersThatDieBreakNothing(t *testing.T) {
+func TestGuaranteesHoldAcrossOwnerFailures(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	// Use few keys, so that each is called often. The checker overestimates a key's unavailability
@@ -26,7 +26,7 @@ func TestOwnersThatDieBreakNothing(t *testing.T) {
 		return // in short mode, other tests cover the remaining cases
 	}
 	t.Run("a lost leader fails no call on warm keys", func(t *testing.T) { loseTheLeader(t, f, c) })
-	t.Run("a process that slept over its lease issues nothing old", func(t *testing.T) { sleepOverTheLease(t, f, c) })
+	t.Run("a process that slept over its lease issues nothing old", func(t *testing.T) { pausePastLease(t, f, c) })
 }
 
 // during calls act the given number of times. In long mode it keeps calling act for at least a
@@ -64,7 +64,7 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 			during(5, func(i int) {
 				node := f.Allocs()[i%len(f.Allocs())]
 				begin := time.Now()
-				s.harm(history.Fault{Name: killNo(i), Node: node}, func() {
+				s.inject(history.Fault{Name: killNo(i), Node: node}, func() {
 					must(t, f.Kill(node))
 					must(t, f.Start(s.ctx, node))
 				})
@@ -72,12 +72,12 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 				t.Logf("%s was killed and is ready again after %v", node, time.Since(begin).Round(time.Millisecond))
 				pause(t, time.Second)
 				begin = time.Now()
-				must(t, exec.Command(program(t, "allocsvr"), "--version").Run())
+				must(t, exec.Command(buildBinary(t, "allocsvr"), "--version").Run())
 				starts = append(starts, time.Since(begin))
 			})
 		})
 		// A call in flight at the kill has an unknown outcome, because it has no request ID.
-		r := judge(t, h, check.Options{})
+		r := checkHistory(t, h, check.Options{})
 		if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
 			t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
 		}
@@ -110,7 +110,7 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 				// Pick a different node each time, because a node that is lost repeatedly gets no
 				// sections for a while.
 				node := f.Allocs()[(try+i)%len(f.Allocs())]
-				s.harm(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
+				s.inject(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
 					must(t, f.Kill(node))
 					must(t, f.LoseMemory(node))
 					pause(t, f.LeaseTTL()+time.Second)
@@ -122,7 +122,7 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 		})
 		// The checker limits each loss to one step per key and requires the first reply to declare
 		// the gap. declaredInLedger checks the recorded gaps.
-		r := judge(t, h, check.Options{Settle: time.Second})
+		r := checkHistory(t, h, check.Options{Settle: time.Second})
 		declaredInLedger(t, h)
 		if r.DeclaredGaps == 0 {
 			t.Error("no key was lost with the machine: the test shows nothing")
@@ -155,11 +155,11 @@ func declaredInLedger(t *testing.T, h *history.History) {
 	t.Logf("%d holes declared in answers, %d entries in the ledger", declared, len(h.Ledger))
 }
 
-func sleepOverTheLease(t *testing.T, f *fleet, c clients) {
+func pausePastLease(t *testing.T, f *fleet, c clients) {
 	h := f.underLoad(t, c, func(s *stage) {
 		during(1, func(i int) {
 			node := f.Allocs()[(i+1)%len(f.Allocs())]
-			s.harm(history.Fault{Name: "pause-alloc", Node: node, Losses: 1}, func() {
+			s.inject(history.Fault{Name: "pause-alloc", Node: node, Losses: 1}, func() {
 				must(t, f.Pause(node))
 				pause(t, 3*f.LeaseTTL())
 				must(t, f.Continue(node))
@@ -167,7 +167,7 @@ func sleepOverTheLease(t *testing.T, f *fleet, c clients) {
 			pause(t, time.Second)
 		})
 	})
-	judge(t, h, check.Options{Settle: time.Second})
+	checkHistory(t, h, check.Options{Settle: time.Second})
 	declaredInLedger(t, h)
 	must(t, f.p.WaitReady(t.Context()))
 }
@@ -179,7 +179,7 @@ func loseTheLeader(t *testing.T, f *fleet, c clients) {
 		during(1, func(int) {
 			leader, err := f.Leader(s.ctx)
 			must(t, err)
-			s.harm(history.Fault{Name: "kill-leader", Node: leader, Planned: true}, func() {
+			s.inject(history.Fault{Name: "kill-leader", Node: leader, Planned: true}, func() {
 				must(t, f.Kill(leader))
 				pause(t, f.LeaseTTL()+time.Second)
 			})
@@ -187,6 +187,6 @@ func loseTheLeader(t *testing.T, f *fleet, c clients) {
 			pause(t, time.Second)
 		})
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Performs each planned operation in turn under load. No number may be lost and no call may fail.
-func TestPlannedOperationsCostNoNumberAndNoCall(t *testing.T) {
+func TestPlannedOperationsLoseNoNumbersAndFailNoCalls(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
@@ -36,7 +36,7 @@ func TestPlannedOperationsCostNoNumberAndNoCall(t *testing.T) {
 			})
 		})
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 }
 

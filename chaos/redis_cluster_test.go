@@ -12,7 +12,7 @@ import (
 
 // A Redis Cluster client discovers all nodes from one, and fails over when a node dies. Every
 // counter must keep increasing.
-func TestClientsOfARedisClusterGoToAnotherNode(t *testing.T) {
+func TestRedisClusterClientFailsOverToAnotherNode(t *testing.T) {
 	testenv.Slow(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3, redis: true})
 	// By default this client reloads the cluster topology only once a minute.

@@ -27,7 +27,7 @@ import (
 // A Redis client connected to one node gets correct, ordered results for the keys of every Set
 // before, during and after a migration. When a Set is down, its keys fail promptly with a reason,
 // and all other keys are still served.
-func TestRedisClientsUseTheKeysOfEverySetThroughAnyNode(t *testing.T) {
+func TestRedisClientsReachKeysOfEverySetThroughAnyNode(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2, Allocs: 2, Redis: true}, map[string]string{"part_keys": "500"})
 	const warm = 2000
@@ -59,7 +59,7 @@ func TestRedisClientsUseTheKeysOfEverySetThroughAnyNode(t *testing.T) {
 			}
 		}
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 	t.Run("a dead set", func(t *testing.T) { f.redisWithoutSet(t, one, "s2", uid+1) })
 }

@@ -26,21 +26,21 @@ func newID() (id [16]byte) {
 }
 
 // idResult is the protocol-independent result of an allocation with a request ID.
-type asked struct {
+type idResult struct {
 	first    int64
 	replayed bool
 	since    time.Time
 }
 
 // idProtocol allocates from a named key with a request ID over one protocol.
-type idDoor struct {
+type idProtocol struct {
 	name  string
-	alloc func(t *testing.T, conv string, n int64, id [16]byte) (asked, error)
+	alloc func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error)
 	// wrong reports whether an error is the protocol's invalid-argument error.
 	wrong func(error) bool
 }
 
-func (f *fleet) idDoors(t *testing.T) []idDoor {
+func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 	var clients []*client.Client
 	for range 4 {
 		clients = append(clients, dialClient(t, f.p.Addrs()...))
@@ -52,24 +52,24 @@ func (f *fleet) idDoors(t *testing.T) []idDoor {
 		t.Cleanup(func() { _ = conn.Close() })
 		conns = append(conns, conn)
 	}
-	return []idDoor{{
+	return []idProtocol{{
 		name: "sdk",
-		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (asked, error) {
+		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
 			r, err := clients[mathrand.IntN(len(clients))].AllocN(t.Context(), client.Name("conv", conv), n, client.WithRequestID(id))
-			return asked{r.First, r.Replayed, r.WindowSince}, err
+			return idResult{r.First, r.Replayed, r.WindowSince}, err
 		},
 		wrong: func(err error) bool { return errors.Is(err, client.ErrInvalidArgument) },
 	}, {
 		name: "grpc",
-		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (asked, error) {
+		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			conn := conns[mathrand.IntN(len(conns))] // any node, whether or not it owns the key
 			rep, err := conn.Alloc(ctx, &seqpb.AllocRequest{Space: "conv", Names: []string{conv}, Counts: []uint32{uint32(n)}, RequestIds: [][]byte{id[:]}})
 			if err != nil {
-				return asked{}, err
+				return idResult{}, err
 			}
-			return asked{int64(rep.First[0]), len(rep.Replayed) > 0, time.UnixMilli(int64(rep.WindowSinceMs))}, nil
+			return idResult{int64(rep.First[0]), len(rep.Replayed) > 0, time.UnixMilli(int64(rep.WindowSinceMs))}, nil
 		},
 		wrong: func(err error) bool { return status.CodeOf(err) == seqpb.Code_CODE_INVALID_ARGUMENT },
 	}}
@@ -77,7 +77,7 @@ func (f *fleet) idDoors(t *testing.T) []idDoor {
 
 // Tests request IDs over the SDK and gRPC. A Redis INCR carries only its key, so it has no request
 // ID.
-func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
+func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true, settings: func(node string) map[string]string {
 		if node[0] != 'a' {
@@ -85,10 +85,10 @@ func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
 		}
 		return map[string]string{"spaces": "['conv:request_entries_max=10000']"}
 	}})
-	t.Run("names that are none are refused", func(t *testing.T) { nameNothing(t, f) })
-	t.Run("seqctl", func(t *testing.T) { repeatByHand(t, f) })
-	for _, d := range f.idDoors(t) {
-		first := map[string]asked{} // first result by key; each key has its own request ID
+	t.Run("names that are none are refused", func(t *testing.T) { checkNameValidation(t, f) })
+	t.Run("seqctl", func(t *testing.T) { checkSeqctlRequestID(t, f) })
+	for _, d := range f.idProtocols(t) {
+		first := map[string]idResult{} // first result by key; each key has its own request ID
 		ids := map[string][16]byte{}
 		t.Run(d.name+"/the same id", func(t *testing.T) {
 			for _, conv := range []string{d.name + "-1", d.name + "-2", d.name + "-3", d.name + "-4"} {
@@ -133,13 +133,13 @@ func TestRequestIDsAreKeptThroughEachDoor(t *testing.T) {
 			}
 		})
 	}
-	for _, d := range f.idDoors(t) {
+	for _, d := range f.idProtocols(t) {
 		t.Run(d.name+"/when the window is full", func(t *testing.T) { overfill(t, f, d) })
 	}
 }
 
 // race sends many concurrent copies of one request, as the first request for a cold key.
-func race(t *testing.T, f *fleet, d idDoor) {
+func race(t *testing.T, f *fleet, d idProtocol) {
 	const rounds, copies = 5, 500
 	for range rounds {
 		conv, id := "race-"+rand.Text(), newID()
@@ -160,7 +160,7 @@ func race(t *testing.T, f *fleet, d idDoor) {
 
 // overfill sends one key more request IDs than the space's deduplication cache holds. The oldest
 // IDs must be evicted, and each reply must report how far back the cache reaches.
-func overfill(t *testing.T, f *fleet, d idDoor) {
+func overfill(t *testing.T, f *fleet, d idProtocol) {
 	const sent, batch = 24_000, 1000
 	conv := d.name + "-full"
 	key := client.Name("conv", conv)
@@ -203,9 +203,9 @@ func overfill(t *testing.T, f *fleet, d idDoor) {
 }
 
 // checkNameValidation sends invalid names, and a name of the maximum length, over each protocol.
-func nameNothing(t *testing.T, f *fleet) {
+func checkNameValidation(t *testing.T, f *fleet) {
 	const space = "conv"
-	seqctl := program(t, "seqctl")
+	seqctl := buildBinary(t, "seqctl")
 	redis := goredis.NewClient(&goredis.Options{Addr: f.p.Allocs[0].RedisAddr, DB: 1, MaxRetries: -1, Protocol: 2})
 	defer func() { _ = redis.Close() }()
 	conn, err := rpc.Dialer{}.Seq(f.p.Allocs[0].RPCAddr)
@@ -256,8 +256,8 @@ func nameNothing(t *testing.T, f *fleet) {
 
 // checkSeqctlRequestID checks that seqctl replays a call with the same request ID, and rejects the
 // ID with a different count.
-func repeatByHand(t *testing.T, f *fleet) {
-	seqctl := program(t, "seqctl")
+func checkSeqctlRequestID(t *testing.T, f *fleet) {
+	seqctl := buildBinary(t, "seqctl")
 	call := func(n string) (string, error) {
 		out, err := exec.CommandContext(t.Context(), seqctl, "--server", f.p.Addrs()[0], "--space", "conv", "--output", "json",
 			"alloc", "by-hand", "-n", n, "--request-id", "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11").CombinedOutput()

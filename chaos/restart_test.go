@@ -18,15 +18,15 @@ import (
 
 // binaryLinks is a directory with one symbolic link per node, which points to the binary that the
 // node runs.
-type installed struct {
+type binaryLinks struct {
 	t   *testing.T
 	dir string
 }
 
-func (in installed) link(node string) string { return filepath.Join(in.dir, node) }
+func (in binaryLinks) link(node string) string { return filepath.Join(in.dir, node) }
 
 // install points a node's link at the binary at path.
-func (in installed) install(node, path string) {
+func (in binaryLinks) install(node, path string) {
 	in.t.Helper()
 	next := in.link(node) + ".next"
 	must(in.t, os.Symlink(path, next))
@@ -34,7 +34,7 @@ func (in installed) install(node, path string) {
 }
 
 // copyOf copies the binary at path to a new file and returns the copy's path.
-func (in installed) copyOf(path, name string) string {
+func (in binaryLinks) copyOf(path, name string) string {
 	in.t.Helper()
 	content, err := os.ReadFile(path)
 	must(in.t, err)
@@ -44,9 +44,9 @@ func (in installed) copyOf(path, name string) string {
 }
 
 // startUpgradable starts a cluster whose AllocSvrs are launched through binaryLinks.
-func startUpgradable(t *testing.T) (*fleet, installed) {
-	in := installed{t, t.TempDir()}
-	old := program(t, "allocsvr")
+func startUpgradable(t *testing.T) (*fleet, binaryLinks) {
+	in := binaryLinks{t, t.TempDir()}
+	old := buildBinary(t, "allocsvr")
 	return startProcesses(t, cluster.ProcessOptions{Stores: 3, Allocs: 3, Redis: true, Wrap: func(node string, argv []string) []string {
 		if strings.HasPrefix(node, "a") {
 			in.install(node, old)
@@ -57,7 +57,7 @@ func startUpgradable(t *testing.T) (*fleet, installed) {
 }
 
 // executableOf returns the path of the binary that a process is running.
-func runs(t *testing.T, p *cluster.Process) string {
+func executableOf(t *testing.T, p *cluster.Process) string {
 	t.Helper()
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.PID()))
 	must(t, err)
@@ -86,16 +86,16 @@ func (s *stage) restartInPlace(p *cluster.Process, next string) {
 			t.Errorf("%s: %d sections moved, %d lost", p.ID, rep.Moved, rep.Lost)
 		}
 	})
-	if p.PID() != pid || runs(t, p) != next {
-		t.Errorf("%s: process %d runs %s, want process %d with %s", p.ID, p.PID(), runs(t, p), pid, next)
+	if p.PID() != pid || executableOf(t, p) != next {
+		t.Errorf("%s: process %d runs %s, want process %d with %s", p.ID, p.PID(), executableOf(t, p), pid, next)
 	}
 	pause(t, calm)
 }
 
-func TestARestartInPlaceCostsNoNumberAndNoCall(t *testing.T) {
+func TestRestartInPlaceLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Long(t)
 	f, in := startUpgradable(t)
-	next := in.copyOf(program(t, "allocsvr"), "next")
+	next := in.copyOf(buildBinary(t, "allocsvr"), "next")
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		for _, p := range f.p.Allocs {
@@ -103,19 +103,19 @@ func TestARestartInPlaceCostsNoNumberAndNoCall(t *testing.T) {
 			s.restartInPlace(p, next)
 		}
 		a1, a2, a3 := f.p.Allocs[0], f.p.Allocs[1], f.p.Allocs[2]
-		s.unfitPrograms(in, a1)
-		s.arenaElsewhere(a2)
-		s.twiceAtOnce(a3)
-		s.inADrain(a1)
+		s.restartWithBrokenBinary(in, a1)
+		s.restartWithNewArena(a2)
+		s.restartTwiceAtOnce(a3)
+		s.restartDuringDrain(a1)
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 }
 
 // restartWithBrokenBinary checks that a node keeps running its old binary if the new one cannot
 // start.
-func (s *stage) unfitPrograms(in installed, p *cluster.Process) {
-	t, pid, was := s.t, p.PID(), runs(s.t, p)
+func (s *stage) restartWithBrokenBinary(in binaryLinks, p *cluster.Process) {
+	t, pid, was := s.t, p.PID(), executableOf(s.t, p)
 	no := filepath.Join(in.dir, "no-program")
 	must(t, os.WriteFile(no, []byte("no program"), 0o755))
 	for _, unfit := range []string{no, filepath.Join(in.dir, "nothing"), "/bin/false"} {
@@ -126,15 +126,15 @@ func (s *stage) unfitPrograms(in installed, p *cluster.Process) {
 			}
 		})
 	}
-	if p.PID() != pid || runs(t, p) != was {
-		t.Errorf("%s: process %d runs %s, want process %d with %s", p.ID, p.PID(), runs(t, p), pid, was)
+	if p.PID() != pid || executableOf(t, p) != was {
+		t.Errorf("%s: process %d runs %s, want process %d with %s", p.ID, p.PID(), executableOf(t, p), pid, was)
 	}
 	in.install(p.ID, was)
 }
 
 // restartWithNewArena checks that a node releases all its sections if the restarted process will
 // use a different arena.
-func (s *stage) arenaElsewhere(p *cluster.Process) {
+func (s *stage) restartWithNewArena(p *cluster.Process) {
 	t := s.t
 	must(t, p.Configure("arena", p.ArenaPath+"-2"))
 	s.planned("restart empty", p.ID, func() {
@@ -149,7 +149,7 @@ func (s *stage) arenaElsewhere(p *cluster.Process) {
 
 // restartTwiceAtOnce sends two concurrent restart requests. At least one must succeed, and the
 // other may only report that the node has already restarted.
-func (s *stage) twiceAtOnce(p *cluster.Process) {
+func (s *stage) restartTwiceAtOnce(p *cluster.Process) {
 	t := s.t
 	s.planned("restart twice", p.ID, func() {
 		var errs [2]error
@@ -168,7 +168,7 @@ func (s *stage) twiceAtOnce(p *cluster.Process) {
 
 // restartDuringDrain checks that a node that restarts during a drain continues to release its
 // sections.
-func (s *stage) inADrain(p *cluster.Process) {
+func (s *stage) restartDuringDrain(p *cluster.Process) {
 	t := s.t
 	s.planned("restart in a drain", p.ID, func() {
 		var drain sync.WaitGroup

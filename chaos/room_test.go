@@ -13,14 +13,14 @@ import (
 // Clients repeatedly allocate from a mix of uids and names, many more than the arena holds, while
 // one warm key is called continuously. The arena has fewer pages than there are sections, so not
 // every section can have a page for its names.
-func TestUidsAndNamesTakeTurnsInAnArenaThatIsTooSmall(t *testing.T) {
+func TestUndersizedArenaEvictsUIDsAndNamesWithoutGaps(t *testing.T) {
 	testenv.Long(t)
 	// The arena needs one megabyte in addition to its pages.
 	each, batch, mb := 6_000, 1000, 2
 	if long() == 1 {
 		each, batch, mb = 200_000, 5000, 3
 	}
-	f := startBeside(t, arenaOf(mb))
+	f := startParallel(t, arenaOf(mb))
 	warm, most := f.keepWarm(t), f.mostKeys(t)
 	keys := make([]client.Key, 0, 2*each)
 	for i := range each {

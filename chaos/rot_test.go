@@ -21,7 +21,7 @@ import (
 
 // bitRotCluster is a cluster with a single store, which has no replica to recover from and must
 // answer from its own files. last holds the last number issued for each key.
-type rotting struct {
+type bitRotCluster struct {
 	*fleet
 	store, alloc *cluster.Process
 	r            *rand.Rand
@@ -31,11 +31,11 @@ type rotting struct {
 
 // Flips bits in the files of stopped nodes. A node must either refuse to run or be unaffected:
 // every key continues at its next number, except for a declared gap if the arena was discarded.
-func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
+func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	testenv.Long(t)
 	flips := 12 + 88*long()
-	w := &rotting{
-		fleet: startBeside(t, cluster.ProcessOptions{Stores: 1, Allocs: 1}),
+	w := &bitRotCluster{
+		fleet: startParallel(t, cluster.ProcessOptions{Stores: 1, Allocs: 1}),
 		r:     rand.New(rand.NewPCG(9, 10)), last: map[client.Key]int64{}, outcomes: map[string]int{},
 	}
 	w.store, w.alloc = w.p.Stores[0], w.p.Allocs[0]
@@ -46,7 +46,7 @@ func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
 	for i := range 3 {
 		must(t, w.next(t, 0))
 		// A backup leaves a snapshot in the store's directory.
-		out, err := exec.CommandContext(t.Context(), program(t, "seqctl"), "--server", w.alloc.RPCAddr, "backup", filepath.Join(t.TempDir(), strconv.Itoa(i))).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), buildBinary(t, "seqctl"), "--server", w.alloc.RPCAddr, "backup", filepath.Join(t.TempDir(), strconv.Itoa(i))).CombinedOutput()
 		if err != nil {
 			t.Fatalf("backup: %v, %s", err, out)
 		}
@@ -66,7 +66,7 @@ func TestRotOnRealNodesIsRefusedOrHasNoEffect(t *testing.T) {
 
 // next allocates from every key and fails the test unless each continues at its next number. A
 // declared gap of at most hole numbers is allowed.
-func (w *rotting) next(t *testing.T, hole int64) error {
+func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
@@ -93,7 +93,7 @@ func (w *rotting) next(t *testing.T, hole int64) error {
 }
 
 // rotArena flips a bit in the arena of an AllocSvr that was killed.
-func (w *rotting) rotArena(t *testing.T) {
+func (w *bitRotCluster) rotArena(t *testing.T) {
 	must(t, w.alloc.Kill())
 	what := w.flip(t, w.alloc.ArenaPath)
 	must(t, w.alloc.StartReady(t.Context()))
@@ -111,7 +111,7 @@ func (w *rotting) rotArena(t *testing.T) {
 
 // rotStore copies an intact data directory, flips a bit in one of its files, and starts the cluster
 // on the copy.
-func (w *rotting) rotStore(t *testing.T, good, file string) {
+func (w *bitRotCluster) rotStore(t *testing.T, good, file string) {
 	dir := w.store.DataDir
 	must(t, os.RemoveAll(dir))
 	must(t, os.CopyFS(dir, os.DirFS(good)))
@@ -137,7 +137,7 @@ func (w *rotting) rotStore(t *testing.T, good, file string) {
 }
 
 // serve starts the nodes on the store's current directory and returns the outcome.
-func (w *rotting) serve(t *testing.T) string {
+func (w *bitRotCluster) serve(t *testing.T) string {
 	t.Helper()
 	must(t, w.store.Start())
 	must(t, w.alloc.Start())
@@ -164,7 +164,7 @@ func (w *rotting) serve(t *testing.T) string {
 }
 
 // flip flips one bit of a nonzero byte. Zero bytes are skipped because most of each file is unused.
-func (w *rotting) flip(t *testing.T, path string) string {
+func (w *bitRotCluster) flip(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	must(t, err)

@@ -144,13 +144,13 @@ func startSets(t *testing.T, o cluster.ProcessOptions, stores map[string]string)
 }
 
 // frozenChunk holds the timings of one migration chunk, as logged by the directory's leader.
-type frozenPart struct {
+type frozenChunk struct {
 	Move, Part, Keys, Changed                 uint64
 	Total                                     float64 `json:"frozen_ms"`
 	Freeze, Vacate, Compare, Commit, Activate float64
 }
 
-func (p *frozenPart) UnmarshalJSON(b []byte) error {
+func (p *frozenChunk) UnmarshalJSON(b []byte) error {
 	var of struct {
 		Move, Part, Keys, Changed uint64
 		Total                     float64 `json:"frozen_ms"`
@@ -161,28 +161,28 @@ func (p *frozenPart) UnmarshalJSON(b []byte) error {
 		Activate                  float64 `json:"activate_ms"`
 	}
 	err := json.Unmarshal(b, &of)
-	*p = frozenPart(of)
+	*p = frozenChunk(of)
 	return err
 }
 
 // frozenChunks returns the chunks of all migrations, from the shortest freeze to the longest.
-func (f *fleet) frozenParts(t *testing.T) (out []frozenPart) {
+func (f *fleet) frozenChunks(t *testing.T) (out []frozenChunk) {
 	t.Helper()
 	for _, p := range f.p.StoresOf("s1") {
 		logLines(t, p, "part moved", func(_ time.Time, fields []byte) {
-			var part frozenPart
+			var part frozenChunk
 			must(t, json.Unmarshal(fields, &part))
 			out = append(out, part)
 		})
 	}
-	slices.SortFunc(out, func(a, b frozenPart) int { return cmp.Compare(a.Total, b.Total) })
+	slices.SortFunc(out, func(a, b frozenChunk) int { return cmp.Compare(a.Total, b.Total) })
 	return out
 }
 
 // logChunks logs the average time that the chunks spent in each phase.
-func logParts(t *testing.T, which string, parts []frozenPart) {
+func logChunks(t *testing.T, which string, parts []frozenChunk) {
 	t.Helper()
-	var sum frozenPart
+	var sum frozenChunk
 	n := len(parts)
 	if n == 0 {
 		return
@@ -222,7 +222,7 @@ func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 
 // Migrates half of the keys to another Set and back under load. No number may be lost and no call
 // may fail. Long mode uses a million keys and ten round trips.
-func TestHalfOfTheKeysGoToAnotherSetAndBackUnderLoad(t *testing.T) {
+func TestMigrationOfHalfTheKeysAndBackIsLosslessUnderLoad(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
 	warm, rounds := 20_000, 1
@@ -248,19 +248,19 @@ func TestHalfOfTheKeysGoToAnotherSetAndBackUnderLoad(t *testing.T) {
 		// Migrate once more, so that the final reads come from the other Set.
 		s.planned("migrate", "s1", func() { f.move(t, "s1", "s2", half) })
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 	currentAll(t, f.client, warm, 1)
 	allocAll(t, f.client, warm, 2)
-	frozen := f.frozenParts(t)
+	frozen := f.frozenChunks(t)
 	n := len(frozen)
 	if n == 0 {
 		t.Fatal("nothing was frozen")
 	}
 	p50, p99, worst := frozen[n/2].Total, frozen[n*99/100].Total, frozen[n-1].Total
-	logParts(t, "the first move's", slices.DeleteFunc(slices.Clone(frozen), func(p frozenPart) bool { return p.Move != 1 }))
-	logParts(t, "all others", slices.DeleteFunc(slices.Clone(frozen), func(p frozenPart) bool { return p.Move == 1 }))
-	logParts(t, "slowest twentieth", frozen[n-n/20:])
+	logChunks(t, "the first move's", slices.DeleteFunc(slices.Clone(frozen), func(p frozenChunk) bool { return p.Move != 1 }))
+	logChunks(t, "all others", slices.DeleteFunc(slices.Clone(frozen), func(p frozenChunk) bool { return p.Move == 1 }))
+	logChunks(t, "slowest twentieth", frozen[n-n/20:])
 	t.Logf("%d parts were frozen for p50 %.0f ms, p99 %.0f ms, longest %.0f ms; the stores had %d MB after the first round and %d MB after the last", n, p50, p99, worst, before, after)
 	if limit := 100.0; long() == 1 && p99 >= limit {
 		t.Errorf("a part was frozen for %.0f ms (p99), %.0f are allowed", p99, limit)
@@ -366,7 +366,7 @@ func destroySet(t *testing.T, warmUp, span time.Duration) (before, without laten
 		}
 		s.planned("warm-up", "", func() { pause(t, warmUp) })
 		s.planned("before", "", func() { pause(t, span) })
-		s.harm(history.Fault{Name: "destroy-set", Node: "s2", Planned: true}, func() {
+		s.inject(history.Fault{Name: "destroy-set", Node: "s2", Planned: true}, func() {
 			for _, p := range append(f.p.AllocsOf("s2"), f.p.StoresOf("s2")...) {
 				must(t, p.Kill())
 				must(t, os.RemoveAll(p.DataDir))
@@ -376,7 +376,7 @@ func destroySet(t *testing.T, warmUp, span time.Duration) (before, without laten
 		stop()
 		lost.Wait()
 	})
-	lossless(t, judge(t, h, check.Options{}))
+	lossless(t, checkHistory(t, h, check.Options{}))
 	logLatencies(t, h)
 	if refused.Load() == 0 {
 		t.Error("no call for the destroyed Set's keys failed: it was not destroyed")

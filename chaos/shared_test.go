@@ -16,12 +16,12 @@ import (
 )
 
 // The subtests share one cluster, into which no faults are injected.
-func TestOneHealthyCluster(t *testing.T) {
+func TestHealthyClusterHandlesBulkLoadAndBadInput(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true})
 	t.Run("100 000 uids touched once read back right", func(t *testing.T) { touchAndRead(t, f) })
 	t.Run("a day of chat leaves every conversation without a hole", func(t *testing.T) { replayTrace(t, f) })
-	t.Run("bad input is refused at each door", func(t *testing.T) { knock(t, f) })
+	t.Run("bad input is refused at each door", func(t *testing.T) { sendMalformedInput(t, f) })
 }
 
 func touchAndRead(t *testing.T, f *fleet) {

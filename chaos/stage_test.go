@@ -20,7 +20,7 @@ import (
 func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	for _, name := range []string{"storesvr", "allocsvr"} {
-		program(t, name)
+		buildBinary(t, name)
 	}
 	o.Bin, o.LeaseTTL = binDir, leaseTTL
 	if o.Dir == "" {
@@ -123,7 +123,7 @@ func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.Hi
 }
 
 // inject records a fault that lasts while do runs.
-func (s *stage) harm(f history.Fault, do func()) {
+func (s *stage) inject(f history.Fault, do func()) {
 	s.t.Helper()
 	end := s.rec.Fault(f)
 	do()
@@ -134,7 +134,7 @@ func (s *stage) harm(f history.Fault, do func()) {
 func (s *stage) planned(name, node string, do func()) {
 	s.t.Helper()
 	begin := time.Now()
-	s.harm(history.Fault{Name: name, Node: node, Planned: true}, do)
+	s.inject(history.Fault{Name: name, Node: node, Planned: true}, do)
 	s.t.Logf("%-16s %-3s took %v", name, node, time.Since(begin).Round(time.Millisecond))
 }
 

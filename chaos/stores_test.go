@@ -23,7 +23,7 @@ import (
 // Injects faults into the stores and their disks. No call on a warm key may fail. A call on a cold
 // key must return a correct number or an error by its deadline. A store whose disk has failed must
 // exit with an explanation.
-func TestStoreFaultsCostNoWarmKeyACall(t *testing.T) {
+func TestStoreFaultsFailNoCallsOnWarmKeys(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
 	delay := func(node string) string { return filepath.Join(dir, node+".delay") }
@@ -42,7 +42,7 @@ func TestStoreFaultsCostNoWarmKeyACall(t *testing.T) {
 	run := func(name string, act func(*stage)) {
 		t.Run(name, func(t *testing.T) {
 			h := f.underLoad(t, c, func(s *stage) { during(1, func(int) { act(s) }) })
-			lossless(t, judge(t, h, check.Options{}))
+			lossless(t, checkHistory(t, h, check.Options{}))
 			logLatencies(t, h)
 		})
 	}
@@ -101,7 +101,7 @@ func (s *stage) cold(budget time.Duration) (outcome string) {
 
 func (s *stage) killStore(name string, p *cluster.Process) {
 	t := s.t
-	s.harm(history.Fault{Name: name, Node: p.ID}, func() {
+	s.inject(history.Fault{Name: name, Node: p.ID}, func() {
 		must(t, p.Kill())
 		t.Logf("a cold key meanwhile: %s", s.cold(5*time.Second))
 		pause(t, time.Second)
@@ -117,7 +117,7 @@ func (s *stage) killStore(name string, p *cluster.Process) {
 // overwritten stops with raftnode.LostQuorumError.
 func (s *stage) oldDisk(p *cluster.Process) {
 	t := s.t
-	s.harm(history.Fault{Name: "old-disk", Node: p.ID}, func() {
+	s.inject(history.Fault{Name: "old-disk", Node: p.ID}, func() {
 		must(t, p.Term(s.ctx))
 		old := p.DataDir + ".old"
 		must(t, os.RemoveAll(old))
@@ -161,7 +161,7 @@ func (s *stage) slowDisk(name string, p *cluster.Process, delay func(string) str
 	t := s.t
 	file := delay(p.ID)
 	t.Cleanup(func() { _ = os.Remove(file) })
-	s.harm(history.Fault{Name: name, Node: p.ID}, func() {
+	s.inject(history.Fault{Name: name, Node: p.ID}, func() {
 		must(t, os.WriteFile(file, []byte("2s"), 0o644))
 		for range 3 {
 			t.Logf("a cold key meanwhile: %s", s.cold(5*time.Second))
@@ -177,7 +177,7 @@ func (s *stage) slowDisk(name string, p *cluster.Process, delay func(string) str
 func (s *stage) damagedLog(p *cluster.Process) {
 	t := s.t
 	file := filepath.Join(p.DataDir, "raft.db")
-	s.harm(history.Fault{Name: "damaged-log", Node: p.ID}, func() {
+	s.inject(history.Fault{Name: "damaged-log", Node: p.ID}, func() {
 		must(t, p.Kill())
 		good, err := os.ReadFile(file)
 		must(t, err)
@@ -194,7 +194,7 @@ func (s *stage) damagedLog(p *cluster.Process) {
 
 		for range 2 { // the first start must not repair or reset the log
 			must(t, p.Start())
-			s.endsLoudly(p, "raft.db is corrupt")
+			s.wantFatalExit(p, "raft.db is corrupt")
 		}
 		after, err := os.ReadFile(file)
 		must(t, err)
@@ -212,7 +212,7 @@ func (s *stage) damagedLog(p *cluster.Process) {
 
 // wantFatalExit waits for a process to exit with status 1 and checks that its last log line
 // contains word.
-func (s *stage) endsLoudly(p *cluster.Process, word string) {
+func (s *stage) wantFatalExit(p *cluster.Process, word string) {
 	t := s.t
 	t.Helper()
 	ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)

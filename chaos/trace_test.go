@@ -72,7 +72,7 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 }
 
 // inject records a fault that lasts while do runs.
-func (r *traceRun) harm(f history.Fault, do func()) {
+func (r *traceRun) inject(f history.Fault, do func()) {
 	end := r.rec.Fault(f)
 	do()
 	end()
@@ -82,7 +82,7 @@ func (r *traceRun) harm(f history.Fault, do func()) {
 // a possible machine loss.
 func (r *traceRun) kill(node string) {
 	begin, stamp := time.Now(), r.rec.Stamp()
-	r.harm(history.Fault{Name: "kill-alloc", Node: node}, func() {
+	r.inject(history.Fault{Name: "kill-alloc", Node: node}, func() {
 		must(r.t, r.f.Kill(node))
 		must(r.t, r.f.Start(r.t.Context(), node))
 	})
@@ -144,7 +144,7 @@ func (r *traceRun) send(ctx context.Context, log *history.Log, target load.Targe
 
 // verify runs the checker, which requires declared gaps and one number per message within the
 // guarantees of request IDs. It then counts the replays and the messages that got two numbers.
-func (r *traceRun) judge() {
+func (r *traceRun) verify() {
 	t := r.t
 	h := r.rec.History()
 	keys := map[string]bool{}
@@ -159,7 +159,7 @@ func (r *traceRun) judge() {
 	defer cancel()
 	must(t, load.Finish(ctx, r.rec, all, r.targets[0]))
 	h = r.rec.History()
-	rep := judge(t, h, check.Options{})
+	rep := checkHistory(t, h, check.Options{})
 	numbers := map[history.RequestID]map[int64]bool{}
 	replayed := 0
 	for i := range h.Ops {

@@ -60,7 +60,7 @@ func (w *watcher) news(n client.KeyNews) {
 	}
 }
 
-func (w *watcher) see(f func()) {
+func (w *watcher) locked(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
@@ -76,7 +76,7 @@ func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []cl
 	behind := -1
 	for behind != 0 {
 		behind = 0
-		w.see(func() {
+		w.locked(func() {
 			for _, r := range now {
 				if told, ok := w.told[r.Key]; !ok || told < r.Current {
 					behind++
@@ -96,7 +96,7 @@ func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []cl
 func (b *backend) newest(t *testing.T, w *watcher, keys []client.Key) {
 	t.Helper()
 	now := b.reaches(t, w, keys)
-	w.see(func() {
+	w.locked(func() {
 		for _, r := range now {
 			if w.told[r.Key] != r.Current {
 				t.Errorf("%s: told %d, and it is at %d", r.Key, w.told[r.Key], r.Current)
@@ -132,7 +132,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 	b.newest(t, sdk, keys)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	plain, err := b.conn(t, b.lines["a1"].addr()).WatchKeys(ctx, &seqpb.WatchKeysRequest{Space: "uid", Uids: uids})
+	plain, err := b.conn(t, b.proxies["a1"].addr()).WatchKeys(ctx, &seqpb.WatchKeysRequest{Space: "uid", Uids: uids})
 	must(t, err)
 	defer func() { _ = plain.Close() }()
 	told := make([]uint64, len(uids))
@@ -153,14 +153,14 @@ func (b *backend) watchSlowly(t *testing.T) {
 	take()
 
 	hold := make(chan struct{})
-	sdk.see(func() { sdk.hold = hold })
+	sdk.locked(func() { sdk.hold = hold })
 	rounds, values := 0, 0
 	for began := time.Now(); time.Since(began) < 700*time.Millisecond || rounds < 50; rounds++ {
 		all()
 	}
 	want := uint64(1 + rounds)
 	before := 0
-	sdk.see(func() { before, sdk.hold = sdk.calls, nil })
+	sdk.locked(func() { before, sdk.hold = sdk.calls, nil })
 	close(hold)
 	b.newest(t, sdk, keys)
 	missed := uint32(0)
@@ -173,7 +173,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 			behind = behind || n < want
 		}
 	}
-	sdk.see(func() {
+	sdk.locked(func() {
 		t.Logf("%d rounds of %d keys while nobody took; then the SDK's consumer was told in %d calls, the plain one of %d values, and %d times that it missed some",
 			rounds, len(keys), sdk.calls-before, values, missed)
 		if sdk.missed == 0 || missed == 0 {
@@ -187,7 +187,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 
 // watchAcrossFailures checks that a watch reaches each key's latest number, and never goes
 // backward, across drains, kills and machine loss.
-func (b *backend) watchThroughTrouble(t *testing.T) {
+func (b *backend) watchAcrossFailures(t *testing.T) {
 	keys := keysOf(b.uids(1600))
 	for i := range keys {
 		if i%2 == 0 {
@@ -217,7 +217,7 @@ func (b *backend) watchThroughTrouble(t *testing.T) {
 		})
 	}
 	calls := func() (n int) {
-		w.see(func() { n = w.calls })
+		w.locked(func() { n = w.calls })
 		return n
 	}
 	act := func(what string, do func()) {

@@ -79,7 +79,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 		}
 		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [3]bool{t.IfNone, t.Issued, t.hashed()}}
 	}
-	c.retry(ctx, retrier{batchMax: raiseBatch, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
+	c.retry(ctx, retrier{batchMax: advanceBatchMax, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
 		return c.sendAdvance(ctx, conn, batch, targets, out)
 	}}, keys)
 	failed := 0
@@ -110,16 +110,16 @@ func (t *Target) resolve(table *Table) (terms.Key, *terms.Space, error) {
 }
 
 // advanceBatchMax is the maximum number of keys in one Advance request.
-const raiseBatch = 4096
+const advanceBatchMax = 4096
 
 // advancingConn is a Conn that can advance counters.
-type raisingConn interface {
+type advancingConn interface {
 	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
 }
 
 // sendAdvance makes one request for a batch of the targets, and stores its results in out.
 func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, targets []Target, out []Advanced) error {
-	raising, ok := conn.(raisingConn)
+	raising, ok := conn.(advancingConn)
 	if !ok {
 		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot advance counters")
 	}
@@ -134,7 +134,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 		if req.To[i] = uint64(t.To); t.hashed() {
 			req.Hashes = append(req.Hashes, t.Hash[:])
 		} else {
-			k.key.ask(k.id, k.space, &req.Uids, &req.Names)
+			k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 		}
 	}
 	rep, err := raising.Advance(ctx, req)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestAllocCountsUp(t *testing.T) {
+func TestAllocReturnsConsecutiveNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dial(t, newFake("a:1", "b:1"))
 		for want := int64(1); want <= 3; want++ {
@@ -54,7 +54,7 @@ func TestAllocCountsUp(t *testing.T) {
 	})
 }
 
-func TestWrongCallsAreRefusedBeforeTheyAreSent(t *testing.T) {
+func TestInvalidCallsAreRejectedBeforeSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -140,7 +140,7 @@ func TestAllocManyGroupsByOwner(t *testing.T) {
 	})
 }
 
-func TestALargeAllocManyIsSplitIntoBatches(t *testing.T) {
+func TestLargeAllocManyIsSplitIntoBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(10))
@@ -165,7 +165,7 @@ func TestALargeAllocManyIsSplitIntoBatches(t *testing.T) {
 	})
 }
 
-func TestKeysThatFailAreRetriedAloneAndReportedAlone(t *testing.T) {
+func TestAllocManyRetriesAndReportsFailuresPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		attempts := map[string]int{}
@@ -217,7 +217,7 @@ func TestKeysThatFailAreRetriedAloneAndReportedAlone(t *testing.T) {
 	})
 }
 
-func TestADiscontinuityIsToldOnce(t *testing.T) {
+func TestGapIsReportedInFirstResultOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.Holes["uid/7"] = &seqpb.Gap{From: 58, To: 10000, Cause: "machine loss"}
@@ -243,7 +243,7 @@ func TestADiscontinuityIsToldOnce(t *testing.T) {
 	})
 }
 
-func TestRepliesThatCannotBeTrueAreNotBelieved(t *testing.T) {
+func TestMalformedAllocRepliesAreRejected(t *testing.T) {
 	for name, rep := range map[string]*seqpb.AllocReply{
 		"too few":                 {},
 		"too many":                {First: []uint64{1, 2}},
@@ -263,7 +263,7 @@ func TestRepliesThatCannotBeTrueAreNotBelieved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFake("a:1")
-				c := dial(t, f, client.WithTransport(liar{f, rep}))
+				c := dial(t, f, client.WithTransport(fixedReplyTransport{f, rep}))
 				_, err := c.AllocN(t.Context(), client.UID(1), 10)
 				if !errors.Is(err, client.ErrUnknownResult) {
 					t.Fatalf("got %v, want UnknownResult", err)
@@ -273,7 +273,7 @@ func TestRepliesThatCannotBeTrueAreNotBelieved(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhatToDo(t *testing.T) {
+func TestErrorMessagesIncludeOutcomeAndRemedy(t *testing.T) {
 	e := &client.Error{Kind: client.KindBusy, Key: client.UID(42), Owner: "a:1", Err: errors.New("1000 wait already")}
 	want := "key uid/42: busy at a:1: 1000 wait already: nothing was allocated; try again later, or with fewer calls at once"
 	if e.Error() != want {

@@ -87,7 +87,7 @@ func BenchmarkAllocMany(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/key")
 }
 
-func TestAllocManyAllocatesNothingPerKey(t *testing.T) {
+func TestAllocManyMakesNoHeapAllocationPerKey(t *testing.T) {
 	c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(instant{newFake("a:1", "b:1")}))
 	if err != nil {
 		t.Fatal(err)

@@ -25,16 +25,16 @@ type call struct {
 	seen *router.Table
 	// completed receives ops whose attempt has ended. Its capacity limits the number of outstanding
 	// ops, so a send never blocks.
-	back chan *op
+	completed chan *op
 
-	ready   []*op // ops waiting to be submitted
-	delayed []*op // ops waiting for their back-off to end
-	crowds  []crowd
+	ready    []*op // ops waiting to be submitted
+	delayed  []*op // ops waiting for their back-off to end
+	backlogs []setBacklog
 	// outstanding holds the ops that are queued at a node or in flight, by their index in the call.
 	// All other entries are nil.
-	away  []*op
-	nAway int
-	left  int // number of unfinished ops
+	outstanding    []*op
+	numOutstanding int
+	unfinished     int // number of unfinished ops
 	// strandedAt is when to check for unanswered ops that were sent to a node that has since lost
 	// their key. It is zero if there are no such ops.
 	strandedAt time.Time
@@ -46,29 +46,29 @@ type call struct {
 
 // outstandingMax is the maximum number of outstanding ops per call and Set. The limit keeps a large
 // call from delaying small ones.
-func awayMax(opts *options) int { return 4 * opts.maxBatch }
+func outstandingMax(opts *options) int { return 4 * opts.maxBatch }
 
 // setBacklog counts a call's outstanding ops for one Set, and holds the ops that exceed
 // outstandingMax. Each Set has its own, so that an unresponsive Set does not block the others.
-type crowd struct {
-	set  string
-	away int
-	held []*op // in submission order
+type setBacklog struct {
+	set         string
+	outstanding int
+	held        []*op // in submission order
 }
 
 // backlog returns the setBacklog of a Set. The pointer is valid until backlog is called again.
-func (k *call) crowd(set string) *crowd {
-	for i := range k.crowds {
-		if k.crowds[i].set == set {
-			return &k.crowds[i]
+func (k *call) backlog(set string) *setBacklog {
+	for i := range k.backlogs {
+		if k.backlogs[i].set == set {
+			return &k.backlogs[i]
 		}
 	}
-	k.crowds = append(k.crowds, crowd{set: set})
-	return &k.crowds[len(k.crowds)-1]
+	k.backlogs = append(k.backlogs, setBacklog{set: set})
+	return &k.backlogs[len(k.backlogs)-1]
 }
 
 // capacity returns how many more ops may be submitted.
-func (k *call) room() int { return cap(k.back) - k.nAway }
+func (k *call) capacity() int { return cap(k.completed) - k.numOutstanding }
 
 func (k *call) begin(ctx context.Context) {
 	k.ctx = ctx
@@ -86,15 +86,15 @@ func (k *call) run() {
 		return
 	}
 	k.seen = k.c.routes.hub.Load()
-	for k.submit(); k.left > 0; k.submit() {
+	for k.submit(); k.unfinished > 0; k.submit() {
 		t, changed := k.c.routes.hub.Watch()
 		if t != k.seen {
 			k.reroute(t)
 			continue
 		}
 		select {
-		case o := <-k.back:
-			k.home(o)
+		case o := <-k.completed:
+			k.collect(o)
 		case <-k.arm():
 			if !time.Now().Before(k.deadline) {
 				k.abandon(context.DeadlineExceeded)
@@ -115,25 +115,25 @@ func (k *call) run() {
 // submit groups the ready ops by node and enqueues them. Held ops go first, but are not sent after
 // the deadline, when the caller could no longer receive their result.
 func (k *call) submit() {
-	for i := range k.crowds {
-		c := &k.crowds[i]
-		if n := min(len(c.held), awayMax(k.c.opts)-c.away, k.room()); n > 0 && time.Now().Before(k.deadline) {
+	for i := range k.backlogs {
+		c := &k.backlogs[i]
+		if n := min(len(c.held), outstandingMax(k.c.opts)-c.outstanding, k.capacity()); n > 0 && time.Now().Before(k.deadline) {
 			batch := c.held[:n:n]
 			c.held = c.held[n:]
 			k.submitMany(batch, true)
 		}
 	}
-	for len(k.ready) > 0 && k.room() > 0 {
+	for len(k.ready) > 0 && k.capacity() > 0 {
 		if len(k.ready) == 1 {
 			one := k.ready[:1:1]
 			k.ready = k.ready[:0]
-			if n := k.aim(one[0], nil); n != nil && !k.hold(one[0]) {
-				k.out(one[0])
+			if n := k.route(one[0], nil); n != nil && !k.hold(one[0]) {
+				k.track(one[0])
 				k.enqueue(n, one)
 			}
 			continue
 		}
-		take := min(len(k.ready), k.room())
+		take := min(len(k.ready), k.capacity())
 		batch := k.ready[:take:take]
 		k.ready = k.ready[take:]
 		k.submitMany(batch, false)
@@ -143,8 +143,8 @@ func (k *call) submit() {
 // hold defers an op, and returns true, if its Set has reached outstandingMax or already has held
 // ops.
 func (k *call) hold(o *op) bool {
-	c := k.crowd(o.set)
-	if c.away < awayMax(k.c.opts) && len(c.held) == 0 {
+	c := k.backlog(o.set)
+	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
 		return false
 	}
 	c.held = append(c.held, o)
@@ -168,14 +168,14 @@ func (k *call) submitMany(batch []*op, turn bool) {
 		if last != nil {
 			prev = last.n
 		}
-		n := k.aim(o, prev)
+		n := k.route(o, prev)
 		if n == nil {
 			continue
 		}
 		if !turn && k.hold(o) {
 			continue
 		}
-		k.out(o)
+		k.track(o)
 		if last == nil || last.n != n {
 			i := slices.IndexFunc(groups, func(g group) bool { return g.n == n })
 			if i < 0 {
@@ -192,25 +192,25 @@ func (k *call) submitMany(batch []*op, turn bool) {
 }
 
 // track records an op as outstanding; untrack reverses that.
-func (k *call) out(o *op) {
-	k.away[o.index] = o
-	k.nAway++
-	k.crowd(o.set).away++
+func (k *call) track(o *op) {
+	k.outstanding[o.index] = o
+	k.numOutstanding++
+	k.backlog(o.set).outstanding++
 	if !o.moved.IsZero() {
 		o.moved = time.Time{}
 	}
 }
 
-func (k *call) in(o *op) {
-	k.away[o.index] = nil
-	k.nAway--
-	k.crowd(o.set).away--
+func (k *call) untrack(o *op) {
+	k.outstanding[o.index] = nil
+	k.numOutstanding--
+	k.backlog(o.set).outstanding--
 }
 
 func (k *call) enqueue(n *node, ops []*op) {
 	refused, retired := n.enqueue(ops)
 	for _, o := range refused {
-		k.in(o)
+		k.untrack(o)
 		if retired {
 			k.ready = append(k.ready, o)
 		} else {
@@ -221,7 +221,7 @@ func (k *call) enqueue(n *node, ops []*op) {
 
 // route returns the node to send an op to. If there is none, it finishes or delays the op and
 // returns nil. prev, if not nil, is the node of the previous op, and saves a pool lookup.
-func (k *call) aim(o *op, prev *node) *node {
+func (k *call) route(o *op, prev *node) *node {
 	r, exact, err := k.c.routes.lookupOp(k.c.routes.hub.Load(), o)
 	if err != nil {
 		k.c.routes.refresh("")
@@ -231,7 +231,7 @@ func (k *call) aim(o *op, prev *node) *node {
 	if o.exact = exact; exact && o.method == methodAlloc && !o.hasID {
 		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
 	}
-	addr := o.aim(&r)
+	addr := o.route(&r)
 	if addr == "" {
 		k.c.routes.refreshFor(r.Set)
 		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: fmt.Errorf("section %d of set %s has no owner yet", r.Section, r.Set)})
@@ -245,16 +245,16 @@ func (k *call) aim(o *op, prev *node) *node {
 
 // collect settles a list of completed ops, and any others that are already in the completed
 // channel.
-func (k *call) home(o *op) {
+func (k *call) collect(o *op) {
 	for {
 		for o != nil {
 			next := o.next
-			k.in(o)
+			k.untrack(o)
 			k.settle(o, &o.reply)
 			o = next
 		}
 		select {
-		case o = <-k.back:
+		case o = <-k.completed:
 		default:
 			return
 		}
@@ -264,7 +264,7 @@ func (k *call) home(o *op) {
 // settle finishes an op or schedules its next attempt.
 func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_OK {
-		k.left--
+		k.unfinished--
 		k.finish(o, nil)
 		return
 	}
@@ -272,9 +272,9 @@ func (k *call) settle(o *op, r *reply) {
 		o.code, o.cause = r.code, r.cause
 	}
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
-		o.unknown, o.maybe = o.unknown+1, o.maybe || o.method == methodAlloc
+		o.unknown, o.maybeAllocated = o.unknown+1, o.maybeAllocated || o.method == methodAlloc
 	}
-	elsewhere := k.c.routes.doubt(&o.attempt, o.id, o.callersID, r)
+	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.callersID, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	if refresh {
 		k.c.routes.refreshFor(o.set)
@@ -310,19 +310,19 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.method == methodCurrent && kind == KindUnknownResult {
 		kind = KindUnavailable // a read has no result that could be lost
 	}
-	if o.maybe {
+	if o.maybeAllocated {
 		kind = KindUnknownResult
 	}
-	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: both(giveUp, cause), reads: o.method == methodCurrent}
+	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method == methodCurrent}
 	if o.node != nil {
 		e.Owner = o.node.addr
 	}
-	k.left--
+	k.unfinished--
 	k.finish(o, e)
 }
 
 // singleCall is a reusable single-key call, together with its storage.
-type single struct {
+type singleCall struct {
 	call
 	op    op
 	slots [2]*op // backing array of ready and outstanding
@@ -350,11 +350,11 @@ func (c *Client) bulk(n int) *bulk {
 		b = &bulk{ops: make([]op, n), slots: make([]*op, 2*n)}
 		b.c = c
 	}
-	if away := min(n, awayMax(c.opts)*max(1, len(c.routes.hub.Load().Sets))); cap(b.back) < away {
-		b.back = make(chan *op, away)
+	if away := min(n, outstandingMax(c.opts)*max(1, len(c.routes.hub.Load().Sets))); cap(b.completed) < away {
+		b.completed = make(chan *op, away)
 	}
 	b.ops, b.slots = b.ops[:n], b.slots[:2*n]
-	b.ready, b.away = b.slots[:n:n], b.slots[n:]
+	b.ready, b.outstanding = b.slots[:n:n], b.slots[n:]
 	return b
 }
 
@@ -365,7 +365,7 @@ func (c *Client) recycle(b *bulk) {
 		return
 	}
 	// Drop the references to the caller's data. Only the strings in its keys stay reachable.
-	b.ctx, b.finish, b.seen, b.delayed, b.crowds = nil, nil, nil, nil, b.crowds[:0]
+	b.ctx, b.finish, b.seen, b.delayed, b.backlogs = nil, nil, nil, nil, b.backlogs[:0]
 	b.strandedAt = time.Time{}
 	clear(b.slots)
 	c.bulks.Put(b)

@@ -103,7 +103,7 @@ func (c *Client) firstRoutes(ctx context.Context) error {
 			last = err
 		}
 		if !notify.Pause(ctx, refreshEvery) {
-			return &Error{Kind: KindUnavailable, Err: fmt.Errorf("no server gave its routes: %w", both(ctx.Err(), last))}
+			return &Error{Kind: KindUnavailable, Err: fmt.Errorf("no server gave its routes: %w", joinErrors(ctx.Err(), last))}
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error
 // allocates nothing, and is linearizable.
 func (c *Client) Current(ctx context.Context, key Key) (int64, error) {
 	r, err := c.one(ctx, methodCurrent, Request{Key: key, N: 1})
-	return r.First, ofRead(err)
+	return r.First, asReadError(err)
 }
 
 // CurrentMany reads many keys; see Current, and AllocMany for errors.
@@ -172,7 +172,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error)
 		}
 	})
 	if err != nil {
-		return nil, ofRead(err)
+		return nil, asReadError(err)
 	}
 	return out, partial(failed, len(keys), func(i int) error { return out[i].Err })
 }
@@ -182,11 +182,11 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 		return Result{}, err
 	}
 	defer c.leave()
-	s, _ := c.singles.Get().(*single)
+	s, _ := c.singles.Get().(*singleCall)
 	if s == nil {
-		s = &single{}
+		s = &singleCall{}
 		s.c = c
-		s.back = make(chan *op, 1)
+		s.completed = make(chan *op, 1)
 		s.finish = func(o *op, err error) { s.final, s.err = o, err }
 	}
 	if err := s.op.init(c.routes.hub.Load(), &s.call, m, 0, &req); err != nil {
@@ -195,7 +195,7 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 	}
 	s.begin(ctx)
 	s.slots = [2]*op{&s.op}
-	s.ready, s.away, s.left = s.slots[0:1:1], s.slots[1:2:2], 1
+	s.ready, s.outstanding, s.unfinished = s.slots[0:1:1], s.slots[1:2:2], 1
 	s.run()
 	var res Result
 	err := s.err
@@ -217,7 +217,7 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func
 	defer c.leave()
 	b := c.bulk(len(reqs))
 	k := &b.call
-	k.left = len(reqs)
+	k.unfinished = len(reqs)
 	k.finish = func(o *op, err error) {
 		if err != nil {
 			failed++
@@ -255,15 +255,15 @@ func partial(failed, total int, errOf func(int) error) error {
 // then returns the route without an owner.
 func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 	if err := c.enter(); err != nil {
-		return Route{}, ofRead(err)
+		return Route{}, asReadError(err)
 	}
 	defer c.leave()
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withBudget(ctx)
 	defer cancel()
 	for t := c.routes.hub.Load(); ; {
 		id, _, err := key.resolve(t)
 		if err != nil {
-			return Route{}, ofRead(err)
+			return Route{}, asReadError(err)
 		}
 		r, err := t.Lookup(id)
 		if err == nil && r.Owned() {
@@ -299,7 +299,7 @@ func (c *Client) Routes() *Table { return c.routes.hub.Load() }
 // client is closed. Changes are not queued while f runs: the next call gets the newest table.
 func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	if err := c.enter(); err != nil {
-		return ofRead(err)
+		return asReadError(err)
 	}
 	c.leave() // a watch does not hold up Close
 	for t := c.routes.hub.Load(); ; {
@@ -344,7 +344,7 @@ func (c *Client) enter() error {
 func (c *Client) leave() { c.calls.Done() }
 
 // withBudget returns ctx, with the budget as its timeout if it has no deadline.
-func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+func (c *Client) withBudget(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}

@@ -55,7 +55,7 @@ func TestConcurrentCallsShareBatches(t *testing.T) {
 	})
 }
 
-func TestALoneCallIsNotDelayed(t *testing.T) {
+func TestSingleCallIsSentWithoutDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -70,7 +70,7 @@ func TestALoneCallIsNotDelayed(t *testing.T) {
 	})
 }
 
-func TestBatchesUnderWayAreLimited(t *testing.T) {
+func TestBatchesInFlightAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		stuck := make(chan struct{})
@@ -97,7 +97,7 @@ func TestBatchesUnderWayAreLimited(t *testing.T) {
 // one.
 const late = 3 * time.Millisecond
 
-func TestASecondBatchGoesOnlyWhenItIsFullOrTheFirstIsLate(t *testing.T) {
+func TestSecondBatchIsSentOnlyWhenFullOrFirstIsLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))
@@ -143,7 +143,7 @@ func TestASecondBatchGoesOnlyWhenItIsFullOrTheFirstIsLate(t *testing.T) {
 	})
 }
 
-func TestReadsAndAllocationsOfSeveralSpacesDoNotMix(t *testing.T) {
+func TestBatchesDoNotMixMethodsOrSpaces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -166,7 +166,7 @@ func TestReadsAndAllocationsOfSeveralSpacesDoNotMix(t *testing.T) {
 	})
 }
 
-func TestACancelledCallDoesNotDisturbItsBatch(t *testing.T) {
+func TestCanceledCallDoesNotAffectOtherCallsInBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
@@ -225,7 +225,7 @@ func TestACancelledCallDoesNotDisturbItsBatch(t *testing.T) {
 
 // The client reuses call objects. A late reply to an abandoned call must not reach a later call,
 // which would then return another key's number.
-func TestALateReplyIsNotTakenForAnotherCalls(t *testing.T) {
+func TestLateReplyIsNotDeliveredToLaterCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -257,10 +257,10 @@ func TestALateReplyIsNotTakenForAnotherCalls(t *testing.T) {
 	})
 }
 
-func TestACancelledAllocManyTellsKeyByKey(t *testing.T) {
+func TestTimedOutAllocManyReportsResultsPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		synctest.Wait()
 		stuck := f.block("a:1")
 		defer close(stuck)
@@ -284,7 +284,7 @@ func TestACancelledAllocManyTellsKeyByKey(t *testing.T) {
 	})
 }
 
-func TestOneWrongCallDoesNotFailThoseBesideIt(t *testing.T) {
+func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
@@ -318,7 +318,7 @@ func TestOneWrongCallDoesNotFailThoseBesideIt(t *testing.T) {
 	})
 }
 
-func TestKeysThatWaitForTheDurableTierHoldNobodyUp(t *testing.T) {
+func TestColdKeysDoNotDelayWarmKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		var down atomic.Bool
@@ -347,7 +347,7 @@ func TestKeysThatWaitForTheDurableTierHoldNobodyUp(t *testing.T) {
 }
 
 // This simulates a section move, during which keys become warm one at a time.
-func TestAKeyThatHasNumbersAgainWaitsForNoOther(t *testing.T) {
+func TestNewlyWarmKeyDoesNotWaitForColdKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
@@ -385,10 +385,10 @@ func TestColdKeyTakesOneRequest(t *testing.T) {
 	})
 }
 
-func TestReleasedServerHoldsABatchForALimitedTime(t *testing.T) {
+func TestBatchWaitIsBoundedOnServerWithoutIncrementalReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
-		f.nodes["a:1"].released = true
+		f.nodes["a:1"].wholeBatches = true
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 100*time.Millisecond }
 		got, err := dial(t, f).AllocMany(t.Context(), []client.Request{{Key: client.UID(1), N: 1}, {Key: client.UID(2), N: 1}})
 		if err != nil || got[0].First != 1 || got[1].First != 1 || time.Since(start) > 400*time.Millisecond {
@@ -397,7 +397,7 @@ func TestReleasedServerHoldsABatchForALimitedTime(t *testing.T) {
 	})
 }
 
-func TestAFullQueueIsBusy(t *testing.T) {
+func TestAllocFailsWithBusyWhenQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(5))
@@ -421,7 +421,7 @@ func TestAFullQueueIsBusy(t *testing.T) {
 	})
 }
 
-func TestCancelledCallsMakeRoomInAFullQueue(t *testing.T) {
+func TestCanceledCallsFreeTheirQueueSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(3))
@@ -455,7 +455,7 @@ func TestCancelledCallsMakeRoomInAFullQueue(t *testing.T) {
 	})
 }
 
-func TestALargeCallDoesNotHoldUpSmallOnes(t *testing.T) {
+func TestLargeCallDoesNotDelaySmallCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -517,7 +517,7 @@ func TestCallsAreServedInOrder(t *testing.T) {
 	})
 }
 
-func TestCloseDrains(t *testing.T) {
+func TestCloseWaitsForCallsInFlightAndRejectsNewCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
@@ -561,7 +561,7 @@ func TestCloseDrains(t *testing.T) {
 	})
 }
 
-func TestCloseDoesNotWaitForRepliesThatNobodyWantsAnyMore(t *testing.T) {
+func TestCloseDoesNotWaitForAbandonedCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestDiffSaysWhatEachReaderLacks(t *testing.T) {
+func TestDiffReportsMissingAndAheadCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -41,7 +41,7 @@ func TestDiffSaysWhatEachReaderLacks(t *testing.T) {
 	})
 }
 
-func TestDiffCountsTheMissingThatLieInDeclaredHoles(t *testing.T) {
+func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithMaxBatch(2))

@@ -180,7 +180,7 @@ func kindOfRead(code seqpb.Code) Kind {
 }
 
 // asReadError marks err as the error of a read-only call.
-func ofRead(err error) error {
+func asReadError(err error) error {
 	//nolint:errorlint // one of this call, so that nothing is around it
 	if e, ok := err.(*Error); ok {
 		e.reads = true
@@ -189,7 +189,7 @@ func ofRead(err error) error {
 }
 
 // joinErrors wraps two errors in a one-line message; either may be nil.
-func both(a, b error) error {
+func joinErrors(a, b error) error {
 	switch {
 	case a == nil:
 		return b

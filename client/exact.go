@@ -121,7 +121,7 @@ func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
 
 // avoidIfFailed switches a Set's exact spaces to another node if code shows that the node at addr
 // cannot serve them.
-func (r *routes) leaveFailed(set, addr string, code seqpb.Code) {
+func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	switch code {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
 		r.exact.avoid(set, addr, avoidSlow)
@@ -141,7 +141,7 @@ func silentAt(batch []*op, sent time.Time) time.Time {
 }
 
 // avoidSilent moves the calls for exact spaces away from a node that has not answered a batch.
-func (n *node) leaveSilent(set string, replied bool) {
+func (n *node) avoidSilent(set string, replied bool) {
 	d := avoidFailed
 	if replied {
 		d = avoidSlow

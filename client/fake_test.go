@@ -31,12 +31,12 @@ type fakeNode struct {
 	*fake.Node
 	c *fakeCluster
 	// The following fields inject faults.
-	down    bool          // the node refuses connections
-	stuck   chan struct{} // if not nil, calls block until it is closed or their context ends
-	mute    bool          // the node executes calls but drops the replies
-	held    chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
-	silent  bool          // subscriptions stay open but send nothing after the first message
-	latency time.Duration
+	down        bool          // the node refuses connections
+	stuck       chan struct{} // if not nil, calls block until it is closed or their context ends
+	dropReplies bool          // the node executes calls but drops the replies
+	held        chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
+	silent      bool          // subscriptions stay open but send nothing after the first message
+	latency     time.Duration
 	// fail fails a key by returning a code other than OK.
 	fail func(key string) seqpb.Code
 	// cold reports whether a key is waiting for the stores. Such a key waits until the request
@@ -44,7 +44,7 @@ type fakeNode struct {
 	cold func(key string) bool
 	// wholeBatches makes the node answer each batch as a whole, like an older server, so that one
 	// cold key delays the rest.
-	released bool
+	wholeBatches bool
 	// refuse rejects a whole request by returning an error.
 	refuse func(keys []string) error
 	// deny makes the node answer NOT_OWNER for every key.
@@ -257,7 +257,7 @@ func (f *fakeConn) taken(keys []string) (err error) {
 // lost returns a connection error if the node is set to drop replies.
 func (f *fakeConn) lost() (err error) {
 	f.n.c.change(func() {
-		if f.n.mute {
+		if f.n.dropReplies {
 			err = errors.New("connection reset by peer")
 		}
 	})
@@ -286,7 +286,7 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 			return nil, err
 		}
 		if slices.ContainsFunc(rep.Failures, func(x *seqpb.Failure) bool { return x.Message == stillCold }) {
-			if req.Incremental && !f.n.released {
+			if req.Incremental && !f.n.wholeBatches {
 				return f.answerLater(ctx, req, rep, told)
 			}
 			if err := pause(ctx, time.Duration(req.TimeoutMs)*time.Millisecond); err != nil {
@@ -511,7 +511,7 @@ func dial(t *testing.T, c *fakeCluster, opts ...client.Option) *client.Client {
 
 // dialOne is like dial, but gives the client only one server's address, so that it must discover
 // the others.
-func dial2(t *testing.T, c *fakeCluster, server string, opts ...client.Option) *client.Client {
+func dialOne(t *testing.T, c *fakeCluster, server string, opts ...client.Option) *client.Client {
 	t.Helper()
 	cl, err := client.Dial(t.Context(), []string{server}, append([]client.Option{client.WithTransport(c), client.WithSeed(1)}, opts...)...)
 	if err != nil {
@@ -527,22 +527,22 @@ func (n *fakeNode) rpcs() (made int) {
 }
 
 // fixedReplyTransport answers every Alloc with the same reply.
-type liar struct {
+type fixedReplyTransport struct {
 	*fakeCluster
 	rep *seqpb.AllocReply
 }
 
-type liarConn struct {
+type fixedReplyConn struct {
 	client.Conn
 	rep *seqpb.AllocReply
 }
 
-func (l liar) Dial(addr string) (client.Conn, error) {
+func (l fixedReplyTransport) Dial(addr string) (client.Conn, error) {
 	c, err := l.fakeCluster.Dial(addr)
-	return liarConn{c, l.rep}, err
+	return fixedReplyConn{c, l.rep}, err
 }
 
-func (l liarConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+func (l fixedReplyConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
 	go told(l.rep, nil)
 	return started(func() {})
 }

@@ -29,7 +29,7 @@ type KeyGaps struct {
 // GapsMany lists the gaps of many keys; see Gaps, and AllocMany for errors.
 func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	if err := c.enter(); err != nil {
-		return nil, ofRead(err)
+		return nil, asReadError(err)
 	}
 	defer c.leave()
 	out := make([]KeyGaps, len(keys))
@@ -38,7 +38,7 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	for i, key := range keys {
 		id, space, err := key.resolve(table)
 		if err != nil {
-			return nil, ofRead(err)
+			return nil, asReadError(err)
 		}
 		todo[i] = retryKey{index: i, key: key, id: id, space: space}
 	}
@@ -62,7 +62,7 @@ const gapsTimeout = time.Second
 func sendGaps(ctx context.Context, conn Conn, batch []*retryKey, out []KeyGaps) error {
 	req := &seqpb.GapsRequest{Space: batch[0].space.Name}
 	for _, k := range batch {
-		k.key.ask(k.id, k.space, &req.Uids, &req.Names)
+		k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 	}
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
@@ -145,7 +145,7 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	keys := make([]Key, len(marks))
 	for i, m := range marks {
 		if m.Last < 0 {
-			return nil, ofRead(invalid(m.Key, "invalid position %d: want the last number that the reader has, 0 for none", m.Last))
+			return nil, asReadError(invalid(m.Key, "invalid position %d: want the last number that the reader has, 0 for none", m.Last))
 		}
 		keys[i] = m.Key
 	}
@@ -162,13 +162,13 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 			d.unused = d.Current > 0 && !r.Exists()
 		}
 	}
-	c.countHoles(ctx, out)
+	c.countInGaps(ctx, out)
 	return out, err
 }
 
 // countInGaps sets InHoles. It waits at most gapsTimeout for the stores, because the other fields
 // of a Difference are valid without the gaps.
-func (c *Client) countHoles(ctx context.Context, ds []Difference) {
+func (c *Client) countInGaps(ctx context.Context, ds []Difference) {
 	var keys []Key
 	var behind []*Difference
 	for i := range ds {

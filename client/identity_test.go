@@ -43,7 +43,7 @@ func (c switchingConn) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*
 	return t, err
 }
 
-func TestWhenAClientMovesToAnotherClusterID(t *testing.T) {
+func TestClientSwitchesClusterIDOnlyWhenClusterIsReplaced(t *testing.T) {
 	all := []string{"a:1", "b:1", "c:1"}
 	for _, c := range []struct {
 		name            string

@@ -87,7 +87,7 @@ func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 
 // appendTo appends the key to a request's list of uids or of names, depending on the kind of its
 // space.
-func (k *Key) ask(id terms.Key, space *terms.Space, uids *[]uint64, names *[]string) {
+func (k *Key) appendTo(id terms.Key, space *terms.Space, uids *[]uint64, names *[]string) {
 	if space.Kind == terms.KindUID {
 		*uids = append(*uids, id.UID())
 	} else {

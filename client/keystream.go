@@ -20,7 +20,7 @@ const silentMax = 3 * time.Second
 // keyStream is a keyWatch's subscription to one node. Fields that are shared with other goroutines
 // are guarded by keyWatch.mu.
 type keyStream struct {
-	streamTo
+	streamTarget
 	w    *keyWatch
 	node *node
 	ctx  context.Context
@@ -30,14 +30,14 @@ type keyStream struct {
 }
 
 // start opens a stream for keys that have none. The caller must hold w.mu.
-func (w *keyWatch) start(to streamTo, keys []int) {
-	s := &keyStream{streamTo: to, w: w, node: w.c.pool.get(to.addr), keys: keys, left: len(keys)}
+func (w *keyWatch) start(to streamTarget, keys []int) {
+	s := &keyStream{streamTarget: to, w: w, node: w.c.pool.get(to.addr), keys: keys, left: len(keys)}
 	s.ctx, s.stop = context.WithCancel(w.ctx)
 	req := &seqpb.WatchKeysRequest{Space: to.space}
 	for _, i := range keys {
 		k := &w.keys[i]
 		k.stream = s
-		k.key.ask(k.id, &k.space, &req.Uids, &req.Names)
+		k.key.appendTo(k.id, &k.space, &req.Uids, &req.Names)
 	}
 	w.streams[s] = struct{}{}
 	w.wg.Go(func() { s.run(req) })
@@ -60,7 +60,7 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 				return err
 			}
 			silent.Reset(silentMax)
-			if err := s.take(m); err != nil {
+			if err := s.apply(m); err != nil {
 				return err
 			}
 		}
@@ -70,7 +70,7 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 
 // apply validates a whole message before it applies any of it. Values are accepted even for keys
 // that have since moved to another stream.
-func (s *keyStream) take(m *seqpb.KeyValues) error {
+func (s *keyStream) apply(m *seqpb.KeyValues) error {
 	if len(m.Index) != len(m.Current) {
 		return fmt.Errorf("%w: %d values of %d keys", errMalformed, len(m.Current), len(m.Index))
 	}
@@ -90,7 +90,7 @@ func (s *keyStream) take(m *seqpb.KeyValues) error {
 	w.missed = w.missed || m.Missed > 0
 	for j, i := range m.Index {
 		k := &w.keys[s.keys[i]]
-		back := k.stream == s && k.told()
+		back := k.stream == s && k.markWatched()
 		v := int64(m.Current[j])
 		if k.seen && v <= k.value && !back {
 			continue

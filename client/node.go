@@ -41,9 +41,9 @@ type node struct {
 	retired bool
 	// batches holds the batches in flight. timer runs checkBatches at due; due is zero while the
 	// timer is not set.
-	trips []*trip
-	timer *time.Timer
-	due   time.Time
+	batches []*sentBatch
+	timer   *time.Timer
+	due     time.Time
 	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool
 }
@@ -81,7 +81,7 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	}
 	var l *lane
 	for i, o := range ops {
-		if l == nil || !l.takes(o) {
+		if l == nil || !l.accepts(o) {
 			l = n.lane(o)
 		}
 		if len(l.queue) >= n.pool.opts.queue {
@@ -101,7 +101,7 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 }
 
 // accepts reports whether the op has the lane's method and space.
-func (l *lane) takes(o *op) bool {
+func (l *lane) accepts(o *op) bool {
 	return l.method == o.method && l.space.ID == o.space.ID
 }
 
@@ -302,7 +302,7 @@ func (p *pool) follow(t *router.Table) {
 	for _, n := range stay {
 		n.bounce(func(o *op) bool {
 			r, _, err := p.routes.lookupOp(t, o)
-			return err == nil && r.Owned() && r.Owner.Addr != n.addr && !o.hint.beats(&r)
+			return err == nil && r.Owned() && r.Owner.Addr != n.addr && !o.hint.supersedes(&r)
 		})
 	}
 }

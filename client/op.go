@@ -26,7 +26,7 @@ type opState = uint32
 
 const (
 	// opIdle means that the op belongs to its call's loop.
-	opHome opState = iota
+	opIdle opState = iota
 	// opQueued means that the op is in a node's queue. A worker or the caller may remove it.
 	opQueued
 	// opSent means that a worker holds the op and will write its reply.
@@ -74,7 +74,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.method, o.n = m, uint32(req.N)
 	o.reqID, o.hasID = req.RequestID, req.RequestID != [16]byte{}
 	o.callersID = o.hasID
-	o.state.Store(opHome)
+	o.state.Store(opIdle)
 	o.reply.reset()
 	o.node, o.set, o.epoch, o.exact = nil, "", 0, false
 	if o.history != (history{}) {
@@ -87,7 +87,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
 
 // clone returns a fresh copy of an op, for retrying while a worker still holds the original.
-func (o *op) again() *op {
+func (o *op) clone() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
 		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
@@ -117,7 +117,7 @@ type history struct {
 	unknown int
 	// maybeAllocated is set once an allocation attempt has an unknown outcome. No later failure is
 	// then definite.
-	maybe bool
+	maybeAllocated bool
 	// code and cause describe the last failure.
 	code  seqpb.Code
 	cause error
@@ -127,7 +127,7 @@ type history struct {
 	moved time.Time
 }
 
-func (n *node) allocRequest(t *trip) *seqpb.AllocRequest {
+func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
 	batch := t.batch
 	req := &seqpb.AllocRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
 	req.Uids, req.Names = keysOf(t.l, batch)
@@ -152,7 +152,7 @@ func (n *node) allocRequest(t *trip) *seqpb.AllocRequest {
 	return req
 }
 
-func (n *node) currentRequest(t *trip) *seqpb.CurrentRequest {
+func (n *node) currentRequest(t *sentBatch) *seqpb.CurrentRequest {
 	req := &seqpb.CurrentRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
 	req.Uids, req.Names = keysOf(t.l, t.batch)
 	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
@@ -181,7 +181,7 @@ type reply struct {
 	hint  hint
 
 	value       terms.Seq // first number allocated, or the counter for a read
-	hole        *Hole
+	gap         *Hole
 	replayed    bool
 	presence    terms.Presence // set for reads only
 	windowSince uint64
@@ -190,7 +190,7 @@ type reply struct {
 // reset clears a reply. Most replies hold only a number, so it clears only the fields in use.
 // Zeroing the whole struct would dominate the cost of a multi-key call.
 func (r *reply) reset() {
-	if r.code != seqpb.Code_CODE_OK || r.hole != nil {
+	if r.code != seqpb.Code_CODE_OK || r.gap != nil {
 		*r = reply{}
 		return
 	}
@@ -231,7 +231,7 @@ func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 		if d.From < 1 || d.From > d.To || r.code == seqpb.Code_CODE_OK && d.To != uint64(r.value)-1 {
 			return fmt.Errorf("%w: gap %d..%d before number %d", errMalformed, d.From, d.To, r.value)
 		}
-		r.hole = &Hole{From: int64(d.From), To: int64(d.To)}
+		r.gap = &Hole{From: int64(d.From), To: int64(d.To)}
 	}
 	return nil
 }
@@ -279,9 +279,9 @@ var errMalformed = errors.New("malformed reply")
 // channel can hold all outstanding ops of the call.
 func (o *op) deliver(from opState, r reply) {
 	o.reply = r
-	if o.state.CompareAndSwap(from, opHome) {
+	if o.state.CompareAndSwap(from, opIdle) {
 		o.next = nil
-		o.call.back <- o
+		o.call.completed <- o
 	}
 }
 
@@ -290,7 +290,7 @@ func (o *op) deliver(from opState, r reply) {
 func deliverAll(batch []*op) {
 	var first, last *op
 	for _, o := range batch {
-		if !o.state.CompareAndSwap(opSent, opHome) {
+		if !o.state.CompareAndSwap(opSent, opIdle) {
 			continue
 		}
 		o.next = nil
@@ -300,21 +300,21 @@ func deliverAll(batch []*op) {
 			continue
 		}
 		if first != nil {
-			first.call.back <- first
+			first.call.completed <- first
 		}
 		first, last = o, o
 	}
 	if first != nil {
-		first.call.back <- first
+		first.call.completed <- first
 	}
 }
 
 // result writes the op's allocation into r, which must be zero.
 func (o *op) result(r *Result) {
 	r.Key, r.First, r.Count, r.Prev = o.key, int64(o.reply.value), int64(o.n), int64(o.reply.value)-1
-	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybe
-	if o.reply.hole != nil {
-		r.Discontinuity = o.reply.hole
+	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybeAllocated
+	if o.reply.gap != nil {
+		r.Discontinuity = o.reply.gap
 	}
 	if o.reply.windowSince > 0 && o.callersID {
 		r.WindowSince = time.UnixMilli(int64(o.reply.windowSince))

@@ -11,10 +11,10 @@ import (
 )
 
 // Ops are reused, and init clears only the fields that may have been written.
-func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
+func TestInitResetsReusedOp(t *testing.T) {
 	table := &router.Table{Spaces: terms.DefaultSpaces()}
 	trouble := history{
-		hint: hint{owner: "a"}, redirects: 1, waits: 1, denied: 1, maybe: true,
+		hint: hint{owner: "a"}, redirects: 1, waits: 1, denied: 1, maybeAllocated: true,
 		code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), due: time.Now(), moved: time.Now(),
 	}
 	for name, used := range map[string]struct {
@@ -23,10 +23,10 @@ func TestAnOpThatIsUsedAgainIsAsNew(t *testing.T) {
 	}{
 		"after a number":   {reply: reply{value: 7}},
 		"after a replay":   {reply: reply{value: 7, replayed: true, windowSince: 9}},
-		"after a hole":     {reply: reply{value: 7, hole: &Hole{1, 6}}, history: history{maybe: true}},
+		"after a hole":     {reply: reply{value: 7, gap: &Hole{1, 6}}, history: history{maybeAllocated: true}},
 		"after a redirect": {reply: reply{value: 7}, history: history{hint: hint{set: "s2", epoch: 3}}},
 		"after a failure": {
-			reply:   reply{code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), hint: hint{owner: "a"}, value: 7, hole: &Hole{1, 6}},
+			reply:   reply{code: seqpb.Code_CODE_BUSY, cause: errors.New("busy"), hint: hint{owner: "a"}, value: 7, gap: &Hole{1, 6}},
 			history: trouble,
 		},
 	} {

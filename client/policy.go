@@ -109,7 +109,7 @@ type hint struct {
 }
 
 // supersedes reports whether the hint is newer than a route.
-func (h *hint) beats(r *router.Route) bool {
+func (h *hint) supersedes(r *router.Route) bool {
 	if h.owner == "" {
 		return false
 	}
@@ -122,7 +122,7 @@ func (h *hint) beats(r *router.Route) bool {
 // relativeTo prepares a hint from the node at address asked for comparison with a route. The result
 // supersedes the route if the hint has a later epoch, or if the route names no owner or names the
 // node that rejected the key.
-func (h hint) taken(r *router.Route, askedSet, asked string) hint {
+func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
 		h.set = askedSet // an empty Set means the node's own Set
 	}
@@ -138,9 +138,9 @@ func (h hint) taken(r *router.Route, askedSet, asked string) hint {
 
 // route returns the address to send to, taken from the route or from a newer hint. It returns "" if
 // there is no owner.
-func (o *attempt) aim(r *router.Route) string {
+func (o *attempt) route(r *router.Route) string {
 	o.set, o.epoch = r.Set, r.Epoch
-	if o.hint.beats(r) {
+	if o.hint.supersedes(r) {
 		o.set, o.epoch = o.hint.set, o.hint.epoch
 		return o.hint.owner
 	}
@@ -149,9 +149,9 @@ func (o *attempt) aim(r *router.Route) string {
 
 // recordFailure records what a failed attempt reveals about the key's owner. It reports whether the
 // owner is now known to be a different node than the one that was called.
-func (rs *routes) doubt(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
+func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
 	if o.exact && o.node != nil {
-		rs.leaveFailed(o.set, o.node.addr, r.code)
+		rs.avoidIfFailed(o.set, o.node.addr, r.code)
 	}
 	switch r.code {
 	case codeBounced, seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY:
@@ -171,7 +171,7 @@ func (rs *routes) doubt(o *attempt, id terms.Key, callersID bool, r *reply) (els
 	}
 	o.hint = hint{}
 	if r.hint.owner != "" && r.hint.owner != asked {
-		if h := r.hint.taken(&route, o.set, asked); h.beats(&route) {
+		if h := r.hint.relativeTo(&route, o.set, asked); h.supersedes(&route) {
 			o.hint = h
 			return true
 		}
@@ -205,18 +205,18 @@ func (k *call) wake() {
 		return
 	}
 	k.strandedAt = time.Time{}
-	for _, o := range k.away {
+	for _, o := range k.outstanding {
 		if o == nil || o.moved.IsZero() {
 			continue
 		}
 		if until := o.moved.Add(strandedAfter); until.After(now) {
-			k.lookForStranded(until)
+			k.scheduleStrandedCheck(until)
 			continue
 		}
 		switch {
 		case !k.leave(o):
 		case o.idempotent():
-			k.ready = append(k.ready, o.again())
+			k.ready = append(k.ready, o.clone())
 		default:
 			k.fail(o, errStranded)
 		}
@@ -264,26 +264,26 @@ func (k *call) reroute(t *router.Table) {
 		}
 	}
 	k.delayed = rest
-	for _, o := range k.away {
+	for _, o := range k.outstanding {
 		if o == nil || o.state.Load() != opSent {
 			continue // queued ops are rerouted by pool.follow
 		}
 		r, _, err := k.c.routes.lookupOp(t, o)
 		switch {
-		case o.exact, err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.beats(&r):
+		case o.exact, err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.supersedes(&r):
 			o.moved = time.Time{}
 		case o.method == methodCurrent:
 			if k.leave(o) {
-				k.ready = append(k.ready, o.again())
+				k.ready = append(k.ready, o.clone())
 			}
 		case o.moved.IsZero():
 			o.moved = time.Now()
-			k.lookForStranded(o.moved.Add(strandedAfter))
+			k.scheduleStrandedCheck(o.moved.Add(strandedAfter))
 		}
 	}
 }
 
-func (k *call) lookForStranded(at time.Time) {
+func (k *call) scheduleStrandedCheck(at time.Time) {
 	if k.strandedAt.IsZero() || at.Before(k.strandedAt) {
 		k.strandedAt = at
 	}
@@ -296,19 +296,19 @@ func (k *call) leave(o *op) bool {
 	case o.state.CompareAndSwap(opQueued, opAbandoned): // never sent
 	case o.state.CompareAndSwap(opSent, opAbandoned):
 		o.code, o.cause = seqpb.Code_CODE_UNKNOWN_RESULT, errNoAnswer
-		o.maybe = o.maybe || o.method == methodAlloc
+		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
 	default:
 		return false
 	}
-	k.in(o)
+	k.untrack(o)
 	k.dirty = true
 	return true
 }
 
 // abandon ends the call, and fails all unfinished ops without waiting for their replies.
 func (k *call) abandon(why error) {
-	for i := 0; i < len(k.away) && k.nAway > 0; i++ {
-		o := k.away[i]
+	for i := 0; i < len(k.outstanding) && k.numOutstanding > 0; i++ {
+		o := k.outstanding[i]
 		if o == nil {
 			continue
 		}
@@ -316,8 +316,8 @@ func (k *call) abandon(why error) {
 			k.fail(o, why)
 			continue
 		}
-		for k.away[i] != nil { // the op is being delivered, so wait for its result
-			k.home(<-k.back)
+		for k.outstanding[i] != nil { // the op is being delivered, so wait for its result
+			k.collect(<-k.completed)
 		}
 	}
 	k.release()
@@ -332,8 +332,8 @@ func (k *call) abandon(why error) {
 
 // release makes the held ops ready, so that they are routed again.
 func (k *call) release() {
-	for i := range k.crowds {
-		c := &k.crowds[i]
+	for i := range k.backlogs {
+		c := &k.backlogs[i]
 		k.ready = append(k.ready, c.held...)
 		c.held = nil
 	}

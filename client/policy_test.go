@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestDecide(t *testing.T) {
+func TestRetryDecisionForEachFailureCode(t *testing.T) {
 	const (
 		notOwner    = seqpb.Code_CODE_NOT_OWNER
 		stale       = seqpb.Code_CODE_STALE_EPOCH
@@ -48,7 +48,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-func TestDelayGrowsToItsBound(t *testing.T) {
+func TestBackoffDelayGrowsToMaximum(t *testing.T) {
 	for code, b := range backoffs {
 		last := time.Duration(0)
 		for waits := range 100 {

@@ -46,7 +46,7 @@ type retrier struct {
 
 // retry returns when every key has succeeded or failed permanently, or when ctx ends.
 func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := c.withBudget(ctx)
 	defer cancel()
 	todo := make([]*retryKey, len(keys))
 	for i := range keys {
@@ -63,7 +63,7 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 				return true
 			}
 			if k.exact {
-				c.routes.leaveFailed(k.set, k.addr, k.code)
+				c.routes.avoidIfFailed(k.set, k.addr, k.code)
 			}
 			next, refresh := decide(outcome{code: k.code, idempotent: true})
 			if refresh || k.addr == "" {
@@ -76,7 +76,7 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 		}
 		if !notify.Pause(ctx, delay(todo[0].code, waits, c.opts.rand.float())) {
 			for _, k := range todo {
-				k.cause = both(ctx.Err(), k.cause)
+				k.cause = joinErrors(ctx.Err(), k.cause)
 			}
 			return
 		}
@@ -116,7 +116,7 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 			chosen[k.set] = k.addr
 		}
 		if err != nil || k.addr == "" {
-			k.code, k.cause = seqpb.Code_CODE_NOT_READY, both(err, errors.New("the key's section has no owner yet"))
+			k.code, k.cause = seqpb.Code_CODE_NOT_READY, joinErrors(err, errors.New("the key's section has no owner yet"))
 			continue
 		}
 		g := retryGroup{k.addr, k.set, k.space.Name, k.variant}

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestACallEndsWithinItsBudget(t *testing.T) {
+func TestCallEndsWithinBudget(t *testing.T) {
 	for _, code := range []seqpb.Code{
 		seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
@@ -51,7 +51,7 @@ func TestACallEndsWithinItsBudget(t *testing.T) {
 	}
 }
 
-func TestTroubleThatPassesIsNotNoticed(t *testing.T) {
+func TestTransientFailuresAreRetriedUntilSuccess(t *testing.T) {
 	for _, code := range []seqpb.Code{
 		seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
@@ -70,7 +70,7 @@ func TestTroubleThatPassesIsNotNoticed(t *testing.T) {
 	}
 }
 
-func TestDefiniteRefusalsAreNotRetried(t *testing.T) {
+func TestNonRetryableCodesFailAfterOneAttempt(t *testing.T) {
 	for _, code := range []seqpb.Code{
 		seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED, seqpb.Code_CODE_UNAUTHORIZED, seqpb.Code_CODE_UNKNOWN_RESULT, 77,
 	} {
@@ -95,10 +95,10 @@ func TestDefiniteRefusalsAreNotRetried(t *testing.T) {
 	}
 }
 
-func TestALostReplyIsNotRetried(t *testing.T) {
+func TestLostReplyWithoutRequestIDIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
-		f.nodes["a:1"].mute = true
+		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
 		start := time.Now()
 		_, err := c.Alloc(t.Context(), client.UID(1))
@@ -115,13 +115,13 @@ func TestALostReplyIsNotRetried(t *testing.T) {
 	})
 }
 
-func TestALostReplyIsRetriedWithItsRequestID(t *testing.T) {
+func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 	id := [16]byte{1, 2, 3}
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
-		f.nodes["a:1"].mute = true
+		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
-		time.AfterFunc(500*time.Millisecond, func() { f.change(func() { f.nodes["a:1"].mute = false }) })
+		time.AfterFunc(500*time.Millisecond, func() { f.change(func() { f.nodes["a:1"].dropReplies = false }) })
 		r, err := c.AllocN(t.Context(), client.UID(1), 3, client.WithRequestID(id))
 		if err != nil || r.First != 1 || r.Count != 3 || !r.Replayed || !r.Repeated || !r.WindowSince.Equal(time.UnixMilli(1000)) {
 			t.Fatalf("%+v, %v", r, err)
@@ -139,14 +139,14 @@ func TestALostReplyIsRetriedWithItsRequestID(t *testing.T) {
 	})
 }
 
-func TestAnUnknownOutcomeStaysUnknownWhateverFollows(t *testing.T) {
+func TestUnknownResultTakesPrecedenceOverLaterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
-		n.mute = true
+		n.dropReplies = true
 		c := dial(t, f)
 		time.AfterFunc(time.Millisecond, func() {
-			f.change(func() { n.mute, n.fail = false, func(string) seqpb.Code { return seqpb.Code_CODE_EXHAUSTED } })
+			f.change(func() { n.dropReplies, n.fail = false, func(string) seqpb.Code { return seqpb.Code_CODE_EXHAUSTED } })
 		})
 		_, err := c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{9}))
 		if !errors.Is(err, client.ErrUnknownResult) {
@@ -155,24 +155,24 @@ func TestAnUnknownOutcomeStaysUnknownWhateverFollows(t *testing.T) {
 	})
 }
 
-func TestAReadIsRepeatedAndNeverUnknown(t *testing.T) {
+func TestReadIsRetriedAndNeverReturnsUnknownResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
-		f.nodes["a:1"].mute = true
+		f.nodes["a:1"].dropReplies = true
 		f.Counters["uid/1"] = 7
 		c := dial(t, f)
-		time.AfterFunc(500*time.Millisecond, func() { f.change(func() { f.nodes["a:1"].mute = false }) })
+		time.AfterFunc(500*time.Millisecond, func() { f.change(func() { f.nodes["a:1"].dropReplies = false }) })
 		if n, err := c.Current(t.Context(), client.UID(1)); err != nil || n != 7 {
 			t.Fatalf("%d, %v", n, err)
 		}
-		f.change(func() { f.nodes["a:1"].mute = true })
+		f.change(func() { f.nodes["a:1"].dropReplies = true })
 		if _, err := c.Current(t.Context(), client.UID(1)); !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUnknownResult) {
 			t.Fatalf("got %v", err)
 		}
 	})
 }
 
-func TestACallThatWasNotSentIsRetried(t *testing.T) {
+func TestUnsentCallIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -207,7 +207,7 @@ func TestGapsIsRetriedWithinItsBudget(t *testing.T) {
 	})
 }
 
-func TestTheServerIsToldHowLongTheFirstCallerWaits(t *testing.T) {
+func TestRequestTimeoutFollowsEarliestCallerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }

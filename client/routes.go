@@ -72,7 +72,7 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 // learn applies the route delta in a reply, and requests a refresh if the reply shows that newer
 // versions exist.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
-	if pb != nil && r.take(pb) != nil {
+	if pb != nil && r.apply(pb) != nil {
 		return // apply has already requested a refresh if one would help
 	}
 	if m, s := r.versions(set); m < mapVersion || s < setVersion {
@@ -82,7 +82,7 @@ func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion 
 
 // apply merges a route update into the table. If the update cannot be used, apply returns an error,
 // and requests a refresh if that can fix the problem.
-func (r *routes) take(pb *seqpb.RouteTable) error {
+func (r *routes) apply(pb *seqpb.RouteTable) error {
 	d, err := router.ParseDelta(pb)
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (r *routes) fetch(ctx context.Context, set string) error {
 		if err == nil {
 			return nil
 		}
-		all = both(all, fmt.Errorf("%s: %w", addr, err))
+		all = joinErrors(all, fmt.Errorf("%s: %w", addr, err))
 		if ctx.Err() != nil {
 			return all
 		}
@@ -304,7 +304,7 @@ func (r *routes) watch(ctx context.Context, addr string) (messages int, err erro
 			if err != nil {
 				return err
 			}
-			if err := r.take(pb); err != nil {
+			if err := r.apply(pb); err != nil {
 				return err // a new subscription begins with the whole table
 			}
 			silent.Stop()

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-func TestRefreshesAreLimited(t *testing.T) {
+func TestRouteRefreshesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithBudget(3*time.Second))
@@ -46,7 +46,7 @@ func TestRefreshesAreLimited(t *testing.T) {
 	})
 }
 
-func TestTheSubscriptionFailsOver(t *testing.T) {
+func TestRouteSubscriptionFailsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -76,7 +76,7 @@ func TestTheSubscriptionFailsOver(t *testing.T) {
 	})
 }
 
-func TestASubscriptionToASilentNodeIsGivenUp(t *testing.T) {
+func TestRouteSubscriptionLeavesRemovedSilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -104,14 +104,14 @@ func TestASubscriptionToASilentNodeIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestASubscriptionThatDoesNotBeginIsGivenUp(t *testing.T) {
+func TestRouteSubscriptionTimesOutWithoutFirstTable(t *testing.T) {
 	for hung, other := range map[string]string{"a:1": "b:1", "b:1": "a:1"} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			stuck := make(chan struct{})
 			defer close(stuck)
 			f.nodes[hung].stuck = stuck
-			dial2(t, f, other)
+			dialOne(t, f, other)
 			time.Sleep(2 * time.Second)
 			f.change(func() {
 				if f.nodes[other].watches != 1 {
@@ -122,7 +122,7 @@ func TestASubscriptionThatDoesNotBeginIsGivenUp(t *testing.T) {
 	}
 }
 
-func TestWatchSeesEveryNewestTable(t *testing.T) {
+func TestWatchDeliversEachNewRouteTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -152,7 +152,7 @@ func TestWatchSeesEveryNewestTable(t *testing.T) {
 	})
 }
 
-func TestARestoredClusterReplacesTheRoutes(t *testing.T) {
+func TestRoutesAreReplacedAfterClusterRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -174,7 +174,7 @@ func TestARestoredClusterReplacesTheRoutes(t *testing.T) {
 	})
 }
 
-func TestVersionsThatWentBackAreReplacedAfterRepeatedRedirects(t *testing.T) {
+func TestClientAcceptsLowerRouteVersionAfterRepeatedNotOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		nowhere := ""
@@ -197,7 +197,7 @@ func TestVersionsThatWentBackAreReplacedAfterRepeatedRedirects(t *testing.T) {
 	})
 }
 
-func TestTheRouteCacheStartsAClientWithoutAServer(t *testing.T) {
+func TestDialUsesRouteCacheWhenServersAreUnreachable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "routes")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
@@ -224,7 +224,7 @@ func TestTheRouteCacheStartsAClientWithoutAServer(t *testing.T) {
 	})
 }
 
-func TestABadRouteCacheIsReplaced(t *testing.T) {
+func TestCorruptRouteCacheIsReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "routes")
 	if err := os.WriteFile(path, []byte("seqroute and then garbage, garbage, garbage"), 0o600); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestABadRouteCacheIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAnotherClusterIsRefused(t *testing.T) {
+func TestDialRejectsClusterWithDifferentName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
@@ -278,7 +278,7 @@ func TestDialWaitsForAServer(t *testing.T) {
 	}
 }
 
-func TestRouteTellsTheOwner(t *testing.T) {
+func TestRouteReturnsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithBudget(time.Second))

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestAMovedSectionIsFollowedAtOnceByItsHint(t *testing.T) {
+func TestOwnerHintIsFollowedWithoutBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
@@ -33,7 +33,7 @@ func TestAMovedSectionIsFollowedAtOnceByItsHint(t *testing.T) {
 	})
 }
 
-func TestARedirectTeachesTheRoutes(t *testing.T) {
+func TestRedirectUpdatesRouteTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -52,7 +52,7 @@ func TestARedirectTeachesTheRoutes(t *testing.T) {
 	})
 }
 
-func TestAtMostThreeRedirectsInARow(t *testing.T) {
+func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
@@ -119,7 +119,7 @@ func TestFailoverIsSeenThroughTheSubscription(t *testing.T) {
 	})
 }
 
-func TestADrainIsNotNoticed(t *testing.T) {
+func TestDrainFailsNoCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		for _, n := range f.nodes {
@@ -197,14 +197,14 @@ func TestADrainIsNotNoticed(t *testing.T) {
 
 // routeChangeDelay is the maximum time for a client to learn of a route change, even if the node
 // that it subscribes to has died silently.
-const noticed = 200 * time.Millisecond
+const routeChangeDelay = 200 * time.Millisecond
 
-func TestQueuedCallsFollowTheirSection(t *testing.T) {
+func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		stuck := make(chan struct{})
 		f.nodes["a:1"].stuck = stuck
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		defer close(stuck)
 		results := make(chan error, 10)
 		for range 10 {
@@ -222,7 +222,7 @@ func TestQueuedCallsFollowTheirSection(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if took := time.Since(start); took > noticed {
+		if took := time.Since(start); took > routeChangeDelay {
 			t.Errorf("took %v", took)
 		}
 		for range 2 {
@@ -230,13 +230,13 @@ func TestQueuedCallsFollowTheirSection(t *testing.T) {
 				t.Errorf("a call that hung: %v", err)
 			}
 		}
-		if took := time.Since(start); took > noticed+500*time.Millisecond {
+		if took := time.Since(start); took > routeChangeDelay+500*time.Millisecond {
 			t.Errorf("the calls that hung ended after %v", took)
 		}
 	})
 }
 
-func TestADeadNodeIsNoticedWhoeverIsAskedNext(t *testing.T) {
+func TestDeadNodeIsDetectedForAnyServerOrder(t *testing.T) {
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
@@ -255,17 +255,17 @@ func TestADeadNodeIsNoticedWhoeverIsAskedNext(t *testing.T) {
 			if _, err := c.Current(t.Context(), client.UID(0)); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(start); took > noticed {
+			if took := time.Since(start); took > routeChangeDelay {
 				t.Errorf("seed %d: after %v", seed, took)
 			}
 		})
 	}
 }
 
-func TestAHungAllocOutlivesAChangeThatIsUndone(t *testing.T) {
+func TestHungAllocSucceedsWhenSectionMovesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		synctest.Wait()
 		stuck := f.block("a:1")
 		time.AfterFunc(100*time.Millisecond, func() { f.change(func() { f.assign(0, "b:1"); f.Push() }) })
@@ -277,10 +277,10 @@ func TestAHungAllocOutlivesAChangeThatIsUndone(t *testing.T) {
 	})
 }
 
-func TestAReadStuckInADeadNodeIsRepeatedElsewhere(t *testing.T) {
+func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		stuck := make(chan struct{})
 		defer close(stuck)
 		f.change(func() { f.nodes["a:1"].stuck = stuck; f.Counters["uid/0"] = 5 })
@@ -295,19 +295,19 @@ func TestAReadStuckInADeadNodeIsRepeatedElsewhere(t *testing.T) {
 		synctest.Wait()
 		start := time.Now()
 		f.change(func() { f.moveAll("b:1"); f.Push() })
-		if n := <-got; n != 5 || time.Since(start) > noticed {
+		if n := <-got; n != 5 || time.Since(start) > routeChangeDelay {
 			t.Errorf("current %d after %v", n, time.Since(start))
 		}
 	})
 }
 
-func TestANumberOnItsWayIsWaitedForWhenItsKeyMoves(t *testing.T) {
+func TestAllocWaitsForReplyInFlightWhenKeyMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Forgetful = true // request IDs are not transferred with the section
 		held := make(chan struct{})
 		f.nodes["a:1"].held = held
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		synctest.Wait()
 		got := make(chan client.Result)
 		go func() {
@@ -327,10 +327,10 @@ func TestANumberOnItsWayIsWaitedForWhenItsKeyMoves(t *testing.T) {
 	})
 }
 
-func TestAnIdentifiedCallStuckInADeadNodeIsRepeatedElsewhere(t *testing.T) {
+func TestAllocWithRequestIDOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		synctest.Wait()
 		stuck := f.block("a:1")
 		defer close(stuck)
@@ -343,10 +343,10 @@ func TestAnIdentifiedCallStuckInADeadNodeIsRepeatedElsewhere(t *testing.T) {
 	})
 }
 
-func TestNodesThatLeaveAreClosed(t *testing.T) {
+func TestConnectionsToRemovedNodesAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
 			t.Fatal(err)
 		}
@@ -365,10 +365,10 @@ func TestNodesThatLeaveAreClosed(t *testing.T) {
 	})
 }
 
-func TestAnUnreachableOwnerIsUnavailable(t *testing.T) {
+func TestAllocFailsWithUnavailableWhenOwnerIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		c := dial2(t, f, "b:1")
+		c := dialOne(t, f, "b:1")
 		f.change(func() { f.nodes["a:1"].down = true })
 		start := time.Now()
 		_, err := c.Alloc(t.Context(), client.UID(0))

@@ -52,7 +52,7 @@ func newTwoSets(t *testing.T) twoSets {
 	return s
 }
 
-func TestAClientFindsASetsOwnersByItsStores(t *testing.T) {
+func TestClientDiscoversSetOwnersThroughItsStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
@@ -73,7 +73,7 @@ func TestAClientFindsASetsOwnersByItsStores(t *testing.T) {
 	})
 }
 
-func TestASetThatHangsDelaysNoCallToAnother(t *testing.T) {
+func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
@@ -111,7 +111,7 @@ func TestASetThatHangsDelaysNoCallToAnother(t *testing.T) {
 
 // The call starts with more keys for the hung Set than may be outstanding at once. The healthy
 // Set's keys must still be served immediately, and the others must fail individually.
-func TestAHangingSetHoldsBackNoKeyOfAnotherInOneCall(t *testing.T) {
+func TestHungSetDoesNotDelayOtherSetsKeysInSameCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
@@ -188,7 +188,7 @@ func TestAHangingSetHoldsBackNoKeyOfAnotherInOneCall(t *testing.T) {
 }
 
 // Ops beyond the per-Set limit must be sent as earlier ones complete.
-func TestALargeCallOverTwoSetsIsCarriedOutWhole(t *testing.T) {
+func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1), client.WithMaxBatch(10))
@@ -227,7 +227,7 @@ func TestALargeCallOverTwoSetsIsCarriedOutWhole(t *testing.T) {
 
 // A key's gaps are stored in its own Set, so the client must query that Set even if it knows no
 // owner there.
-func TestGapsAreAskedOfTheKeysOwnSet(t *testing.T) {
+func TestGapsQueriesSetThatOwnsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		for name, f := range s {

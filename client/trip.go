@@ -15,7 +15,7 @@ import (
 // It has no goroutine of its own, because each handoff between goroutines wakes a thread, which
 // would dominate the cost of a call. The goroutine that enqueued the first op sends the batch. The
 // connection's reader delivers the replies, and sends the ops that have queued since.
-type trip struct {
+type sentBatch struct {
 	l     *lane
 	set   string // Set that the batch was routed to
 	since time.Time
@@ -81,14 +81,14 @@ func (n *node) driveAll(lanes []*lane) {
 // drive sends the lane's next batch without blocking. The caller must hold one of the lane's worker
 // slots, which is released if there is nothing to send.
 func (n *node) drive(l *lane) {
-	if t := n.depart(l); t != nil {
+	if t := n.nextBatch(l); t != nil {
 		n.start(t)
 	}
 }
 
 // nextBatch takes the next batch from a lane. If the lane is empty, it releases the worker slot and
 // returns nil.
-func (n *node) depart(l *lane) *trip {
+func (n *node) nextBatch(l *lane) *sentBatch {
 	n.mu.Lock()
 	if l.last > 1 {
 		// The last batch had several ops, so more are likely to arrive. Yield to let runnable
@@ -110,7 +110,7 @@ func (n *node) depart(l *lane) *trip {
 
 // takeLocked builds a batch from the front of the lane's queue. It returns nil if no ops are
 // waiting.
-func (n *node) takeLocked(l *lane) *trip {
+func (n *node) takeLocked(l *lane) *sentBatch {
 	var batch []*op
 	taken := 0
 	for taken < len(l.queue) && len(batch) < n.pool.opts.maxBatch {
@@ -128,18 +128,18 @@ func (n *node) takeLocked(l *lane) *trip {
 		return nil
 	}
 	l.last = len(batch)
-	return n.newTripLocked(l, batch)
+	return n.newBatchLocked(l, batch)
 }
 
 // newBatchLocked registers a batch as in flight, and sets the timer for it.
-func (n *node) newTripLocked(l *lane, batch []*op) *trip {
-	t := &trip{l: l, batch: batch, set: batch[0].set, since: time.Now()}
+func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
+	t := &sentBatch{l: l, batch: batch, set: batch[0].set, since: time.Now()}
 	l.sent = t.since
 	var first time.Time
 	first, t.last = deadlines(batch)
 	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWaitMax))
 	t.silent = silentAt(batch, t.since)
-	n.trips = append(n.trips, t)
+	n.batches = append(n.batches, t)
 	n.wakeLocked(t.since.Add(stalledAfter), t.since)
 	n.wakeLocked(t.last, t.since)
 	return t
@@ -159,7 +159,7 @@ func (n *node) workerEnds() {
 	}()
 }
 
-func (n *node) start(t *trip) {
+func (n *node) start(t *sentBatch) {
 	conn, err := n.connect()
 	if err != nil {
 		go n.end(t, &NotSent{Err: err})
@@ -196,7 +196,7 @@ type batchReply interface {
 
 // receive delivers the ops that a reply answers, using fill to write their results. It does not
 // block.
-func receive[R batchReply](n *node, t *trip, rep R, err error, fill func([]*op, R) error) {
+func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		n.end(t, err)
 		return
@@ -229,7 +229,7 @@ func receive[R batchReply](n *node, t *trip, rep R, err error, fill func([]*op, 
 var errUnanswered = fmt.Errorf("%w: the last reply leaves the key unanswered", errMalformed)
 
 // takeLocked removes the ops that a reply answers, and returns them in the reply's order.
-func (t *trip) takeLocked(index []uint32, more bool) (ops []*op, err error) {
+func (t *sentBatch) takeLocked(index []uint32, more bool) (ops []*op, err error) {
 	if len(index) == 0 && !more {
 		ops, t.batch = slices.DeleteFunc(t.batch, func(o *op) bool { return o == nil }), nil
 		return ops, nil
@@ -245,10 +245,10 @@ func (t *trip) takeLocked(index []uint32, more bool) (ops []*op, err error) {
 }
 
 // end unregisters a batch, and fails its unanswered ops with err. It does not block.
-func (n *node) end(t *trip, err error) {
+func (n *node) end(t *sentBatch, err error) {
 	n.mu.Lock()
-	if i := slices.Index(n.trips, t); i >= 0 {
-		n.trips = slices.Delete(n.trips, i, i+1)
+	if i := slices.Index(n.batches, t); i >= 0 {
+		n.batches = slices.Delete(n.batches, i, i+1)
 	}
 	if t.stalled {
 		t.stalled = false
@@ -262,7 +262,7 @@ func (n *node) end(t *trip, err error) {
 	case !first:
 		failAll(ops, err)
 		n.workerEnds()
-	case len(ops) > 1 && blamesOneCaller(err):
+	case len(ops) > 1 && isCallerError(err):
 		// One caller's invalid request must not fail the others, so split the batch and send each
 		// half separately.
 		half := len(ops) / 2
@@ -273,7 +273,7 @@ func (n *node) end(t *trip, err error) {
 	}
 }
 
-func blamesOneCaller(err error) bool {
+func isCallerError(err error) bool {
 	code := status.CodeOf(err)
 	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
 }
@@ -292,7 +292,7 @@ func (n *node) next(l *lane, parts [][]*op) {
 		return
 	}
 	n.mu.Lock()
-	t := n.newTripLocked(l, parts[0])
+	t := n.newBatchLocked(l, parts[0])
 	t.rest = parts[1:]
 	n.mu.Unlock()
 	n.start(t)
@@ -311,7 +311,7 @@ func (n *node) wakeLocked(at, now time.Time) {
 	}
 	n.due = at
 	if n.timer == nil {
-		n.timer = time.AfterFunc(at.Sub(now), n.look)
+		n.timer = time.AfterFunc(at.Sub(now), n.checkBatches)
 	} else {
 		n.timer.Reset(at.Sub(now))
 	}
@@ -319,15 +319,15 @@ func (n *node) wakeLocked(at, now time.Time) {
 
 // checkBatches runs on the node's timer, and handles late, stalled and expired batches. It does not
 // rearm the timer once no batches are in flight.
-func (n *node) look() {
+func (n *node) checkBatches() {
 	var start []*lane
 	n.mu.Lock()
 	now := time.Now()
 	n.due = time.Time{}
 	refresh := false
-	var over []*trip
+	var over []*sentBatch
 	silent := map[string]bool{} // per Set, whether every timed-out batch had at least one reply
-	for _, t := range n.trips {
+	for _, t := range n.batches {
 		next := t.since.Add(stalledAfter)
 		if !next.After(now) {
 			refresh = true
@@ -357,7 +357,7 @@ func (n *node) look() {
 		n.pool.routes.refresh("")
 	}
 	for set, replied := range silent {
-		n.leaveSilent(set, replied)
+		n.avoidSilent(set, replied)
 	}
 	for _, t := range over {
 		t.started.Cancel()
@@ -367,7 +367,7 @@ func (n *node) look() {
 
 // giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. A batch
 // that is still being started is canceled by node.start instead.
-func (n *node) giveUpLocked(t *trip, to []*trip) []*trip {
+func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
 	if t.gaveUp {
 		return to
 	}
@@ -380,9 +380,9 @@ func (n *node) giveUpLocked(t *trip, to []*trip) []*trip {
 
 // giveUpAll cancels all batches in flight when the client closes.
 func (n *node) giveUpAll() {
-	var over []*trip
+	var over []*sentBatch
 	n.mu.Lock()
-	for _, t := range n.trips {
+	for _, t := range n.batches {
 		over = n.giveUpLocked(t, over)
 	}
 	n.mu.Unlock()

@@ -47,7 +47,7 @@ type KeyFailure struct {
 // Current for an exact value.
 func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) error {
 	if err := c.enter(); err != nil {
-		return ofRead(err)
+		return asReadError(err)
 	}
 	c.leave() // a watch does not hold up Close
 	w := &keyWatch{
@@ -58,7 +58,7 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	for i, key := range keys {
 		id, space, err := key.resolve(t)
 		if err != nil {
-			return ofRead(err)
+			return asReadError(err)
 		}
 		w.keys[i] = watchedKey{key: key, id: id, space: *space}
 	}
@@ -184,7 +184,7 @@ func (w *keyWatch) reroute(t *router.Table) {
 			continue
 		}
 		r, exact, err := w.c.routes.lookup(t, k.id, false)
-		if err == nil && !(exact && k.exact) && r.Owned() && r.Owner.Addr != k.stream.addr && !k.hint.beats(&r) {
+		if err == nil && !(exact && k.exact) && r.Owned() && r.Owner.Addr != k.stream.addr && !k.hint.supersedes(&r) {
 			w.detach(k)
 			k.due = time.Time{}
 		}
@@ -195,7 +195,7 @@ func (w *keyWatch) reroute(t *router.Table) {
 const mergeAt = 4
 
 // streamTarget identifies the keys that can share a stream.
-type streamTo struct {
+type streamTarget struct {
 	addr  string
 	space string
 }
@@ -209,7 +209,7 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	// A node accepts all keys of a stream or none, so keys that keep being rejected are grouped
 	// separately.
 	type group struct {
-		streamTo
+		streamTarget
 		failing bool
 	}
 	groups := make(map[group][]int)
@@ -219,8 +219,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 			continue
 		}
 		if !k.due.After(now) {
-			if addr := w.aim(t, i); addr != "" {
-				to := group{streamTo{addr, k.space.Name}, k.failure != nil}
+			if addr := w.route(t, i); addr != "" {
+				to := group{streamTarget{addr, k.space.Name}, k.failure != nil}
 				groups[to] = append(groups[to], i)
 				continue
 			}
@@ -233,14 +233,14 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 		// Do not merge the node's existing streams while it is rejecting keys as busy, because it
 		// might reject the merged stream too.
 		if !slices.ContainsFunc(keys, func(i int) bool { return w.keys[i].code == seqpb.Code_CODE_BUSY }) {
-			w.startAll(to.streamTo, w.absorb(to.streamTo))
+			w.startAll(to.streamTarget, w.detachSmallStreams(to.streamTarget))
 		}
-		w.startAll(to.streamTo, keys)
+		w.startAll(to.streamTarget, keys)
 	}
 	return next
 }
 
-func (w *keyWatch) startAll(to streamTo, keys []int) {
+func (w *keyWatch) startAll(to streamTarget, keys []int) {
 	for len(keys) > 0 {
 		n := min(len(keys), w.c.opts.maxBatch)
 		w.start(to, keys[:n:n])
@@ -250,11 +250,11 @@ func (w *keyWatch) startAll(to streamTo, keys []int) {
 
 // route returns the address that serves a key. If there is none, it schedules a retry and returns
 // "".
-func (w *keyWatch) aim(t *router.Table, i int) string {
+func (w *keyWatch) route(t *router.Table, i int) string {
 	k := &w.keys[i]
 	r, exact, err := w.c.routes.lookup(t, k.id, false)
 	if k.exact = exact; err == nil {
-		if addr := k.attempt.aim(&r); addr != "" {
+		if addr := k.attempt.route(&r); addr != "" {
 			return addr
 		}
 	}
@@ -263,16 +263,16 @@ func (w *keyWatch) aim(t *router.Table, i int) string {
 		err = errNoOwner
 	}
 	k.node = nil // no node was contacted
-	w.later(i, seqpb.Code_CODE_NOT_READY, err)
+	w.scheduleRetry(i, seqpb.Code_CODE_NOT_READY, err)
 	return ""
 }
 
 // detachSmallStreams closes the small streams to a node if there are at least mergeAt of them. It
 // returns their keys, so that the caller can merge them into one stream.
-func (w *keyWatch) absorb(to streamTo) (keys []int) {
+func (w *keyWatch) detachSmallStreams(to streamTarget) (keys []int) {
 	var small []*keyStream
 	for s := range w.streams {
-		if s.streamTo == to && s.left < w.c.opts.maxBatch/2 {
+		if s.streamTarget == to && s.left < w.c.opts.maxBatch/2 {
 			small = append(small, s)
 		}
 	}
@@ -306,7 +306,7 @@ func (w *keyWatch) leave(i int, r *reply) {
 	k := &w.keys[i]
 	k.node, k.code = k.stream.node, r.code
 	w.detach(k)
-	elsewhere := w.c.routes.doubt(&k.attempt, k.id, false, r)
+	elsewhere := w.c.routes.recordFailure(&k.attempt, k.id, false, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: true, elsewhere: elsewhere, redirects: k.redirects})
 	if refresh {
 		w.c.routes.refreshFor(k.set)
@@ -316,7 +316,7 @@ func (w *keyWatch) leave(i int, r *reply) {
 		k.redirects++
 		k.due = time.Time{}
 	case stepWait:
-		w.later(i, r.code, r.cause)
+		w.scheduleRetry(i, r.code, r.cause)
 	default:
 		if w.fatal == nil {
 			w.fatal = &Error{Kind: Kind(r.code), Key: k.key, Owner: k.node.addr, Err: r.cause, reads: true}
@@ -325,7 +325,7 @@ func (w *keyWatch) leave(i int, r *reply) {
 	}
 }
 
-func (w *keyWatch) later(i int, code seqpb.Code, cause error) {
+func (w *keyWatch) scheduleRetry(i int, code seqpb.Code, cause error) {
 	k := &w.keys[i]
 	k.code, k.redirects = code, 0
 	now := time.Now()
@@ -343,7 +343,7 @@ func (w *keyWatch) later(i int, code seqpb.Code, cause error) {
 	}
 	wait := delay(code, k.waits, w.c.opts.rand.float())
 	if k.failure != nil && code == seqpb.Code_CODE_BUSY {
-		wait = fullAgain/2 + time.Duration(w.c.opts.rand.float()*float64(fullAgain/2))
+		wait = fullRetryInterval/2 + time.Duration(w.c.opts.rand.float()*float64(fullRetryInterval/2))
 	}
 	k.due = now.Add(wait)
 	k.waits++
@@ -351,11 +351,11 @@ func (w *keyWatch) later(i int, code seqpb.Code, cause error) {
 
 // fullRetryInterval is the maximum delay between attempts to watch a key on a node that is at its
 // limit, once the caller has been notified. It is long so that the retries do not load the node.
-const fullAgain = 2 * time.Second
+const fullRetryInterval = 2 * time.Second
 
 // markWatched resets the key's failure state after its stream has delivered a value. It reports
 // whether the key had been marked as unwatched.
-func (k *watchedKey) told() (unwatched bool) {
+func (k *watchedKey) markWatched() (unwatched bool) {
 	k.waits, k.redirects, k.denied, k.code = 0, 0, 0, seqpb.Code_CODE_OK
 	unwatched = k.failure != nil
 	k.lost, k.failure, k.failureDue = time.Time{}, nil, false

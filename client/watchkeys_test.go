@@ -93,7 +93,7 @@ func (w *watched) want(key client.Key, n int64) {
 	}
 }
 
-func TestWatchedKeysAreFollowedOverMovesToTheirLastNumber(t *testing.T) {
+func TestWatchKeysReportsLatestValuesAcrossMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		c := dial(t, f)
@@ -126,7 +126,7 @@ func TestWatchedKeysAreFollowedOverMovesToTheirLastNumber(t *testing.T) {
 	})
 }
 
-func TestAWatchSurvivesANodeThatDies(t *testing.T) {
+func TestWatchKeysSurvivesNodeFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -147,7 +147,7 @@ func TestAWatchSurvivesANodeThatDies(t *testing.T) {
 	})
 }
 
-func TestASlowConsumerOfAWatchGetsTheNewestAndIsTold(t *testing.T) {
+func TestSlowWatchCallbackGetsLatestValueAndMissedFlag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -169,7 +169,7 @@ func TestASlowConsumerOfAWatchGetsTheNewestAndIsTold(t *testing.T) {
 	})
 }
 
-func TestAWatchEndsWithItsClientAndRefusesWhatIsNoKey(t *testing.T) {
+func TestWatchKeysRejectsInvalidKeysAndEndsOnClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -199,7 +199,7 @@ func TestAWatchEndsWithItsClientAndRefusesWhatIsNoKey(t *testing.T) {
 	})
 }
 
-func TestManyKeysShareFewStreamsAlsoAfterMovingOneByOne(t *testing.T) {
+func TestWatchKeysMergesStreamsAfterSectionMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })
@@ -243,7 +243,7 @@ func TestManyKeysShareFewStreamsAlsoAfterMovingOneByOne(t *testing.T) {
 	})
 }
 
-func TestAWatchTellsOfKeysThatAFullNodeDoesNotTake(t *testing.T) {
+func TestWatchKeysReportsKeysRejectedByFullNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -297,7 +297,7 @@ func TestAWatchTellsOfKeysThatAFullNodeDoesNotTake(t *testing.T) {
 	})
 }
 
-func TestAWatchTellsOfKeysThatNobodyServes(t *testing.T) {
+func TestWatchKeysReportsKeysWithUnreachableOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -323,7 +323,7 @@ func TestAWatchTellsOfKeysThatNobodyServes(t *testing.T) {
 }
 
 // The client merges small streams, but not when the node might reject the merged stream.
-func TestKeysThatAreWatchedStaySoWhenTheirNodeIsFull(t *testing.T) {
+func TestExistingWatchesContinueWhenNodeIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })

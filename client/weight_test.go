@@ -12,7 +12,7 @@ import (
 
 // Users link whatever the SDK imports, so it must not pull in an RPC framework, a JSON compiler or
 // an assembler.
-func TestAProgramWithTheSDKIsLight(t *testing.T) {
+func TestSDKStaysWithinDependencyAndBinarySizeLimits(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("it builds a program")

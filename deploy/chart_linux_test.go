@@ -57,7 +57,7 @@ func TestChartComparesTheArenaWithTheMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestChartNeverBootstrapsAGrownSingleNode(t *testing.T) {
+func TestChartOmitsPeersAfterScalingUpFromOneNode(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for replicas, want := range map[string]bool{"1": true, "3": false} {
@@ -246,7 +246,7 @@ func (r *release) install(values string) *podContainer {
 	return &spec
 }
 
-func TestChartStartsRollsAndGrowsACluster(t *testing.T) {
+func TestChartClusterStartsRestartsAndScalesUp(t *testing.T) {
 	r := newRelease(t, 5)
 	spec, all, hosts, operator := r.install("replicas=5"), r.pods, r.hosts, r.operator
 	spec.start(all[:3]...)

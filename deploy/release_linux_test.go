@@ -63,7 +63,7 @@ func retry(t *testing.T, attempt func() error) {
 	must(t, err)
 }
 
-func TestArchiveHasVersionedProgramsAndAChecksum(t *testing.T) {
+func TestArchiveHasVersionedBinariesAndChecksum(t *testing.T) {
 	archive, dir := artifact(t, "*_linux_ARCH.tar.gz"), t.TempDir()
 	if out := run(t, "env", "-C", filepath.Dir(archive), "sha256sum", "--check", "SHA256SUMS"); !strings.Contains(out, filepath.Base(archive)) {
 		t.Errorf("no checksum of the archive: %s", out)

@@ -69,7 +69,7 @@ func (a *article) next(currentMills, nodeID int64) int64 {
 
 // On inputs that the reference algorithm handles correctly, a process that does not share its node
 // number generates exactly the same IDs.
-func TestTimeSlotsAreTheArticlesIDs(t *testing.T) {
+func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(48 * time.Hour)
 		g, a := slots(t, newCluster(), 3), &article{}
@@ -89,7 +89,7 @@ func TestTimeSlotsAreTheArticlesIDs(t *testing.T) {
 
 // Section 5 of "Message numbers from timestamps" lists the cases in which its algorithm repeats IDs
 // or leaves its node's range. TimeSlots must handle all of them.
-func TestWhatTheArticleAdmitsIsMended(t *testing.T) {
+func TestTimeSlotsAvoidKnownFlawsOfReferenceAlgorithm(t *testing.T) {
 	now := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
 	for _, c := range []struct {
 		name     string
@@ -128,12 +128,12 @@ func TestWhatTheArticleAdmitsIsMended(t *testing.T) {
 }
 
 // Redis stores sorted-set scores as doubles, so adjacent IDs must remain distinct as float64.
-func TestTimeSlotsDifferAsScores(t *testing.T) {
+func TestTimeSlotIDsStayDistinctAsRedisScores(t *testing.T) {
 	for _, year := range []int{1970, 2026, 2100, 2500} {
 		second := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix() + slotZone
-		last := float64(timeSlotID(second-1, nodes-1, slotsASecond-1))
+		last := float64(timeSlotID(second-1, nodes-1, slotsPerSecond-1))
 		for node := range int64(nodes) {
-			for n := range int64(slotsASecond) {
+			for n := range int64(slotsPerSecond) {
 				score := float64(timeSlotID(second, node, n))
 				if score <= last {
 					t.Fatalf("in %d n %d of node %d has the score of the id before it", year, n, node)

@@ -16,7 +16,7 @@ type claims struct {
 
 	mu sync.Mutex
 	// inFlight is nil after close.
-	underway map[int64]*claim
+	inFlight map[int64]*claim
 }
 
 type claim struct {
@@ -27,11 +27,11 @@ type claim struct {
 
 // failureBackoff is how long a failed claim's error is reused for later claims of the same
 // resource, so that a counter that fails immediately is not called for every ID.
-const afterFailure = 100 * time.Millisecond
+const failureBackoff = 100 * time.Millisecond
 
 func newClaims() *claims {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &claims{ctx: ctx, cancel: cancel, underway: map[int64]*claim{}}
+	return &claims{ctx: ctx, cancel: cancel, inFlight: map[int64]*claim{}}
 }
 
 // begin starts work in the background to claim a resource, unless a claim for that resource is
@@ -39,16 +39,16 @@ func newClaims() *claims {
 func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.underway == nil {
+	if c.inFlight == nil {
 		closed := &claim{done: make(chan struct{}), err: ErrClosed}
 		close(closed.done)
 		return closed
 	}
-	if cl := c.underway[thing]; cl != nil {
+	if cl := c.inFlight[thing]; cl != nil {
 		return cl
 	}
 	cl := &claim{done: make(chan struct{})}
-	c.underway[thing] = cl
+	c.inFlight[thing] = cl
 	c.wg.Go(func() {
 		cl.err = work(c.ctx)
 		if cl.err != nil && c.ctx.Err() != nil {
@@ -56,10 +56,10 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 		}
 		close(cl.done)
 		if cl.err != nil {
-			pause(c.ctx, afterFailure)
+			pause(c.ctx, failureBackoff)
 		}
 		c.mu.Lock()
-		delete(c.underway, thing)
+		delete(c.inFlight, thing)
 		c.mu.Unlock()
 	})
 	return cl
@@ -78,7 +78,7 @@ func (c *claims) await(ctx context.Context, thing int64, work func(context.Conte
 
 func (c *claims) close() {
 	c.mu.Lock()
-	c.underway = nil
+	c.inFlight = nil
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestSlowSnowflakesSpreadOverShards(t *testing.T) {
+func TestSnowflakeIDsSpreadEvenlyOverShardsAtLowRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		g := flakes(t, newCluster(), Twitter)
@@ -71,7 +71,7 @@ func TestLanesNeverOverlapWorkersOfProcessesWithoutLanes(t *testing.T) {
 		line := timeline{sequenceBits: 8, lanes: sessionLanes}
 		var taken [16][256]bool
 		for _, step := range rapid.SliceOfN(rapid.IntRange(0, 20), 20, 200).Draw(rt, "steps") {
-			workers := pool{counter: sharing, key: "k", size: 16, part: 1}
+			workers := pool{counter: sharing, key: "k", size: 16, perCounter: 1}
 			switch step {
 			case 5, 6, 7:
 				workers.counter = plain
@@ -92,11 +92,11 @@ func TestLanesNeverOverlapWorkersOfProcessesWithoutLanes(t *testing.T) {
 
 const year = 365 * 24 * time.Hour
 
-func TestIDsReturnToThePresentAfterAForwardJump(t *testing.T) {
+func TestIDsFollowClockCorrectionAfterForwardJump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		g, seen := flakes(t, newCluster(), Twitter), newSeen()
-		by := step(g.line.clock)
+		by := clockOffset(g.line.clock)
 		for _, jump := range []time.Duration{year, 0, year, 0, 70 * year, 0, time.Hour, 0} {
 			by.Store(int64(jump))
 			for range 5000 {
@@ -113,12 +113,12 @@ func TestIDsReturnToThePresentAfterAForwardJump(t *testing.T) {
 	})
 }
 
-func TestGeneratorStartedOutOfRangeAsksForARestart(t *testing.T) {
+func TestErrorAdvisesRestartIfClockWasOutOfRangeAtStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(90 * year)
 		g := flakes(t, newCluster(), Twitter)
 		_, before := g.Next(t.Context())
-		step(g.line.clock).Store(int64(-60 * year))
+		clockOffset(g.line.clock).Store(int64(-60 * year))
 		_, after := g.Next(t.Context())
 		if !strings.Contains(before.Error(), "set the clock") || !strings.Contains(after.Error(), "restart") {
 			t.Errorf("%v, then %v", before, after)

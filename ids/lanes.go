@@ -71,7 +71,7 @@ func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes ui
 	case lanes == 1:
 		return 0, nil
 	}
-	p.key, p.size, p.part = key+"/lanes", lanes, lanes
+	p.key, p.size, p.perCounter = key+"/lanes", lanes, lanes
 	i, _, err = p.take(ctx, new(uint32), 1)
 	return i, err
 }

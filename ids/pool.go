@@ -24,9 +24,9 @@ type pool struct {
 	// key is the prefix of the counters' keys. Counter c has the key key/c.
 	key string
 	// size is the total number of shares, a multiple of perCounter.
-	size, part uint32
+	size, perCounter uint32
 	// earliestClaim is the earliest time at which any process may have claimed a share.
-	opens time.Time
+	earliestClaim time.Time
 	// minute is the start of the message minute in a pool of time slots, and zero in other pools.
 	minute time.Time
 }
@@ -34,7 +34,7 @@ type pool struct {
 // take exclusively claims up to n shares, first … first+count−1. It starts with counter *at,
 // and leaves the last counter that it tried in *at.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
-	counters := p.size / p.part
+	counters := p.size / p.perCounter
 	for range counters {
 		key := p.key + "/" + strconv.Itoa(int(*at))
 		number, err := p.counter.Alloc(ctx, key, n)
@@ -47,9 +47,9 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 		if number == 0 {
 			return 0, 0, fmt.Errorf("counter %s gave the number 0: %w: counters begin with 1", key, ErrInvalid)
 		}
-		if number <= uint64(p.part) {
+		if number <= uint64(p.perCounter) {
 			first := uint32(number) - 1
-			return *at*p.part + first, min(n, p.part-first), nil
+			return *at*p.perCounter + first, min(n, p.perCounter-first), nil
 		}
 		*at = (*at + 1) % counters
 	}

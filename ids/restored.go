@@ -26,7 +26,7 @@ const claimLead = 2 * time.Minute
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
-		if !at.Before(p.opens) {
+		if !at.Before(p.earliestClaim) {
 			usable /= 2
 		}
 	}
@@ -60,19 +60,19 @@ func (e *lostMinuteError) Error() string {
 // restores.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
-	if !ok || number <= uint64(p.part) {
+	if !ok || number <= uint64(p.perCounter) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
 	// If the floor is below p.perCounter, other callers have already used the numbers unconverted.
-	if err != nil || floor < uint64(p.part) || floor >= number {
+	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
 	if until := slotsLostUntil(restores); !p.minute.IsZero() && p.minute.Before(until) {
 		return 0, &lostMinuteError{until}
 	}
-	skip := uint64(max(p.withheld(restores), at*p.part) - at*p.part)
-	if skip >= uint64(p.part) {
+	skip := uint64(max(p.withheld(restores), at*p.perCounter) - at*p.perCounter)
+	if skip >= uint64(p.perCounter) {
 		return number, nil
 	}
 	// Skip in small steps, because concurrent callers that each skipped the full amount would
@@ -80,7 +80,7 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	for number-floor <= skip {
 		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
 		if extra >= n {
-			extra = min(extra-n, p.part/skipStepsMax)
+			extra = min(extra-n, p.perCounter/skipStepsMax)
 		}
 		if number, err = counter.Alloc(ctx, key, extra+n); err != nil {
 			return 0, fmt.Errorf("skip the shares withheld after a restore: %w", err)

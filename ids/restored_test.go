@@ -42,7 +42,7 @@ func TestPoolWithholdsSharesThatARestoreMayHaveLost(t *testing.T) {
 		{"restored twice", 17_000, []time.Time{after, after}, 3750, 1250},
 		{"small margin", 100, []time.Time{after}, 100, 4500},
 	} {
-		p := pool{counter: restoredCluster{newCluster(), c.floor, c.restores}, key: "k", size: 5000, part: 1000, opens: opens}
+		p := pool{counter: restoredCluster{newCluster(), c.floor, c.restores}, key: "k", size: 5000, perCounter: 1000, earliestClaim: opens}
 		taken := map[uint32]bool{}
 		for {
 			first, count, err := p.take(t.Context(), new(uint32), 7)
@@ -70,7 +70,7 @@ func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.T
 	return c.restoredCluster.Floor(ctx, key)
 }
 
-func TestProcessesThatStartTogetherGetEveryLaneLeftByRestores(t *testing.T) {
+func TestConcurrentGeneratorsCanClaimAllLanesAfterRestores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var restores []time.Time
 		for _, processes := range []int{120, 58, 24, 8, 0} {

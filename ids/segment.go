@@ -39,7 +39,7 @@ const (
 	// segmentSizeMax is well below the maximum count of one allocation request.
 	segmentSizeMax = 100_000
 	// segmentDuration is how long a range should last.
-	segmentLasts = 10 * time.Second
+	segmentDuration = 10 * time.Second
 )
 
 // NewSegments returns a segment ID generator for the given name.
@@ -119,7 +119,7 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 		if s.next.Load() != nil {
 			return nil
 		}
-		size := s.following(time.Now())
+		size := s.nextSize(time.Now())
 		first, err := g.counter.Alloc(ctx, g.key, uint32(size))
 		if err != nil {
 			return fmt.Errorf("counter %s: %w", g.key, err)
@@ -134,12 +134,12 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 
 // nextSize returns the size of the next range, which is between a quarter and four times the size
 // of s.
-func (s *segment) following(now time.Time) int64 {
+func (s *segment) nextSize(now time.Time) int64 {
 	if s.size == 0 {
 		return segmentSizeMin
 	}
 	elapsed := max(now.Sub(s.since), 1)
-	wanted := float64(s.left+min(s.taken.Load(), s.size)) * float64(segmentLasts) / float64(elapsed)
+	wanted := float64(s.left+min(s.taken.Load(), s.size)) * float64(segmentDuration) / float64(elapsed)
 	size := min(max(wanted, float64(s.size)/4), float64(s.size)*4)
 	return int64(min(max(size, segmentSizeMin), segmentSizeMax))
 }

@@ -27,7 +27,7 @@ func TestOneProcessGetsConsecutiveIDs(t *testing.T) {
 	}
 }
 
-func TestRangesFollowTheRate(t *testing.T) {
+func TestSegmentSizeAdaptsToRequestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := segments(t, newCluster())
 		for _, c := range []struct {
@@ -54,7 +54,7 @@ func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 	return s.cluster.Alloc(ctx, key, n)
 }
 
-func TestTheNextRangeIsThereInTime(t *testing.T) {
+func TestNextSegmentIsPrefetchedBeforeCurrentRunsOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := segments(t, slow{newCluster()})
 		for range 1000 { // warm up until the range size matches the rate
@@ -72,7 +72,7 @@ func TestTheNextRangeIsThereInTime(t *testing.T) {
 	})
 }
 
-func TestARangeThatRunsDryWaitsAndGoesOn(t *testing.T) {
+func TestSegmentsFailDuringOutageAndRecoverAfterwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		g := segments(t, slow{c})

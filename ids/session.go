@@ -139,7 +139,7 @@ func NewSessions(c Counter, name string) (*Sessions, error) {
 	return &Sessions{timeline{
 		clock: newClock(), unit: int64(time.Millisecond),
 		ticks: 1 << 42, sequenceBits: 8, lanes: sessionLanes,
-		workers: pool{counter: c, key: key, size: 16, part: 1},
+		workers: pool{counter: c, key: key, size: 16, perCounter: 1},
 		claims:  newClaims(),
 	}}, nil
 }

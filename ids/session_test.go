@@ -22,7 +22,7 @@ func sessions(t testing.TB, c Counter) *Sessions {
 	return g
 }
 
-func TestASessionIDHasItsParts(t *testing.T) {
+func TestSessionIDEncodesTimeWorkerAndConversation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster()
 		for worker := range uint32(16) {
@@ -49,7 +49,7 @@ func TestASessionIDHasItsParts(t *testing.T) {
 }
 
 // The ID is the published example of RongCloud's message ID format.
-func TestTheArticlesSessionID(t *testing.T) {
+func TestPublishedSessionIDRoundTripsThroughTextAndJSON(t *testing.T) {
 	const text = "BD8U-FCOJ-LDC5-L789"
 	id := must[SessionID](t)(ParseSessionID(text))
 	if id.String() != text {
@@ -68,7 +68,7 @@ func TestTheArticlesSessionID(t *testing.T) {
 	}
 }
 
-func TestWrongSessionIDsAreRefused(t *testing.T) {
+func TestParseSessionIDRejectsMalformedText(t *testing.T) {
 	for _, text := range []string{"", "XXXX", "BD8UFCOJLDC5L789", "BD8U-FCOJ-LDC5-L78W", "bd8u-fcoj-ldc5-l789", "BD8U-FCOJ-LDC5-L7890", "BD8U_FCOJ-LDC5-L789", "BD8U-FCOJ-LDC5-L7é"} {
 		if id, err := ParseSessionID(text); !errors.Is(err, ErrInvalid) || id != (SessionID{}) {
 			t.Errorf("%q: %v %v", text, id, err)
@@ -76,7 +76,7 @@ func TestWrongSessionIDsAreRefused(t *testing.T) {
 	}
 }
 
-func TestSessionIDsSortLikeTheirTextsAndTimes(t *testing.T) {
+func TestSessionIDOrderMatchesTextAndTimeOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		any := rapid.Custom(func(t *rapid.T) SessionID {
 			return sessionID(moment{
@@ -96,7 +96,7 @@ func TestSessionIDsSortLikeTheirTextsAndTimes(t *testing.T) {
 	})
 }
 
-func TestNamesOfConversationsSpread(t *testing.T) {
+func TestConversationOfRarelyCollides(t *testing.T) {
 	var numbers []uint32
 	for a := range 100 {
 		for b := range 10 {

@@ -54,7 +54,7 @@ func (m *slotMinute) with(first, count, at uint32) *slotMinute {
 }
 
 func (g *TimeSlots) minute(number int64) *atomic.Pointer[slotMinute] {
-	return &g.minutes[uint64(number)%(reachSeconds/secondsMinute)]
+	return &g.minutes[uint64(number)%(reachSeconds/secondsPerMinute)]
 }
 
 // openMinute claims the first slot indexes of a minute, unless this process already has some.
@@ -87,8 +87,8 @@ func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Contex
 		}
 		places := g.places
 		places.key += "/" + strconv.FormatInt(number, 10)
-		places.minute = time.Unix(number*secondsMinute-slotZone, 0)
-		places.opens = places.minute.Add(-MessageAheadMax - claimLead)
+		places.minute = time.Unix(number*secondsPerMinute-slotZone, 0)
+		places.earliestClaim = places.minute.Add(-MessageAheadMax - claimLead)
 		at := m.at
 		first, count, err := places.take(ctx, &at, max(wanted, placesMin))
 		lost, isLost := errors.AsType[*lostMinuteError](err)

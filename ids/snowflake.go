@@ -89,7 +89,7 @@ func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	return &Snowflake{layout: l, line: timeline{
 		clock: newClock(), epoch: l.Epoch.UnixNano(), unit: int64(l.Unit),
 		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits, scatter: 1<<l.SequenceBits - 1,
-		workers: pool{counter: c, key: key, size: workers, part: max(1, workers/16)},
+		workers: pool{counter: c, key: key, size: workers, perCounter: max(1, workers/16)},
 		claims:  newClaims(),
 	}}, nil
 }

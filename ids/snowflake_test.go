@@ -25,7 +25,7 @@ func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
 // layout.
 func in2020() { time.Sleep(time.Until(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))) }
 
-func TestASnowflakeHasItsTimeWorkerAndSequence(t *testing.T) {
+func TestSnowflakeIDEncodesTimeWorkerAndSequence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
@@ -44,7 +44,7 @@ func TestASnowflakeHasItsTimeWorkerAndSequence(t *testing.T) {
 	})
 }
 
-func TestOwnLayouts(t *testing.T) {
+func TestCustomLayoutsWorkAndInvalidLayoutsAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		epoch := time.Date(2015, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -84,7 +84,7 @@ func TestOwnLayouts(t *testing.T) {
 	}
 }
 
-func TestNumbersThatAreNoSnowflakes(t *testing.T) {
+func TestParseRejectsNumbersOutsideLayout(t *testing.T) {
 	short := Twitter
 	short.TimeBits = 30
 	for _, c := range []struct {
@@ -98,7 +98,7 @@ func TestNumbersThatAreNoSnowflakes(t *testing.T) {
 }
 
 // clockOffset returns a variable whose value is added to c's wall-clock time.
-func step(c *clock) *atomic.Int64 {
+func clockOffset(c *clock) *atomic.Int64 {
 	by, read := new(atomic.Int64), c.read
 	c.read = func() (wall, elapsed int64) {
 		wall, elapsed = read()
@@ -107,7 +107,7 @@ func step(c *clock) *atomic.Int64 {
 	return by
 }
 
-func TestAWorkerNumberIsOfOneMinute(t *testing.T) {
+func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
@@ -125,14 +125,14 @@ func TestAWorkerNumberIsOfOneMinute(t *testing.T) {
 	})
 }
 
-func TestAClockSetBackRepeatsNothingAndKeepsTheOrder(t *testing.T) {
+func TestIDsStayUniqueAndAscendingWhenClockIsSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
 		for range 3 { // each iteration simulates a restart with the clock set back
 			g := flakes(t, c, Twitter)
-			by := step(g.line.clock)
+			by := clockOffset(g.line.clock)
 			last, begun := int64(0), time.Now()
 			for _, to := range []time.Duration{0, -time.Hour, -time.Minute, time.Minute, -24 * time.Hour, 0} {
 				by.Store(int64(to))
@@ -152,7 +152,7 @@ func TestAClockSetBackRepeatsNothingAndKeepsTheOrder(t *testing.T) {
 	})
 }
 
-func TestIDsAreMadeWhileTheClusterIsAwayForHalfAMinute(t *testing.T) {
+func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
@@ -183,7 +183,7 @@ func TestIDsAreMadeWhileTheClusterIsAwayForHalfAMinute(t *testing.T) {
 
 // A short-lived process must not prefetch a second worker number, because session IDs have only 16
 // per minute.
-func TestAProcessThatMakesOneIDTakesOneWorker(t *testing.T) {
+func TestShortLivedGeneratorClaimsOnlyOneWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
@@ -200,7 +200,7 @@ func TestAProcessThatMakesOneIDTakesOneWorker(t *testing.T) {
 	})
 }
 
-func TestAMinuteHasAsManyStartsAsTheLayoutHasWorkers(t *testing.T) {
+func TestGeneratorsPerMinuteAreLimitedByWorkerBits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		small := Twitter
@@ -223,7 +223,7 @@ func TestAMinuteHasAsManyStartsAsTheLayoutHasWorkers(t *testing.T) {
 	})
 }
 
-func TestWorkersOutliveLostMachines(t *testing.T) {
+func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
@@ -235,7 +235,7 @@ func TestWorkersOutliveLostMachines(t *testing.T) {
 	})
 }
 
-func TestAClockOutsideTheLayoutIsAnError(t *testing.T) {
+func TestNextFailsWhenClockIsOutsideLayoutRange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := flakes(t, newCluster(), Twitter) // the clock is in 2000, before the layout's epoch
 		if id, err := g.Next(t.Context()); !errors.Is(err, ErrOutOfReach) || id != 0 {
@@ -252,7 +252,7 @@ func TestAClockOutsideTheLayoutIsAnError(t *testing.T) {
 	})
 }
 
-func TestClosedGeneratorsSaySo(t *testing.T) {
+func TestClosedGeneratorsReturnErrClosed(t *testing.T) {
 	c := newCluster()
 	ctx := context.Background()
 	flake, session, segment, slot := flakes(t, c, Twitter), sessions(t, c), segments(t, c), slots(t, c, 0)
@@ -271,7 +271,7 @@ func TestClosedGeneratorsSaySo(t *testing.T) {
 	}
 }
 
-func TestNamesOfIDsAreChecked(t *testing.T) {
+func TestGeneratorsRejectInvalidNames(t *testing.T) {
 	for _, name := range []string{"", strings.Repeat("x", 65)} {
 		_, err1 := NewSnowflake(newCluster(), name, Twitter)
 		_, err2 := NewSessions(newCluster(), name)

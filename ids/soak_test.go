@@ -24,14 +24,14 @@ type maker struct {
 var makers = map[string]func(testing.TB, Counter) maker{
 	"snowflake": func(t testing.TB, c Counter) maker {
 		g := flakes(t, c, Twitter)
-		return maker{func(ctx context.Context, _ *rand.Rand) (int64, error) { return g.Next(ctx) }, step(g.line.clock), g.Close}
+		return maker{func(ctx context.Context, _ *rand.Rand) (int64, error) { return g.Next(ctx) }, clockOffset(g.line.clock), g.Close}
 	},
 	"session": func(t testing.TB, c Counter) maker {
 		g := sessions(t, c)
 		return maker{func(ctx context.Context, _ *rand.Rand) (int64, error) {
 			id, err := g.Next(ctx, 1, 1) // all IDs use the same conversation
 			return int64(id.high()>>6<<12) | int64(id.spin()), err
-		}, step(g.line.clock), g.Close}
+		}, clockOffset(g.line.clock), g.Close}
 	},
 	"segment": func(t testing.TB, c Counter) maker {
 		g := segments(t, c)
@@ -62,7 +62,7 @@ var makers = map[string]func(testing.TB, Counter) maker{
 // Four processes with the same configuration generate IDs from several goroutines each, while they
 // are restarted, their clocks are changed and cluster machines are lost. With SEQ_LONG, the test
 // generates 100 million IDs of each kind.
-func TestNoIDComesTwice(t *testing.T) {
+func TestIDsStayUniqueAcrossRestartsClockChangesAndMachineLoss(t *testing.T) {
 	testenv.Slow(t)
 	total := 400_000
 	if os.Getenv("SEQ_LONG") != "" {

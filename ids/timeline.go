@@ -165,7 +165,7 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 		}
 		workers := l.workers
 		workers.key += "/" + strconv.FormatInt(number, 10)
-		workers.opens = l.time(m.from).Add(-claimLead)
+		workers.earliestClaim = l.time(m.from).Add(-claimLead)
 		claimed, err := l.takeLane(ctx, workers)
 		if errors.Is(err, ErrUsedUp) {
 			return workers.workersUsedUp(ctx)

@@ -13,15 +13,15 @@ import (
 // second is the message's Unix time plus 8 hours. Each node has 5000 IDs per second, spaced widely
 // enough to remain distinct as Redis scores, which are doubles.
 const (
-	slotOffset    = 621355968000000000
-	slotSecond    = 10_000_000
-	slotNode      = 1_000_000
-	slotStep      = 200
-	slotsASecond  = slotNode / slotStep
-	nodes         = slotSecond / slotNode
-	slotZone      = 8 * 60 * 60
-	secondsADay   = 24 * 60 * 60
-	secondsMinute = 60
+	slotOffset       = 621355968000000000
+	slotSecond       = 10_000_000
+	slotNode         = 1_000_000
+	slotStep         = 200
+	slotsPerSecond   = slotNode / slotStep
+	nodes            = slotSecond / slotNode
+	slotZone         = 8 * 60 * 60
+	secondsPerDay    = 24 * 60 * 60
+	secondsPerMinute = 60
 )
 
 func timeSlotID(second, node, n int64) int64 {

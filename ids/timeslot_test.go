@@ -23,7 +23,7 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 
 // The expected IDs come from section 3 of "Message numbers from timestamps": B, B+200, …
 // B+999800, and then the next second.
-func TestTheArticlesExampleOfASecond(t *testing.T) {
+func TestFullSecondOverflowsIntoNextSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -47,13 +47,13 @@ func TestTheArticlesExampleOfASecond(t *testing.T) {
 // The examples come from section 4 of "Message numbers from timestamps". 10:00:03 is second 36003
 // of the day, node 2 with n = 7 adds 2,000,000 + 7 × 200, and 10:00:00 points directly to 10:00:03
 // once the seconds in between are full.
-func TestTheArticlesExamplesOfItsCode(t *testing.T) {
+func TestTimeSlotsMatchPublishedWorkedExamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		g := slots(t, newCluster(), 2)
 		ten := time.Date(2000, 1, 1, 10, 0, 0, 0, beijing)
 		second := ten.Unix() + slotZone
-		if at := (second + 3) % secondsADay; at != 36003 {
+		if at := (second + 3) % secondsPerDay; at != 36003 {
 			t.Errorf("10:00:03 is second %d", at)
 		}
 		for range 7 {
@@ -76,7 +76,7 @@ func TestTheArticlesExamplesOfItsCode(t *testing.T) {
 	})
 }
 
-func TestAnIDIsTakenApart(t *testing.T) {
+func TestParseTimeSlotDecodesFieldsAndRejectsInvalidIDs(t *testing.T) {
 	at := time.Date(2026, 9, 15, 23, 59, 59, 0, beijing)
 	p, err := ParseTimeSlot(timeSlotID(at.Unix()+slotZone, 9, 4999))
 	if err != nil || !p.Time.Equal(at) || p.Node != 9 || p.N != 4999 {
@@ -89,7 +89,7 @@ func TestAnIDIsTakenApart(t *testing.T) {
 	}
 }
 
-func TestTheDaysLastSecondGoesOnInTheNextDay(t *testing.T) {
+func TestLastSecondOfDayOverflowsIntoNextDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(16 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -107,7 +107,7 @@ func TestTheDaysLastSecondGoesOnInTheNextDay(t *testing.T) {
 	})
 }
 
-func TestMessagesOutOfReachAreRefused(t *testing.T) {
+func TestMessageTimesOutsideAcceptedRangeAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -130,7 +130,7 @@ func TestMessagesOutOfReachAreRefused(t *testing.T) {
 }
 
 // The reference algorithm issues duplicate IDs for messages from an earlier day.
-func TestMessagesOfYesterdayHaveSlotsOfTheirOwn(t *testing.T) {
+func TestSameSecondOnDifferentDaysGetsDistinctIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -149,7 +149,7 @@ func TestMessagesOfYesterdayHaveSlotsOfTheirOwn(t *testing.T) {
 	})
 }
 
-func TestSlotsBeginAnewAfterTheirDays(t *testing.T) {
+func TestSlotsAreResetWhenRingBufferWraps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -169,13 +169,13 @@ func TestSlotsBeginAnewAfterTheirDays(t *testing.T) {
 	})
 }
 
-func TestAFullDayIsAnErrorAndNoID(t *testing.T) {
+func TestNextFailsWhenAllOverflowSecondsAreFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)
 		now := time.Now()
 		own := now.Unix() + slotZone
-		for minute := own / secondsMinute; minute <= own/secondsMinute+24*60; minute++ {
+		for minute := own / secondsPerMinute; minute <= own/secondsPerMinute+24*60; minute++ {
 			g.minute(minute).Store(&slotMinute{number: minute, full: true})
 		}
 		if id, err := g.Next(t.Context(), now); !errors.Is(err, ErrUsedUp) || id != 0 {
@@ -184,7 +184,7 @@ func TestAFullDayIsAnErrorAndNoID(t *testing.T) {
 	})
 }
 
-func TestNodeNumbersAreCheckedAndDealt(t *testing.T) {
+func TestNodeNumbersAreValidatedAndAssignedRoundRobin(t *testing.T) {
 	c := newCluster()
 	for _, node := range []int{-2, 10, 1 << 40} {
 		if _, err := NewTimeSlots(t.Context(), c, "test", node); !errors.Is(err, ErrInvalid) {
@@ -203,7 +203,7 @@ func TestNodeNumbersAreCheckedAndDealt(t *testing.T) {
 }
 
 // A machine loss wastes the slots of only one of the minute's counters.
-func TestTimeSlotsOutliveLostMachines(t *testing.T) {
+func TestTimeSlotsRemainAvailableAfterMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		c := newCluster()

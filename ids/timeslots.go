@@ -20,7 +20,7 @@ type TimeSlots struct {
 	// minute. Both are ring buffers whose entries are reused after reachDays, and only for later
 	// times.
 	slots   *[reachSeconds]atomic.Uint64
-	minutes *[reachSeconds / secondsMinute]atomic.Pointer[slotMinute]
+	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
 	// lost is set once a claim has found that the cluster was restored.
 	lost atomic.Pointer[lostMinuteError]
@@ -48,7 +48,7 @@ const (
 	// reachDays exceeds the sum of the three limits above, so that two valid times never share a
 	// slot.
 	reachDays    = 10
-	reachSeconds = reachDays * secondsADay
+	reachSeconds = reachDays * secondsPerDay
 	// claimAhead is the second within a minute from which the next minute is prefetched.
 	claimAhead = 30
 )
@@ -72,9 +72,9 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 	}
 	return &TimeSlots{
 		node:    int64(node),
-		places:  pool{counter: c, key: key + "/" + strconv.Itoa(node), size: slotsASecond, part: slotsASecond / 5},
+		places:  pool{counter: c, key: key + "/" + strconv.Itoa(node), size: slotsPerSecond, perCounter: slotsPerSecond / 5},
 		slots:   new([reachSeconds]atomic.Uint64),
-		minutes: new([reachSeconds / secondsMinute]atomic.Pointer[slotMinute]),
+		minutes: new([reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]),
 		claims:  newClaims(),
 	}, nil
 }
@@ -92,8 +92,8 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 	for second-own <= int64(OverflowMax/time.Second) {
 		place := g.slot(second)
 		s := slot(place.Load())
-		m := g.minute(second / secondsMinute).Load()
-		if s.day() != second/secondsADay || m == nil || m.number != second/secondsMinute {
+		m := g.minute(second / secondsPerMinute).Load()
+		if s.day() != second/secondsPerDay || m == nil || m.number != second/secondsPerMinute {
 			if err := g.open(ctx, own, second); err != nil {
 				return 0, err
 			}
@@ -141,7 +141,7 @@ func (g *TimeSlots) slot(second int64) *atomic.Uint64 { return &g.slots[uint64(s
 func (g *TimeSlots) shorten(own, second int64) {
 	place := g.slot(own)
 	s := slot(place.Load())
-	if s.day() == own/secondsADay && s.jump() > 0 {
+	if s.day() == own/secondsPerDay && s.jump() > 0 {
 		place.CompareAndSwap(uint64(s), uint64(s.jumping(second-own)))
 	}
 }
@@ -154,19 +154,19 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 		return noSlot(own, fmt.Errorf("%w: want a time from %v ago to %v ahead of the clock: check the message's time, or give it another kind of id",
 			ErrOutOfReach, MessageAgeMax, MessageAheadMax))
 	}
-	minute := second / secondsMinute
+	minute := second / secondsPerMinute
 	if err := g.openMinute(ctx, minute); err != nil {
 		return noSlot(second, err)
 	}
 	// Prefetch the next minute, so that callers do not block when it begins.
-	if now/secondsMinute == minute && second%secondsMinute >= claimAhead {
+	if now/secondsPerMinute == minute && second%secondsPerMinute >= claimAhead {
 		m, next := g.minute(minute).Load(), g.minute(minute+1).Load()
 		if next == nil || next.number <= minute {
 			g.claims.begin(minute+1, g.claim(minute+1, 0, m.places/2))
 		}
 	}
 	place := g.slot(second)
-	for day := second / secondsADay; ; {
+	for day := second / secondsPerDay; ; {
 		s := slot(place.Load())
 		if s.day() > day {
 			return noSlot(second, errSlotsReused)

@@ -89,9 +89,9 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 	}
 }
 
-// ask makes a call at the leader, and waits for one while there is none.
+// callLeader makes a call at the leader, and waits for one while there is none.
 // A permanent refusal is not an error, because the caller receives it in the reply.
-func (f *adminForwarder) ask(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
+func (f *adminForwarder) callLeader(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
@@ -117,7 +117,7 @@ func (f *adminForwarder) ask(ctx context.Context, retry adminrpc.Retry, attempt 
 
 // Call is the transport for the generated stubs of both services.
 func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
-	return f.ask(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
+	return f.callLeader(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
 // Status answers requests for traffic samples locally, and forwards all others.
@@ -144,17 +144,17 @@ func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (
 // Drain streams the leader's progress to the caller. A drain is idempotent, so Drain retries with
 // the next leader if the leader is lost before the stream starts.
 func (f *adminForwarder) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer) error {
-	return passOn(stream.Context(), f, (*rpc.AdminConn).Drain, q, stream.Send)
+	return forwardStream(stream.Context(), f, (*rpc.AdminConn).Drain, q, stream.Send)
 }
 
 // Backup streams the leader's backup to the caller.
 func (f *adminForwarder) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_BackupServer) error {
-	return passOn(stream.Context(), f, (*rpc.AdminConn).Backup, q, stream.Send)
+	return forwardStream(stream.Context(), f, (*rpc.AdminConn).Backup, q, stream.Send)
 }
 
 // forwardStream copies a stream from the leader to send. It retries with another leader until the
 // stream has started.
-func passOn[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(*T) error) error {
+func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, send func(*T) error) error {
 	var begun bool
 	var streamErr error
 	relay := adminrpc.Stream(open, q, func(m *T) error {
@@ -165,7 +165,7 @@ func passOn[Q, T any](ctx context.Context, f *adminForwarder, open func(*rpc.Adm
 		return send(m)
 	})
 	// The stream outlives this attempt, so open it with the caller's context.
-	err := f.ask(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+	err := f.callLeader(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {
 			streamErr = err

@@ -61,15 +61,15 @@ type AllocConfig struct {
 // Alloc is a running AllocSvr with its ports.
 type Alloc struct {
 	*allocsvr.Server
-	rpc     *rpc.Server
-	inner   *rpc.Server // serves administration and other nodes
-	http    *httpd.Server
-	redis   *redis.Server
-	cutover *cutover // nil if the Redis port is disabled
-	forward *forward
-	ids     *idkinds.Service
-	admin   *adminForwarder
-	beside  *Neighbours
+	rpc        *rpc.Server
+	inner      *rpc.Server // serves administration and other nodes
+	http       *httpd.Server
+	redis      *redis.Server
+	cutover    *cutover // nil if the Redis port is disabled
+	forward    *forward
+	ids        *idkinds.Service
+	admin      *adminForwarder
+	neighbours *Neighbours
 }
 
 // StartAlloc starts an AllocSvr without waiting for it to become ready; see Server.Ready.
@@ -104,11 +104,11 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		return nil, err
 	}
 	undo.add(a.Server.Kill)
-	if a.beside = cfg.Neighbours; a.beside == nil {
-		a.beside = &Neighbours{}
+	if a.neighbours = cfg.Neighbours; a.neighbours == nil {
+		a.neighbours = &Neighbours{}
 	}
-	a.beside.add(a.PipelineConfig().Local)
-	undo.add(func() { a.beside.remove(a.PipelineConfig().Local) })
+	a.neighbours.add(a.PipelineConfig().Local)
+	undo.add(func() { a.neighbours.remove(a.PipelineConfig().Local) })
 	as := dialer
 	as.Token, as.Cluster = a.Guard().Key, a.Server
 	a.admin = newAdminForwarder(as, cfg.Node, a.Leader, cfg.Stores)
@@ -246,7 +246,7 @@ func (a *Alloc) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.http.Serve
 
 // Stop releases all sections, redirects callers in the meantime, and then closes the ports.
 func (a *Alloc) Stop(ctx context.Context) error {
-	a.beside.remove(a.PipelineConfig().Local)
+	a.neighbours.remove(a.PipelineConfig().Local)
 	err := a.Server.Stop(ctx)
 	if a.redis != nil {
 		err = errors.Join(err, a.redis.Stop(ctx))
@@ -263,16 +263,16 @@ func (a *Alloc) Stop(ctx context.Context) error {
 
 // yieldTimeout bounds how long Yield waits for clients to receive their last replies. Calls that
 // are waiting for a store get half of it.
-const yieldPatience = 250 * time.Millisecond
+const yieldTimeout = 250 * time.Millisecond
 
 // Yield stops this process so that its successor can resume the same arena. It answers the requests
 // already read and closes the ports, so that clients reconnect and wait for the successor.
 func (a *Alloc) Yield() {
-	ctx, cancel := context.WithTimeout(context.Background(), yieldPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), yieldTimeout)
 	defer cancel()
 	if a.http != nil {
 		// Stop HTTP first, because it calls the other ports and its streams never end on their own.
-		brief, cancel := context.WithTimeout(ctx, yieldPatience/5)
+		brief, cancel := context.WithTimeout(ctx, yieldTimeout/5)
 		_ = a.http.Stop(brief)
 		cancel()
 	}
@@ -281,7 +281,7 @@ func (a *Alloc) Yield() {
 		stops = append(stops, a.redis.Stop)
 	}
 	// Calls that are still waiting after half the timeout fail with a retryable error.
-	defer time.AfterFunc(yieldPatience/2, a.Server.Kill).Stop()
+	defer time.AfterFunc(yieldTimeout/2, a.Server.Kill).Stop()
 	var ports sync.WaitGroup
 	for _, stop := range stops {
 		ports.Go(func() { _ = stop(ctx) })
@@ -292,7 +292,7 @@ func (a *Alloc) Yield() {
 
 // Kill stops the node as a crash would, and leaves the arena in place.
 func (a *Alloc) Kill() {
-	a.beside.remove(a.PipelineConfig().Local)
+	a.neighbours.remove(a.PipelineConfig().Local)
 	stopNow(a.rpc.Stop)
 	stopNow(a.inner.Stop)
 	a.Server.Kill()

@@ -48,7 +48,7 @@ const (
 	oldServerConns = 64
 	// oldServerTimeout is shorter than a command's own timeout (redis.Config.CallTimeout), so that
 	// the client receives the actual cause.
-	oldServerPatience = 4 * time.Second
+	oldServerTimeout = 4 * time.Second
 	// joinEvery is how often the node registers again, in case the old server has lost writes.
 	joinEvery = 500 * time.Millisecond
 	// startingPause is the retry interval while the cutover is starting.
@@ -72,7 +72,7 @@ func (c *cutover) follow() {
 	for {
 		changed := c.guard.Changed()
 		again := (<-chan time.Time)(nil)
-		m, done := c.old()
+		m, done := c.acquireOldServer()
 		failure := ""
 		if m != nil {
 			failure, again = c.probe(m), time.After(joinEvery)
@@ -94,7 +94,7 @@ func (c *cutover) follow() {
 
 // probe registers this node in Redis, and returns why matching keys would be refused, if they would.
 func (c *cutover) probe(m *marks.Marks) string {
-	ctx, cancel := context.WithTimeout(c.open, oldServerPatience)
+	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
 	// Read the state before registering: a start counts as overdue only if it is still unfinished
 	// after this node has registered.
@@ -111,7 +111,7 @@ func (c *cutover) probe(m *marks.Marks) string {
 
 // acquireOldServer returns the client for the old Redis server, or nil if no cutover is active. The
 // caller must call done when it has finished with the client.
-func (c *cutover) old() (m *marks.Marks, done func()) {
+func (c *cutover) acquireOldServer() (m *marks.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
@@ -122,7 +122,7 @@ func (c *cutover) old() (m *marks.Marks, done func()) {
 			c.wg.Go(func() { c.leave(m, calls, ended) })
 		}
 		if c.marks = nil; at != nil {
-			c.marks, c.calls = marks.Open(*at, c.Remote, oldServerConns, oldServerPatience), &sync.WaitGroup{}
+			c.marks, c.calls = marks.Open(*at, c.Remote, oldServerConns, oldServerTimeout), &sync.WaitGroup{}
 		}
 	}
 	if c.at = at; at == nil {
@@ -166,7 +166,7 @@ func (c *cutover) close() {
 // Alloc allocates each matching key on the old server, or allocates it in this cluster and has the
 // old server confirm the result.
 func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
-	m, done := c.old()
+	m, done := c.acquireOldServer()
 	defer done()
 	for left := split(ctx, m, items, c.Remote.Alloc); len(left) > 0; {
 		left = c.allocOld(ctx, m, left)
@@ -203,7 +203,7 @@ func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatc
 
 // Current returns the higher of both sides' counters.
 func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
-	m, done := c.old()
+	m, done := c.acquireOldServer()
 	defer done()
 	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (marks.Op, terms.Seq) { return marks.Read, 0 })
 	return nil
@@ -211,7 +211,7 @@ func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 
 // Advance increases the counter on the side that currently allocates.
 func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
-	m, done := c.old()
+	m, done := c.acquireOldServer()
 	defer done()
 	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (marks.Op, terms.Seq) {
 		if it.IfNone {
@@ -233,7 +233,7 @@ func exchange(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op fu
 		keys[i].Op, keys[i].Arg = op(it)
 	}
 	turn, err := m.Exchange(ctx, keys)
-	for end := time.Now().Add(oldServerPatience); errors.Is(err, marks.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
+	for end := time.Now().Add(oldServerTimeout); errors.Is(err, marks.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
 		turn, err = m.Exchange(ctx, keys)
 	}
 	for i, it := range items {

@@ -30,7 +30,7 @@ type counters struct {
 }
 
 // randomDelay sleeps briefly, so that concurrent calls interleave.
-func dawdle() { time.Sleep(rand.N(300 * time.Microsecond)) }
+func randomDelay() { time.Sleep(rand.N(300 * time.Microsecond)) }
 
 func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
 	c.mu.Lock()
@@ -39,12 +39,12 @@ func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
 		it.Value = c.at[it.Text()]
 	}
 	c.mu.Unlock()
-	dawdle()
+	randomDelay()
 	return nil
 }
 
 func (c *counters) Advance(_ context.Context, items []*dispatch.Item) error {
-	dawdle()
+	randomDelay()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, it := range items {
@@ -56,7 +56,7 @@ func (c *counters) Advance(_ context.Context, items []*dispatch.Item) error {
 func (c *counters) Spaces(context.Context) ([]terms.Space, error) { return terms.DefaultSpaces(), nil }
 
 func (c *counters) Current(_ context.Context, items []*dispatch.Item) error {
-	defer dawdle()
+	defer randomDelay()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, it := range items {
@@ -73,7 +73,7 @@ func allocOf(name string, n uint32) *dispatch.Item {
 
 // callerGroup records the numbers received by concurrent callers, which use either of two nodes or
 // the old Redis server directly.
-type crowd struct {
+type callerGroup struct {
 	mu    sync.Mutex
 	got   map[string][]int64
 	calls []atomic.Int64
@@ -82,7 +82,7 @@ type crowd struct {
 	refused atomic.Int64
 }
 
-func (c *crowd) took(key string, last int64, n uint32) {
+func (c *callerGroup) record(key string, last int64, n uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range int64(n) {
@@ -91,7 +91,7 @@ func (c *crowd) took(key string, last int64, n uint32) {
 }
 
 // awaitProgress waits until each caller has started and finished another call.
-func (c *crowd) onward(t *testing.T) {
+func (c *callerGroup) awaitProgress(t *testing.T) {
 	for i := range c.calls {
 		for from := c.calls[i].Load(); c.calls[i].Load() < from+2; time.Sleep(time.Millisecond) {
 			if t.Failed() {
@@ -101,7 +101,7 @@ func (c *crowd) onward(t *testing.T) {
 	}
 }
 
-func TestNumbersGoOnThereAndBack(t *testing.T) {
+func TestNumbersStayConsecutiveAcrossCutoverAndRollback(t *testing.T) {
 	testenv.Slow(t)
 	old := redistest.Start(t)
 	ctx := t.Context()
@@ -123,7 +123,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 	}
 
 	const keys, callers, rounds = 3, 12, 20
-	c := &crowd{got: map[string][]int64{}, calls: make([]atomic.Int64, callers)}
+	c := &callerGroup{got: map[string][]int64{}, calls: make([]atomic.Int64, callers)}
 	var nodes []*cutover
 	for i := range 2 {
 		guard := access.NewGuard()
@@ -140,7 +140,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 				key := fmt.Sprint("seq:", rand.IntN(keys))
 				if i%3 == 2 { // a client that still uses the old server
 					if n, err := direct.Incr(ctx, key).Result(); err == nil {
-						c.took(key, n, 1)
+						c.record(key, n, 1)
 					} else {
 						c.refused.Add(1)
 					}
@@ -153,7 +153,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 							over.Store(true)
 							return
 						}
-						c.took(k.Text(), int64(k.Value), k.N)
+						c.record(k.Text(), int64(k.Value), k.N)
 					}
 				}
 				c.calls[i].Add(1)
@@ -161,7 +161,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		})
 	}
 	for round := range rounds {
-		c.onward(t)
+		c.awaitProgress(t)
 		refused := c.refused.Load()
 		if err := operator.Turn(ctx, round%2 == 0); err != nil {
 			t.Fatal(err)
@@ -169,7 +169,7 @@ func TestNumbersGoOnThereAndBack(t *testing.T) {
 		if err := operator.ExchangeAll(ctx, func([]marks.Key) {}); err != nil {
 			t.Fatal(err)
 		}
-		c.onward(t)
+		c.awaitProgress(t)
 		if round%2 == 0 && c.refused.Load() == refused {
 			t.Error("the old server counts on for those who have not switched")
 		}

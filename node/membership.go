@@ -76,7 +76,7 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 			replies = replies[i : i+1]
 		}
 		for _, reply := range replies {
-			if a.judge(ctx, own, reply) != nil {
+			if a.checkReply(ctx, own, reply) != nil {
 				return
 			}
 		}
@@ -96,13 +96,13 @@ func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingRe
 	replies := make([]*seqpb.FoundingReply, len(addrs))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
-		wg.Go(func() { replies[i] = a.ask(ctx, addr) })
+		wg.Go(func() { replies[i] = a.callLeader(ctx, addr) })
 	}
 	wg.Wait()
 	return replies
 }
 
-func (a *admission) ask(ctx context.Context, addr string) *seqpb.FoundingReply {
+func (a *admission) callLeader(ctx context.Context, addr string) *seqpb.FoundingReply {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	conn, err := a.dialer.Store(addr)
@@ -120,7 +120,7 @@ func (a *admission) ask(ctx context.Context, addr string) *seqpb.FoundingReply {
 // checkReply records and returns the refusal that a store's reply implies, if any. own must have
 // been read before the request was sent, because this store may be added to the Set and receive its
 // data in the meantime.
-func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
+func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
 	case reply.GetFounding() == "":
@@ -133,7 +133,7 @@ func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seq
 	case reply.Node == "":
 		a.admitted.Store(true) // Releases up to 0.3.0 do not list their members.
 	case reply.Members != nil && reply.Members.Term >= own.Term:
-		if err = a.findPlace(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
+		if err = a.checkMemberList(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
 			a.warnAboutPeers(reply.Members.List)
 		}
 	}
@@ -145,7 +145,7 @@ func (a *admission) judge(ctx context.Context, own storesvr.Standing, reply *seq
 
 // checkMemberList refuses this node if it conflicts with the leader's member list, and otherwise
 // sets mustJoin.
-func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
+func (a *admission) checkMemberList(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
 	cfg := a.cfg
 	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
 	if i < 0 && own.BootstrapID != "" {
@@ -157,7 +157,7 @@ func (a *admission) findPlace(ctx context.Context, own storesvr.Standing, member
 	}
 	m := members[i]
 	if m.RaftAddr != cfg.RaftAddr {
-		if there := a.ask(ctx, m.Addr); there.GetNode() == cfg.ID && there.RaftAddr != cfg.RaftAddr {
+		if there := a.callLeader(ctx, m.Addr); there.GetNode() == cfg.ID && there.RaftAddr != cfg.RaftAddr {
 			return refusedf("another node named %s is running at %s: give this one its own name", cfg.ID, m.Addr)
 		}
 		if !a.store.HasGeneration(m.Generation) {
@@ -215,7 +215,7 @@ func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 		own := a.store.Standing()
 		reply, err := c.Founding(ctx, &seqpb.FoundingRequest{})
 		if err == nil {
-			err = cmp.Or(a.refused.Err(), a.judge(ctx, own, reply))
+			err = cmp.Or(a.refused.Err(), a.checkReply(ctx, own, reply))
 		}
 		if err != nil {
 			return nil, err

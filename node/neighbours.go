@@ -40,7 +40,7 @@ func (n *Neighbours) remove(s dispatch.Local) {
 // withNeighbours also tries the other AllocSvrs of the process for non-blocking requests.
 type withNeighbours struct {
 	dispatch.Local
-	beside *Neighbours
+	neighbours *Neighbours
 }
 
 func (l withNeighbours) Alloc(r *dispatch.Request) error   { return l.run(dispatch.Local.Alloc, r) }
@@ -50,7 +50,7 @@ func (l withNeighbours) run(op func(dispatch.Local, *dispatch.Request) error, r 
 	if err := op(l.Local, r); err != nil || r.CanWait() {
 		return err
 	}
-	for _, other := range l.beside.all() {
+	for _, other := range l.neighbours.all() {
 		if !r.Pending() {
 			break
 		}

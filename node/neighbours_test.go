@@ -16,7 +16,7 @@ import (
 
 // Warm keys of an AllocSvr in the same process are served without a network call. Cold keys are
 // still forwarded.
-func TestTheRedisPortServesItsNeighboursWarmKeys(t *testing.T) {
+func TestRedisPortServesWarmKeysOfSameProcessLocally(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)

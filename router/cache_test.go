@@ -35,9 +35,9 @@ func TestCacheRoundTrips(t *testing.T) {
 	}
 }
 
-func TestARandomTableRoundTrips(t *testing.T) {
+func TestRandomTableEncodingRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newTruth("s1")
+		w := newReferenceSet("s1")
 		for range rapid.IntRange(0, 20).Draw(t, "steps") {
 			w.step(t)
 		}
@@ -49,7 +49,7 @@ func TestARandomTableRoundTrips(t *testing.T) {
 	})
 }
 
-func TestEveryFlippedBitIsNoticed(t *testing.T) {
+func TestDecodeDetectsBitFlipsAndTruncation(t *testing.T) {
 	good := Encode(demo(t))
 	for i := range good {
 		for bit := range 8 {
@@ -67,7 +67,7 @@ func TestEveryFlippedBitIsNoticed(t *testing.T) {
 	}
 }
 
-func TestABadCacheFileIsATypedError(t *testing.T) {
+func TestLoadReturnsCacheErrorForBadFile(t *testing.T) {
 	good := Encode(demo(t))
 	for name, content := range map[string][]byte{
 		"empty":    {},

@@ -13,17 +13,17 @@ var ErrHubClosed = errors.New("route hub is closed")
 // Hub holds the newest table and wakes the watchers that wait for a newer one. It keeps no state
 // per watcher, so a slow watcher costs nothing and skips to the newest table.
 type Hub struct {
-	now atomic.Pointer[edition]
+	current atomic.Pointer[publication]
 
 	mu     sync.Mutex // serializes calls to publish
 	closed bool
 }
 
 // publication is a published table with the channel that signals its replacement.
-type edition struct {
+type publication struct {
 	table *Table
 	// superseded is closed when another table is published or the hub is closed.
-	over chan struct{}
+	superseded chan struct{}
 }
 
 // NewHub returns a hub that holds t, or the empty table if t is nil.
@@ -32,18 +32,18 @@ func NewHub(t *Table) *Hub {
 		t = &Table{}
 	}
 	h := &Hub{}
-	h.now.Store(&edition{table: t, over: make(chan struct{})})
+	h.current.Store(&publication{table: t, superseded: make(chan struct{})})
 	return h
 }
 
 // Load returns the newest table. It never returns nil.
-func (h *Hub) Load() *Table { return h.now.Load().table }
+func (h *Hub) Load() *Table { return h.current.Load().table }
 
 // Watch returns the newest table and a channel that is closed when the table is replaced or the hub
 // is closed. It is the equivalent of Wait for use in a select statement.
 func (h *Hub) Watch() (*Table, <-chan struct{}) {
-	e := h.now.Load()
-	return e.table, e.over
+	e := h.current.Load()
+	return e.table, e.superseded
 }
 
 // Merge applies a route update and publishes the result; see Table.Merge.
@@ -67,28 +67,28 @@ func (h *Hub) Replace(t *Table) {
 
 // publish makes t the newest table and wakes the watchers. The caller must hold mu.
 func (h *Hub) publish(t *Table) {
-	last := h.now.Load()
+	last := h.current.Load()
 	if t == last.table {
 		return
 	}
 	if h.closed { // keep the channel that Close has already closed
-		h.now.Store(&edition{table: t, over: last.over})
+		h.current.Store(&publication{table: t, superseded: last.superseded})
 		return
 	}
-	h.now.Store(&edition{table: t, over: make(chan struct{})})
-	close(last.over)
+	h.current.Store(&publication{table: t, superseded: make(chan struct{})})
+	close(last.superseded)
 }
 
 // Wait returns the newest table as soon as it differs from seen. A typical watcher loop is:
 //
 //	for t := hub.Load(); err == nil; t, err = hub.Wait(ctx, t) { … }
 func (h *Hub) Wait(ctx context.Context, seen *Table) (*Table, error) {
-	e := h.now.Load()
+	e := h.current.Load()
 	if e.table != seen {
 		return e.table, nil
 	}
 	select {
-	case <-e.over:
+	case <-e.superseded:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -104,6 +104,6 @@ func (h *Hub) Close() {
 	defer h.mu.Unlock()
 	if !h.closed {
 		h.closed = true
-		close(h.now.Load().over)
+		close(h.current.Load().superseded)
 	}
 }

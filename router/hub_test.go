@@ -21,7 +21,7 @@ func advance(table *Table, version uint64, owner terms.SessionID) Delta {
 	}}}
 }
 
-func TestASlowWatcherGetsTheNewest(t *testing.T) {
+func TestSlowWatcherSkipsToNewestTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		first := h.Load()
@@ -60,7 +60,7 @@ func TestASlowWatcherGetsTheNewest(t *testing.T) {
 	})
 }
 
-func TestWaitEndsWithItsContextAndWithTheHub(t *testing.T) {
+func TestWaitReturnsOnCancelAndOnClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func TestWaitEndsWithItsContextAndWithTheHub(t *testing.T) {
 	})
 }
 
-func TestTheHubNeverGoesBackUnlessReplaced(t *testing.T) {
+func TestHubIgnoresOlderTableUnlessReplaced(t *testing.T) {
 	old := demo(t)
 	h := NewHub(old)
 	if err := h.Merge(advance(old, 8, 1)); err != nil {

@@ -38,7 +38,7 @@ func (t *Table) Merge(d Delta) (*Table, error) {
 				return nil, err
 			}
 			if len(d.Spaces) > 0 && d.MapVersion == m.Version {
-				part = part.reachedAt(&d.Sets[i])
+				part = part.withStores(&d.Sets[i])
 			}
 		}
 		changed = changed || part != held
@@ -125,7 +125,7 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 // withStores returns r with the store addresses from d, which must belong to a Delta with the
 // newest Set map. If r already knows the Set's owners, it keeps its addresses, because they came
 // from the Set itself.
-func (r *SetRoutes) reachedAt(d *SetDelta) *SetRoutes {
+func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r
 	}

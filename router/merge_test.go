@@ -14,20 +14,20 @@ import (
 
 // referenceSet simulates the stores: it applies random changes to one Set and can build the exact
 // table of the current version.
-type truth struct {
+type referenceSet struct {
 	set      SetRoutes
 	sessions terms.SessionID
 	m        sets.Map
 }
 
-func newTruth(name string) *truth {
-	return &truth{
+func newReferenceSet(name string) *referenceSet {
+	return &referenceSet{
 		set: SetRoutes{Name: name, Version: 1, Sections: make([]Section, 8)},
 		m:   sets.Single(name, terms.DefaultSpaces()),
 	}
 }
 
-func (w *truth) step(t *rapid.T) {
+func (w *referenceSet) step(t *rapid.T) {
 	w.set.Version += uint64(rapid.IntRange(1, 5).Draw(t, "skip"))
 	switch rapid.SampledFrom([]string{"join", "leave", "assign", "assign", "free", "map", "stores"}).Draw(t, "step") {
 	case "join":
@@ -61,7 +61,7 @@ func (w *truth) step(t *rapid.T) {
 	}
 }
 
-func (w *truth) table(t *rapid.T) *Table {
+func (w *referenceSet) table(t *rapid.T) *Table {
 	part := w.set
 	part.Sections = slices.Clone(part.Sections)
 	table, err := New("demo", "id-1", terms.DefaultSpaces(), w.m, &part)
@@ -73,9 +73,9 @@ func (w *truth) table(t *rapid.T) *Table {
 
 // subscriber merges the deltas that it receives, and fetches the whole table when Merge requires
 // it.
-type holder struct{ table *Table }
+type subscriber struct{ table *Table }
 
-func (h *holder) receive(t *rapid.T, d Delta, whole func() Delta) {
+func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 	next, err := h.table.Merge(d)
 	if err != nil {
 		if !NeedsWhole(err) {
@@ -93,10 +93,10 @@ func (h *holder) receive(t *rapid.T, d Delta, whole func() Delta) {
 	h.table = next
 }
 
-func TestAnySequenceOfDeltasLeadsToTheFullTable(t *testing.T) {
+func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newTruth("s1")
-		near, far := holder{&Table{}}, holder{&Table{}} // far also receives deltas from near
+		w := newReferenceSet("s1")
+		near, far := subscriber{&Table{}}, subscriber{&Table{}} // far also receives deltas from near
 		var sentNear, sentFar []Delta
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			switch rapid.SampledFrom([]string{"step", "step", "near", "far", "far from truth", "deliver near", "deliver far"}).Draw(t, "do") {
@@ -126,7 +126,7 @@ func TestAnySequenceOfDeltasLeadsToTheFullTable(t *testing.T) {
 			}
 		}
 		truthTable := w.table(t)
-		for name, h := range map[string]*holder{"near": &near, "far": &far} {
+		for name, h := range map[string]*subscriber{"near": &near, "far": &far} {
 			if d, ok := truthTable.Since(h.table.Versions()); ok {
 				h.receive(t, d, truthTable.Whole)
 			}
@@ -137,7 +137,7 @@ func TestAnySequenceOfDeltasLeadsToTheFullTable(t *testing.T) {
 	})
 }
 
-func TestMergeRefusesADeltaThatSkipsChanges(t *testing.T) {
+func TestMergeRejectsDeltaThatSkipsChanges(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{
 		Name: "s1", Version: 12, Since: 9, SectionCount: testSections, Nodes: held.Sets[0].Nodes,
@@ -169,7 +169,7 @@ func TestMergeRefusesADeltaThatSkipsChanges(t *testing.T) {
 	}
 }
 
-func TestMergeRefusesWithoutChange(t *testing.T) {
+func TestMergeRejectsInvalidDeltaAndKeepsTable(t *testing.T) {
 	held := demo(t)
 	before := held.Whole()
 	base := func() Delta {
@@ -223,7 +223,7 @@ func TestMergeRefusesWithoutChange(t *testing.T) {
 	}
 }
 
-func TestMergeIgnoresWhatIsOlder(t *testing.T) {
+func TestMergeIgnoresOlderTable(t *testing.T) {
 	held := demo(t)
 	old := held.Whole()
 	old.Sets[0].Version = 6
@@ -233,7 +233,7 @@ func TestMergeIgnoresWhatIsOlder(t *testing.T) {
 	}
 }
 
-func TestAMapChangeKeepsTheOwnersOfOtherSets(t *testing.T) {
+func TestMapChangeKeepsKnownOwners(t *testing.T) {
 	held := demo(t)
 	spaces := terms.DefaultSpaces()
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: spaces, Sets: []SetDelta{
@@ -252,7 +252,7 @@ func TestAMapChangeKeepsTheOwnersOfOtherSets(t *testing.T) {
 	}
 }
 
-func TestATableThatWasItselfMergedPassesTheChangeOn(t *testing.T) {
+func TestMergedTableForwardsChangesInDeltas(t *testing.T) {
 	source := demo(t)
 	near, far := source, source
 	moved := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{
@@ -274,7 +274,7 @@ func TestATableThatWasItselfMergedPassesTheChangeOn(t *testing.T) {
 
 // A client that knows a Set only from the Set map takes the Set's store addresses from the map.
 // Addresses that came from the Set itself are not overwritten by the map.
-func TestTheMapSaysWhereToAskForASetsOwners(t *testing.T) {
+func TestSetMapProvidesStoreAddressesOfUnknownSets(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{
 		{Name: "s1", Ranges: []sets.Range{{Space: 1, Last: 999}, sets.Whole(terms.DefaultSpaces()[1])}, Stores: []string{"old:1"}},

@@ -14,7 +14,7 @@ import (
 )
 
 // staggeredTable returns a table in which section i last changed at version i+1.
-func exact(t testing.TB) *Table {
+func staggeredTable(t testing.TB) *Table {
 	t.Helper()
 	r := &SetRoutes{
 		Name: "s1", Version: 9, Stores: []string{"st:1"},
@@ -45,8 +45,8 @@ func overTheWire(t testing.TB, pb *seqpb.RouteTable) *seqpb.RouteTable {
 	return got
 }
 
-func TestWholeTableCrossesTheWire(t *testing.T) {
-	want := exact(t)
+func TestWholeTableMessageRoundTrips(t *testing.T) {
+	want := staggeredTable(t)
 	d, err := ParseDelta(overTheWire(t, want.Whole().Message()))
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +57,8 @@ func TestWholeTableCrossesTheWire(t *testing.T) {
 	}
 }
 
-func TestDeltaCrossesTheWire(t *testing.T) {
-	table := exact(t)
+func TestDeltaMessageRoundTrips(t *testing.T) {
+	table := staggeredTable(t)
 	for version := range uint64(9) {
 		d, err := ParseDelta(overTheWire(t, table.Behind("s1", 1, version)))
 		if err != nil {
@@ -86,7 +86,7 @@ func TestDeltaCrossesTheWire(t *testing.T) {
 	}
 }
 
-func TestASetWithUnknownOwnersCrossesTheWire(t *testing.T) {
+func TestSetWithUnknownOwnersRoundTrips(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	want, err := New("demo", "id-1", spaces, sets.Single("s1", spaces), &SetRoutes{Name: "s1", Stores: []string{"st:1"}})
 	if err != nil {
@@ -102,7 +102,7 @@ func TestASetWithUnknownOwnersCrossesTheWire(t *testing.T) {
 	}
 }
 
-func TestParseDeltaRefusesWhatBreaksTheRules(t *testing.T) {
+func TestParseDeltaRejectsMalformedMessages(t *testing.T) {
 	long := strings.Repeat("x", 1<<10)
 	for name, change := range map[string]func(*seqpb.RouteTable){
 		"no cluster id":               func(p *seqpb.RouteTable) { p.ClusterId = "" },
@@ -141,7 +141,7 @@ func TestParseDeltaRefusesWhatBreaksTheRules(t *testing.T) {
 		"long store address":          func(p *seqpb.RouteTable) { p.Sets[0].Stores[0] = long },
 	} {
 		t.Run(name, func(t *testing.T) {
-			pb := exact(t).Whole().Message()
+			pb := staggeredTable(t).Whole().Message()
 			if _, err := ParseDelta(pb); err != nil {
 				t.Fatal(err)
 			}
@@ -156,8 +156,8 @@ func TestParseDeltaRefusesWhatBreaksTheRules(t *testing.T) {
 	}
 }
 
-func TestAnOwnerThatIsNoNodeIsRefusedByTheTable(t *testing.T) {
-	table := exact(t)
+func TestMergeRejectsOwnerMissingFromNodeList(t *testing.T) {
+	table := staggeredTable(t)
 	pb := table.Behind("s1", 1, 5)
 	pb.Sets[0].Owner[0] = 77
 	d, err := ParseDelta(pb)
@@ -181,9 +181,9 @@ func TestAnOwnerThatIsNoNodeIsRefusedByTheTable(t *testing.T) {
 }
 
 // Parsing and merging an arbitrary message must neither panic nor produce an invalid table.
-func TestRandomMessagesAreReadOrRefused(t *testing.T) {
+func TestRandomMessagesNeverProduceInvalidTable(t *testing.T) {
 	small := rapid.Uint64Range(0, 12)
-	table := exact(t)
+	table := staggeredTable(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := &seqpb.SetRoutes{
 			Name:     rapid.SampledFrom([]string{"s1", "s2", ""}).Draw(t, "name"),

@@ -154,7 +154,7 @@ func (d *Directory) PlanMove(from, to string, ranges []Range, spaces []terms.Spa
 	if len(ranges) > MoveRangesMax {
 		return nil, refuse("the move has too many ranges: move fewer at once")
 	}
-	return ranges, d.roomForMove()
+	return ranges, d.checkMoveLimits()
 }
 
 // checkRange verifies that r lies within its space, is owned by the Set named from, and overlaps no
@@ -187,7 +187,7 @@ func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error
 	return nil
 }
 
-func (d *Directory) roomForMove() error {
+func (d *Directory) checkMoveLimits() error {
 	running := 0
 	for i := range d.Moves {
 		if !d.Moves[i].Over() {

@@ -44,7 +44,7 @@ func moveAll(t testing.TB, d *Directory, id MoveID, n uint64) {
 	}
 }
 
-func TestAMoveInPartsLeavesAMergedMap(t *testing.T) {
+func TestChunkedMigrationMergesAdjacentMapEntries(t *testing.T) {
 	d := testDirectory(t)
 	before := d.Map
 	id, err := d.StartMove("s1", "s2", []Range{span(100, 199), span(300, 349)}, testSpaces, 1)
@@ -78,7 +78,7 @@ func TestAMoveInPartsLeavesAMergedMap(t *testing.T) {
 // idOfSpace matches a range that identifies its space by ID instead of by name.
 var idOfSpace = regexp.MustCompile(`(^|[^:\w])\d+:\d+-`)
 
-func TestTheDirectoryRefuses(t *testing.T) {
+func TestDirectoryRejectsInvalidChanges(t *testing.T) {
 	d := testDirectory(t)
 	id, err := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)
 	if err != nil {
@@ -139,7 +139,7 @@ func TestTheDirectoryRefuses(t *testing.T) {
 	}
 }
 
-func TestCommittedAndAbortedExcludeEachOther(t *testing.T) {
+func TestChunkCommitAndAbortAreMutuallyExclusive(t *testing.T) {
 	open := func() (*Directory, MoveID) {
 		d := testDirectory(t)
 		id, _ := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)
@@ -192,7 +192,7 @@ func TestCommittedAndAbortedExcludeEachOther(t *testing.T) {
 	}
 }
 
-func TestEveryPartThatHasEndedIsKnownToBeOverForEver(t *testing.T) {
+func TestEndedChunkIsNeverReportedAsUndecided(t *testing.T) {
 	d := testDirectory(t)
 	start := func() MoveID {
 		id, err := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)
@@ -239,7 +239,7 @@ func TestEveryPartThatHasEndedIsKnownToBeOverForEver(t *testing.T) {
 	want(id, 0, VerdictOpen)
 }
 
-func TestMovesUnderWayAreBounded(t *testing.T) {
+func TestConcurrentMigrationsAreLimited(t *testing.T) {
 	d := testDirectory(t)
 	for i := range RunningMax {
 		if _, err := d.StartMove("s1", "s2", []Range{span(terms.Position(i)*10, terms.Position(i)*10+5)}, testSpaces, 1); err != nil {
@@ -274,7 +274,7 @@ func TestMovesUnderWayAreBounded(t *testing.T) {
 
 // checkRandomChanges applies random changes to a directory and checks its invariants after each
 // one.
-func drawn(t *rapid.T) {
+func checkRandomChanges(t *rapid.T) {
 	d := NewDirectory("s1", testSpaces)
 	names := []string{"s1", "s2", "s3"}
 	for range rapid.IntRange(0, 40).Draw(t, "changes") {
@@ -322,14 +322,14 @@ func drawn(t *rapid.T) {
 	}
 }
 
-func TestDirectoriesKeepTheirInvariants(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) { drawn(t) })
+func TestDirectoryInvariantsHoldUnderRandomChanges(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) { checkRandomChanges(t) })
 }
 
-func TestFrozenP99IsNoLessThanTheTruth(t *testing.T) {
+func TestFreezeHistogramDoesNotUnderestimateP99(t *testing.T) {
 	var f Frozen
 	for us := uint32(1); us <= 100_000; us += 10 {
-		f.note(us)
+		f.observe(us)
 	}
 	if got := f.P99MS(); got < 99 || got > 149 || f.MaxMS() < 99.9 {
 		t.Errorf("p99 %v ms, max %v ms of 0 to 100 ms", got, f.MaxMS())

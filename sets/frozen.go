@@ -14,7 +14,7 @@ type Frozen struct {
 }
 
 // observe records the freeze duration of one chunk, in microseconds.
-func (f *Frozen) note(us uint32) {
+func (f *Frozen) observe(us uint32) {
 	f.MaxUS = max(f.MaxUS, us)
 	f.Counts[frozenBucket(us)]++
 }

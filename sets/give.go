@@ -45,7 +45,7 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 func (m *Map) merge() {
 	merged := make([]Entry, 0, len(m.Entries))
 	for _, e := range m.Entries {
-		if n := len(merged); n > 0 && merged[n-1].Set == e.Set && merged[n-1].meets(e.Range) {
+		if n := len(merged); n > 0 && merged[n-1].Set == e.Set && merged[n-1].adjoins(e.Range) {
 			merged[n-1].Last = e.Last
 			continue
 		}

@@ -48,7 +48,7 @@ func Assemble(version uint64, owned map[string][]Range, spaces []terms.Space) (M
 		}
 	}
 	m.sort()
-	m.Entries = append(m.Entries, holes(m.Entries, spaces)...)
+	m.Entries = append(m.Entries, uncovered(m.Entries, spaces)...)
 	m.sort()
 	if err := m.Validate(spaces); err != nil {
 		return Map{}, err
@@ -63,7 +63,7 @@ func (m *Map) sort() {
 
 // uncovered returns, as unassigned entries, the ranges of the spaces that the sorted entries do not
 // cover. Reporting overlaps and out-of-range entries is left to Validate.
-func holes(sorted []Entry, spaces []terms.Space) []Entry {
+func uncovered(sorted []Entry, spaces []terms.Space) []Entry {
 	var out []Entry
 	for _, s := range spaces {
 		whole := Whole(s)

@@ -12,7 +12,7 @@ package sets
 // OpenPart opens the next chunk. The range r must begin where the last committed chunk ended, and p
 // must be one more than the number of the last chunk opened.
 func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
-	m, err := d.underWay(id)
+	m, err := d.runningMove(id)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 // step. The caller must have verified that the source has sealed the chunk and that the checksums
 // of both Sets match.
 func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenUS uint32) error {
-	m, err := d.atHand(id, p)
+	m, err := d.moveWithChunk(id, p)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenU
 	m.Parts++
 	m.Keys += keys
 	m.Checksum += checksum
-	m.Frozen.note(frozenUS)
+	m.Frozen.observe(frozenUS)
 	d.Map = next
 	d.put(m)
 	return nil
@@ -66,7 +66,7 @@ func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenU
 
 // AbortPart records that the chunk will never be committed.
 func (d *Directory) AbortPart(id MoveID, p Part, reason string) error {
-	m, err := d.atHand(id, p)
+	m, err := d.moveWithChunk(id, p)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (d *Directory) AbortPart(id MoveID, p Part, reason string) error {
 		return m.refuse(p, "it cannot be aborted")
 	}
 	m.PartState = PartAborted
-	m.Reason = cut(reason)
+	m.Reason = truncateReason(reason)
 	d.put(m)
 	return nil
 }
@@ -89,7 +89,7 @@ func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 	if m, ok := d.Move(id); ok && m.Part == p && m.PartState == PartNone && p != 0 {
 		return nil
 	}
-	m, err := d.atHand(id, p)
+	m, err := d.moveWithChunk(id, p)
 	if err != nil {
 		return err
 	}
@@ -117,14 +117,14 @@ func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 // AbortMove ends a migration early. Committed chunks stay with the target Set, and an open chunk is
 // aborted.
 func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
-	m, err := d.underWay(id)
+	m, err := d.runningMove(id)
 	if err != nil {
 		return err
 	}
 	if m.State == MoveAborting {
 		return nil
 	}
-	m.State, m.Reason = MoveAborting, cut(reason)
+	m.State, m.Reason = MoveAborting, truncateReason(reason)
 	switch m.PartState {
 	case PartOpen:
 		m.PartState = PartAborted
@@ -161,7 +161,7 @@ func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	return VerdictAborted
 }
 
-func (d *Directory) underWay(id MoveID) (Move, error) {
+func (d *Directory) runningMove(id MoveID) (Move, error) {
 	m, ok := d.Move(id)
 	if !ok {
 		return Move{}, RefuseUnknownMove(id)
@@ -172,8 +172,8 @@ func (d *Directory) underWay(id MoveID) (Move, error) {
 	return m, nil
 }
 
-func (d *Directory) atHand(id MoveID, p Part) (Move, error) {
-	m, err := d.underWay(id)
+func (d *Directory) moveWithChunk(id MoveID, p Part) (Move, error) {
+	m, err := d.runningMove(id)
 	if err != nil {
 		return Move{}, err
 	}
@@ -187,7 +187,7 @@ func (m *Move) refuse(p Part, want string) error {
 	return refuse("part %d of move %d: %s; the part at hand is %d, which is %s", p, m.ID, want, m.Part, m.PartState)
 }
 
-func cut(reason string) string {
+func truncateReason(reason string) string {
 	if len(reason) > ReasonBytesMax {
 		return reason[:ReasonBytesMax]
 	}

@@ -14,7 +14,7 @@ import (
 func Normal(ranges []Range) []Range {
 	var out []Range
 	for _, r := range slices.SortedFunc(slices.Values(ranges), Range.compare) {
-		if n := len(out); n > 0 && (out[n-1].Overlaps(r) || out[n-1].meets(r)) {
+		if n := len(out); n > 0 && (out[n-1].Overlaps(r) || out[n-1].adjoins(r)) {
 			out[n-1].Last = max(out[n-1].Last, r.Last)
 			continue
 		}
@@ -29,7 +29,7 @@ func IsNormal(ranges []Range) bool {
 		if r.Lo > r.Last {
 			return false
 		}
-		if i > 0 && (ranges[i-1].compare(r) >= 0 || ranges[i-1].Overlaps(r) || ranges[i-1].meets(r)) {
+		if i > 0 && (ranges[i-1].compare(r) >= 0 || ranges[i-1].Overlaps(r) || ranges[i-1].adjoins(r)) {
 			return false
 		}
 	}
@@ -37,7 +37,7 @@ func IsNormal(ranges []Range) bool {
 }
 
 // adjoins reports whether o begins immediately after r ends.
-func (r Range) meets(o Range) bool {
+func (r Range) adjoins(o Range) bool {
 	return r.Space == o.Space && r.Last < o.Lo && r.Last+1 == o.Lo
 }
 

@@ -29,7 +29,7 @@ func TestRangeTextRoundTrips(t *testing.T) {
 	})
 }
 
-func TestParseRangeRefuses(t *testing.T) {
+func TestParseRangeRejectsInvalidText(t *testing.T) {
 	for _, text := range []string{"", "-", "5", "a-b", "-5-7", "7-5", "5-5", "0-0", "0-18446744073709551617", "18446744073709551616-", "1-2-3", " 1-2", "+1-2"} {
 		if r, err := ParseRange(1, text); !errors.Is(err, ErrBadRange) {
 			t.Errorf("%q: got %v, %v, want ErrBadRange", text, r, err)
@@ -51,7 +51,7 @@ func TestParseRangeIsHalfOpen(t *testing.T) {
 	}
 }
 
-func TestSingleOwnsEverything(t *testing.T) {
+func TestSingleSetMapOwnsAllPositions(t *testing.T) {
 	m := Single("s1", testSpaces)
 	if err := m.Validate(testSpaces); err != nil {
 		t.Fatal(err)
@@ -79,7 +79,7 @@ func uids(lo, last terms.Position, set string) Entry {
 	return Entry{Range: Range{Space: 1, Lo: lo, Last: last}, Set: set}
 }
 
-func TestValidateNamesTheOffenders(t *testing.T) {
+func TestValidateErrorNamesInvalidEntries(t *testing.T) {
 	sets := []string{"a", "b"}
 	for name, c := range map[string]struct {
 		m    Map
@@ -128,7 +128,7 @@ func TestValidateNamesTheOffenders(t *testing.T) {
 }
 
 // This test compares Assemble and Lookup with a linear scan of each Set's ranges.
-func TestLookupAgreesWithTheRanges(t *testing.T) {
+func TestLookupMatchesLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cuts := rapid.SliceOfNDistinct(rapid.Uint64Range(1, 9999), 0, 8, rapid.ID[uint64]).Draw(t, "cuts")
 		cuts = append(cuts, 0, 10000)

@@ -44,8 +44,8 @@ func (m *Map) Validate(spaces []terms.Space) error {
 			return refuse("set map: %s and %s overlap: give the shared positions to one of them", m.Entries[i-1], e)
 		}
 	}
-	if missing := holes(m.Entries, spaces); len(missing) > 0 {
-		return m.holeError(missing[0].Range)
+	if missing := uncovered(m.Entries, spaces); len(missing) > 0 {
+		return m.uncoveredError(missing[0].Range)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func refuseOutside(r Range, s terms.Space) error {
 
 // uncoveredError returns the error for a range that no entry covers. It names the entries on both
 // sides.
-func (m *Map) holeError(hole Range) error {
+func (m *Map) uncoveredError(hole Range) error {
 	var before, after any = "the start of the space", "the end of the space"
 	for _, e := range slices.Backward(m.Entries) {
 		if e.Space == hole.Space && e.Lo > hole.Last {

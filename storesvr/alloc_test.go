@@ -81,8 +81,8 @@ type alloc struct {
 	quiet bool // suppresses heartbeats
 	keep  bool // ignores revocations and freezes
 	// releasedChunks records the migration chunks whose keys have been released.
-	vacated map[[2]uint64]bool
-	done    chan struct{}
+	releasedChunks map[[2]uint64]bool
+	done           chan struct{}
 }
 
 func hello(node string) *seqpb.Hello {
@@ -178,7 +178,7 @@ func (a *alloc) run(p *pipe, done chan struct{}) {
 				return
 			}
 			a.take(m)
-			a.handBack()
+			a.releaseRevoked()
 		case <-tick.C:
 			a.beat(p)
 		}
@@ -312,7 +312,7 @@ func (a *alloc) owned() int {
 	return len(a.directive.GetSection())
 }
 
-func (a *alloc) handBack() {
+func (a *alloc) releaseRevoked() {
 	a.mu.Lock()
 	d, keep := a.directive, a.keep
 	a.mu.Unlock()
@@ -321,7 +321,7 @@ func (a *alloc) handBack() {
 	}
 	for _, r := range d.Revoke {
 		sec := terms.Section(r)
-		ops := a.returns(func(k terms.Key) bool { return k.Section(16) == sec })
+		ops := a.releaseOps(func(k terms.Key) bool { return k.Section(16) == sec })
 		for _, op := range ops {
 			a.drop(op.Key)
 		}
@@ -329,11 +329,11 @@ func (a *alloc) handBack() {
 			a.t.Logf("%s hands back section %d: %v", a.node, sec, err)
 		}
 	}
-	a.vacate(d)
+	a.releaseFrozen(d)
 }
 
 // releaseOps returns the operations that release the held keys selected by the filter.
-func (a *alloc) returns(of func(terms.Key) bool) (ops []state.Op) {
+func (a *alloc) releaseOps(of func(terms.Key) bool) (ops []state.Op) {
 	for k, cur := range a.holding() {
 		if of(k) {
 			ops = append(ops, state.Op{Kind: state.OpReturn, Key: k, Epoch: a.epoch(k.Section(16)), Cur: cur})
@@ -343,14 +343,14 @@ func (a *alloc) returns(of func(terms.Key) bool) (ops []state.Op) {
 }
 
 // releaseFrozen releases the held keys that lie in frozen migration chunks.
-func (a *alloc) vacate(d *seqpb.Directive) {
+func (a *alloc) releaseFrozen(d *seqpb.Directive) {
 	for _, f := range d.Frozen {
 		id := [2]uint64{f.Move, uint64(f.Part)}
-		if a.vacated[id] {
+		if a.releasedChunks[id] {
 			continue
 		}
 		r, _ := sets.RangeOf(f.Range)
-		ops := append(a.returns(func(k terms.Key) bool { return r.Contains(k.Space, k.Position()) }), state.Op{Kind: state.OpVacate, Move: sets.MoveID(f.Move), Part: sets.Part(f.Part)})
+		ops := append(a.releaseOps(func(k terms.Key) bool { return r.Contains(k.Space, k.Position()) }), state.Op{Kind: state.OpVacate, Move: sets.MoveID(f.Move), Part: sets.Part(f.Part)})
 		rep, err := a.execute(ops...)
 		if err != nil || rep.Refusal != state.OK {
 			a.t.Logf("%s vacates part %d: %v %v", a.node, f.Part, rep.Refusal, err)
@@ -359,10 +359,10 @@ func (a *alloc) vacate(d *seqpb.Directive) {
 		for _, op := range ops {
 			a.drop(op.Key)
 		}
-		if a.vacated == nil {
-			a.vacated = map[[2]uint64]bool{}
+		if a.releasedChunks == nil {
+			a.releasedChunks = map[[2]uint64]bool{}
 		}
-		a.vacated[id] = true
+		a.releasedChunks[id] = true
 	}
 }
 

@@ -44,7 +44,7 @@ func (w laggingWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *r
 	return w.InmemTransport.AppendEntries(id, to, q, r)
 }
 
-func TestAStoreWritesNoBackupWhileItIsBehind(t *testing.T) {
+func TestLaggingStoreWritesNoBackup(t *testing.T) {
 	testenv.Slow(t)
 	for name, fault := range map[string]func(g *group, id string){
 		"lagging":   func(*group, string) {},
@@ -77,7 +77,7 @@ func TestAStoreWritesNoBackupWhileItIsBehind(t *testing.T) {
 	}
 }
 
-func TestThePeakRateIsStoredAfterLittleGrowth(t *testing.T) {
+func TestPeakRateIsRecordedEvenWhenGrowthIsSmall(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1").extend(uid(1), 50_000)
 		eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
@@ -96,7 +96,7 @@ func (r *backupRecorder) Send(c *seqpb.BackupChunk) error {
 	return nil
 }
 
-func TestAClosedSetRefusesABackupThatWouldBeKept(t *testing.T) {
+func TestClosedSetAllowsOnlyTransientBackups(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
 		for _, transient := range []bool{false, true} {
 			var stream backupRecorder

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func TestBadBatchesAreRefused(t *testing.T) {
+func TestExecuteRejectsInvalidBatches(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		n := g.leader()
 		id := metaOf(t, n).Genesis.ClusterID
@@ -37,7 +37,7 @@ func TestBadBatchesAreRefused(t *testing.T) {
 	})
 }
 
-func TestATimedOutBatchIsOfUnknownOutcome(t *testing.T) {
+func TestTimedOutBatchReportsUnknownOutcome(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		n := g.leader()
@@ -51,7 +51,7 @@ func TestATimedOutBatchIsOfUnknownOutcome(t *testing.T) {
 	})
 }
 
-func TestNobodyActsInTheNameOfAnothersSession(t *testing.T) {
+func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(1), 100)
@@ -93,7 +93,7 @@ func TestNobodyActsInTheNameOfAnothersSession(t *testing.T) {
 	})
 }
 
-func TestABatchWithTheHighestNumberWedgesNothing(t *testing.T) {
+func TestHugeBatchNumberDoesNotBlockSession(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for _, seq := range []terms.BatchSeq{math.MaxUint64, 1 << 40} {

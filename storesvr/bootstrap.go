@@ -17,7 +17,7 @@ import (
 // directory and owns all ranges. Any other Set waits for the directory and copies the cluster's
 // settings from it. Such a Set owns nothing, unless it is bootstrapped closed to replace a lost
 // Set.
-func (n *Node) founding(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
+func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
 	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, Founding: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
 	g.Lease = cfg.LeaseTTL

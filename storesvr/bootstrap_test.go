@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestFoundClosedOnOneStoreClosesTheSet(t *testing.T) {
+func TestSetBootstrapsClosedIfAnyStoreRequestsIt(t *testing.T) {
 	// Election timeouts are random, so repeat the bootstrap until a store without FoundClosed
 	// becomes the leader.
 	for otherLed := false; !otherLed && !t.Failed(); {
@@ -22,7 +22,7 @@ func TestFoundClosedOnOneStoreClosesTheSet(t *testing.T) {
 	}
 }
 
-func TestStatusTellsEmptyStoresFromUnreachableOnes(t *testing.T) {
+func TestStatusDistinguishesEmptyFromUnreachableStores(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		survivor := g.leader()
 		g.allJoin()

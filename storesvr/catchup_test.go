@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func TestAStoreThatWasDownIsSoonUpToDate(t *testing.T) {
+func TestRestartedStoreCatchesUpQuickly(t *testing.T) {
 	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
@@ -38,7 +38,7 @@ func TestAStoreThatWasDownIsSoonUpToDate(t *testing.T) {
 
 // A partitioned leader keeps entries that no other store has. Installing a snapshot must delete
 // them, or the store would replicate them if it became the leader again.
-func TestASnapshotFromTheLeaderReplacesTheLog(t *testing.T) {
+func TestInstalledSnapshotDiscardsUncommittedEntries(t *testing.T) {
 	tune := func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 20 }
 	simulate(t, 3, tune, func(t *testing.T, g *group) {
 		old := g.leader()
@@ -76,7 +76,7 @@ func TestASnapshotFromTheLeaderReplacesTheLog(t *testing.T) {
 }
 
 // A deposed leader's uncommitted entries may extend beyond the end of the new leader's log.
-func TestADeposedLeaderWithALongTailCatchesUpFromASnapshot(t *testing.T) {
+func TestDeposedLeaderWithLongerLogCatchesUpFromSnapshot(t *testing.T) {
 	tune := func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 5 }
 	simulate(t, 3, tune, func(t *testing.T, g *group) {
 		old := g.leader()
@@ -125,7 +125,7 @@ func (w installWire) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, q 
 	return w.InmemTransport.InstallSnapshot(id, to, q, r, bytes.NewReader(all))
 }
 
-func TestADelayedCopyOfASnapshotChangesNothing(t *testing.T) {
+func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 	var last installs
 	simulateOver(t, 3, func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 5 }, func(tr *raft.InmemTransport) raft.Transport { return installWire{tr, &last} }, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())

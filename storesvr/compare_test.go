@@ -15,7 +15,7 @@ import (
 )
 
 // corruptKey changes a key's record on one store, as a disk fault or a bug would.
-func spoil(t *testing.T, st durable.Storage, key uint64) {
+func corruptKey(t *testing.T, st durable.Storage, key uint64) {
 	t.Helper()
 	r, ok := st.Keys.Get(uid(key))
 	if !ok {
@@ -25,7 +25,7 @@ func spoil(t *testing.T, st durable.Storage, key uint64) {
 	st.Keys.Put(uid(key), r)
 }
 
-func TestStoresWithOneStateAgreeWhileItChanges(t *testing.T) {
+func TestReplicaComparisonFindsNoDivergenceDuringWrites(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for i := range uint64(600) {
@@ -43,13 +43,13 @@ func TestStoresWithOneStateAgreeWhileItChanges(t *testing.T) {
 	})
 }
 
-func TestAStoreThatDiffersFromAMajorityStops(t *testing.T) {
+func TestStoreStopsWhenItDivergesFromMajority(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())
 		w.extend(0, 50, 100)
 		time.Sleep(time.Second)
 		odd := g.follower()
-		spoil(t, odd.st, 7)
+		corruptKey(t, odd.st, 7)
 		eventually(t, time.Minute, "its end", func() bool { return odd.group.Err() != nil })
 		if err := odd.group.Err(); !errors.As(err, new(*raftnode.DifferError)) || odd.st.Identity.Identity().Discard == "" {
 			t.Errorf("%v, identity %+v", err, odd.st.Identity.Identity())
@@ -63,13 +63,13 @@ func TestAStoreThatDiffersFromAMajorityStops(t *testing.T) {
 	})
 }
 
-func TestStoresOfWhichNoMajorityAgreesSaySo(t *testing.T) {
+func TestStoresReportDivergenceWhenNoMajorityAgrees(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())
 		w.extend(0, 50, 100)
 		time.Sleep(time.Second)
-		spoil(t, g.disks["n1"], 7)
-		spoil(t, g.disks["n2"], 8)
+		corruptKey(t, g.disks["n1"], 7)
+		corruptKey(t, g.disks["n2"], 8)
 		eventually(t, time.Minute, "a word of it", func() bool { return g.leader().group.Differ() != "" })
 		time.Sleep(time.Minute)
 		for id, n := range g.nodes {
@@ -89,7 +89,7 @@ func TestStoresOfWhichNoMajorityAgreesSaySo(t *testing.T) {
 	})
 }
 
-func TestAStoreThatWasWrongIsFilledAnewByItsNextStart(t *testing.T) {
+func TestDivergedStoreResyncsOnRestart(t *testing.T) {
 	testenv.Long(t)
 	g := newRealGroup(t, 3, nil)
 	w := newWriter(t, g.leader())
@@ -97,7 +97,7 @@ func TestAStoreThatWasWrongIsFilledAnewByItsNextStart(t *testing.T) {
 	odd := g.follower()
 	id := odd.cfg.ID
 	eventually(t, 20*time.Second, "the follower has all", func() bool { _, ok := odd.st.Keys.Get(uid(499)); return ok })
-	spoil(t, odd.st, 7)
+	corruptKey(t, odd.st, 7)
 	w.propose(state.Compare{Limit: 1000})
 	select {
 	case err := <-odd.Failed():

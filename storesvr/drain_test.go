@@ -12,13 +12,13 @@ import (
 
 // progress records the progress messages of a drain.
 type progress struct {
-	ctx  context.Context
-	told []*seqpb.DrainProgress
+	ctx      context.Context
+	messages []*seqpb.DrainProgress
 }
 
 func (p *progress) Context() context.Context { return p.ctx }
 func (p *progress) Send(d *seqpb.DrainProgress) error {
-	p.told = append(p.told, d)
+	p.messages = append(p.messages, d)
 	return nil
 }
 
@@ -31,10 +31,10 @@ func drain(t *testing.T, n *Node, node string) []*seqpb.DrainProgress {
 	if err := n.admin.Drain(&seqpb.DrainRequest{Node: node}, p); err != nil {
 		t.Fatal(err)
 	}
-	return p.told
+	return p.messages
 }
 
-func TestDrainMovesEverythingAndLosesNothing(t *testing.T) {
+func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
@@ -63,7 +63,7 @@ func TestDrainMovesEverythingAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestARevocationNamesTheNextOwner(t *testing.T) {
+func TestRevocationIncludesNextOwner(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.setKeep(true) // keep the revocation pending
@@ -94,7 +94,7 @@ func TestARevocationNamesTheNextOwner(t *testing.T) {
 	})
 }
 
-func TestDrainCountsWhatACrashTakes(t *testing.T) {
+func TestDrainCountsSectionsLostInCrash(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a, _ := g.pair()
 		a.setKeep(true) // simulate a crash: no releases and no heartbeats
@@ -107,7 +107,7 @@ func TestDrainCountsWhatACrashTakes(t *testing.T) {
 	})
 }
 
-func TestDrainIsRefusedWhenItCannotEnd(t *testing.T) {
+func TestDrainRejectsLastOrUnknownAllocSvr(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for node, says := range map[string]string{"a1": "only allocsvr", "a9": `no allocsvr "a9"`} {
@@ -125,7 +125,7 @@ func TestDrainIsRefusedWhenItCannotEnd(t *testing.T) {
 	})
 }
 
-func TestDrainEndsWithItsContext(t *testing.T) {
+func TestDrainStopsWhenContextExpires(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a, _ := g.pair()
 		a.setKeep(true)
@@ -137,7 +137,7 @@ func TestDrainEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestRebalanceDryRunOnlyTells(t *testing.T) {
+func TestRebalanceDryRunMovesNothing(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.Placement.Threshold = 100 }, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		b := g.attach(hello("a2"))

@@ -219,7 +219,7 @@ func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	}
 }
 
-func TestARestartContinuesAtExactlyTheSameState(t *testing.T) {
+func TestRestartPreservesState(t *testing.T) {
 	testenv.Slow(t)
 	for name, orderly := range map[string]bool{"stopped in order": true, "crashed without a flush": false} {
 		t.Run(name, func(t *testing.T) {
@@ -276,7 +276,7 @@ func TestARestartContinuesAtExactlyTheSameState(t *testing.T) {
 	}
 }
 
-func TestAWipedFollowerRejoinsFromASnapshot(t *testing.T) {
+func TestWipedFollowerRejoinsFromSnapshot(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 3, func(c *Config) {
 		c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 20, 5, 50*time.Millisecond
@@ -324,7 +324,7 @@ func TestAWipedFollowerRejoinsFromASnapshot(t *testing.T) {
 	sameState(t, g.leader(), n, 620)
 }
 
-func TestAStoreWhoseSnapshotsAreGoneDoesNotStart(t *testing.T) {
+func TestStartFailsWhenSnapshotsAreMissing(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, func(c *Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 1, 1, 20*time.Millisecond })
 	n := g.leader()
@@ -339,7 +339,7 @@ func TestAStoreWhoseSnapshotsAreGoneDoesNotStart(t *testing.T) {
 	}
 }
 
-func TestACrashBetweenReceivingAndRestoringASnapshotIsMended(t *testing.T) {
+func TestStartRestoresSnapshotNewerThanStateFile(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
@@ -383,7 +383,7 @@ func (f failingStore) StoreLogs(l []*raft.Log) error {
 	return f.LogStore.StoreLogs(l)
 }
 
-func TestALeaderWhoseDiskFailsStepsDownAndSaysSo(t *testing.T) {
+func TestLeaderStepsDownAndReportsDiskFailure(t *testing.T) {
 	testenv.Slow(t)
 	disks := map[string]*atomic.Pointer[error]{}
 	for i := range 3 {
@@ -420,7 +420,7 @@ func TestALeaderWhoseDiskFailsStepsDownAndSaysSo(t *testing.T) {
 	sameState(t, next, g.nodes[failed], 10)
 }
 
-func TestAnEntryThatCannotBeDecodedFailsTheNode(t *testing.T) {
+func TestUndecodableEntryFailsNode(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
@@ -458,7 +458,7 @@ func listenFree(b testing.TB) string {
 	return l.Addr().String()
 }
 
-func TestANodeWhoseFileContradictsTheSetDoesNotStart(t *testing.T) {
+func TestStartFailsWhenConfigContradictsStoredState(t *testing.T) {
 	testenv.Slow(t)
 	change := func(*Config) {}
 	g := newRealGroup(t, 1, func(c *Config) { change(c) })

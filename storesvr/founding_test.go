@@ -29,7 +29,7 @@ func (g *group) others(id string) []string {
 }
 
 // requireNoLeader fails the test if any node becomes the leader within 20 seconds.
-func (g *group) nobodyLeads(t *testing.T) {
+func (g *group) requireNoLeader(t *testing.T) {
 	t.Helper()
 	for range 200 {
 		time.Sleep(100 * time.Millisecond)
@@ -43,7 +43,7 @@ func (g *group) nobodyLeads(t *testing.T) {
 
 // Two of three stores lose their disks while the third keeps all its data. All three are configured
 // to bootstrap the Set.
-func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
+func TestWipedMajorityDoesNotBootstrapAgain(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		down bool // the intact store is down when the wiped stores start
@@ -70,14 +70,14 @@ func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
 					g.start(id)
 				}
 				time.Sleep(time.Second) // wait for the old leader to step down
-				g.nobodyLeads(t)
+				g.requireNoLeader(t)
 				why := g.nodes[wiped[0]].Ready().Error()
 				if !strings.Contains(why, whole) || !c.down && !strings.Contains(why, was.Founding) {
 					t.Errorf("it does not say who it waits for: %s", why)
 				}
 				if c.down {
 					g.start(whole)
-					g.nobodyLeads(t)
+					g.requireNoLeader(t)
 				}
 				if now := g.disks[whole].Identity.Identity(); now.Founding != was.Founding {
 					t.Errorf("the store that was whole is of %+v now", now)
@@ -92,7 +92,7 @@ func TestAMajorityThatWasWipedDoesNotFoundTheSetAnew(t *testing.T) {
 
 // The members that were added after the bootstrap do not appear in any store's configured peer
 // list.
-func TestFoundersThatWereWipedHearOfMembersThatCameLater(t *testing.T) {
+func TestWipedInitialPeerRejoinsMembersAddedLater(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		newWriter(t, lead).extend(0, 10, 100)
@@ -120,14 +120,14 @@ func TestFoundersThatWereWipedHearOfMembersThatCameLater(t *testing.T) {
 	})
 }
 
-func TestASetIsFoundedOnlyWhenAllFoundersAreThere(t *testing.T) {
+func TestBootstrapWaitsForAllInitialPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
 		defer time.Sleep(30 * time.Second)
 		defer g.stop()
 		g.start("n1")
 		g.start("n2")
-		g.nobodyLeads(t)
+		g.requireNoLeader(t)
 		if why := g.nodes["n1"].Ready().Error(); !strings.Contains(why, "n3") {
 			t.Errorf("it does not say who is missing: %s", why)
 		}
@@ -145,7 +145,7 @@ func TestASetIsFoundedOnlyWhenAllFoundersAreThere(t *testing.T) {
 }
 
 // This test kills and restarts one store at many different moments of the bootstrap.
-func TestAFoundingSurvivesACrash(t *testing.T) {
+func TestBootstrapSurvivesStoreCrash(t *testing.T) {
 	testenv.Slow(t)
 	for after := 5 * time.Millisecond; after < 3*time.Second; after += after / 4 {
 		simulate(t, 3, nil, func(t *testing.T, g *group) {
@@ -200,7 +200,7 @@ func copyOf(t *testing.T, s durable.Storage) durable.Storage {
 // One store restarts from a stale or empty directory, and its only reachable peer is a store that
 // missed the latest commits. The two form a majority but lack committed entries, so they must not
 // elect a leader.
-func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
+func TestStaleReplicaCannotElectLeader(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
@@ -232,7 +232,7 @@ func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
 				}
 				g.start(old)
 				g.start(stale)
-				g.nobodyLeads(t)
+				g.requireNoLeader(t)
 				g.start(first.cfg.ID)
 				lead := g.leader()
 				var r state.Record
@@ -249,7 +249,7 @@ func TestAStoreWithAnOldDirectoryDecidesNoElection(t *testing.T) {
 
 // Two of three stores start with empty or stale volumes. The Set must serve again after the correct
 // volumes are reattached.
-func TestAMajorityOfDisksThatIsPutBackServesAgain(t *testing.T) {
+func TestSetRecoversWhenOriginalDisksAreReattached(t *testing.T) {
 	for _, old := range []bool{false, true} {
 		simulate(t, 3, nil, func(t *testing.T, g *group) {
 			first := g.leader()
@@ -274,7 +274,7 @@ func TestAMajorityOfDisksThatIsPutBackServesAgain(t *testing.T) {
 				g.start(id)
 			}
 			time.Sleep(10 * time.Second)
-			g.nobodyLeads(t)
+			g.requireNoLeader(t)
 			for _, id := range gone {
 				g.kill(id)
 				g.disks[id] = put[id]
@@ -290,7 +290,7 @@ func TestAMajorityOfDisksThatIsPutBackServesAgain(t *testing.T) {
 
 // A wiped store accepts entries from the leader. Then its previous disk, which lacks those entries,
 // is reattached.
-func TestADiskThatIsPutBackWhileItsSuccessorIsFilledDoesNotVote(t *testing.T) {
+func TestOldDiskCannotVoteAfterReplacementAcceptedEntries(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		time.Sleep(2 * time.Second)
@@ -307,7 +307,7 @@ func TestADiskThatIsPutBackWhileItsSuccessorIsFilledDoesNotVote(t *testing.T) {
 		g.disks[wiped] = last
 		g.start(wiped)
 		g.start(stale)
-		g.nobodyLeads(t)
+		g.requireNoLeader(t)
 		g.start(first.cfg.ID)
 		sameState(t, g.leader(), g.nodes[wiped], 10)
 	})

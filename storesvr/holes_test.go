@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestUncleanEpochsAreSettled(t *testing.T) {
+func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for i := range uint64(100) {
@@ -36,7 +36,7 @@ func TestUncleanEpochsAreSettled(t *testing.T) {
 	})
 }
 
-func TestTheNextOwnerIsToldWhatALostOneHeld(t *testing.T) {
+func TestNextOwnerReceivesKeysHeldByLostOwner(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		const keys = 10_000

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestSectionsOfASilentAllocSvrMoveAfterItsLease(t *testing.T) {
+func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
@@ -38,7 +38,7 @@ func TestSectionsOfASilentAllocSvrMoveAfterItsLease(t *testing.T) {
 	})
 }
 
-func TestALeaderChangeCostsNoOwnerItsSections(t *testing.T) {
+func TestOwnerKeepsSectionsAcrossLeaderChanges(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(7), 100)
@@ -67,7 +67,7 @@ func TestALeaderChangeCostsNoOwnerItsSections(t *testing.T) {
 	})
 }
 
-func TestANewLeaderExpiresWhoNeverComesAfterItsWait(t *testing.T) {
+func TestNewLeaderWaitsFullLeaseBeforeExpiringSession(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.Bugs.SkipLeaderWait = bug }, func(t *testing.T, g *group) {
 			a := g.owner("a1")
@@ -84,7 +84,7 @@ func TestANewLeaderExpiresWhoNeverComesAfterItsWait(t *testing.T) {
 	}
 }
 
-func TestADeposedLeaderAcknowledgesNothing(t *testing.T) {
+func TestDeposedLeaderDoesNotAcknowledgeHeartbeats(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.Bugs.SkipVerifyLeader = bug }, func(t *testing.T, g *group) {
 			a := g.attach(hello("a1"))
@@ -109,15 +109,15 @@ func TestADeposedLeaderAcknowledgesNothing(t *testing.T) {
 }
 
 // skippingClock is a clock that can jump forward, as happens when a machine is suspended.
-type jumpy struct {
+type skippingClock struct {
 	clock.Clock
 	ahead atomic.Int64
 }
 
-func (j *jumpy) Now() time.Duration { return j.Clock.Now() + time.Duration(j.ahead.Load()) }
+func (j *skippingClock) Now() time.Duration { return j.Clock.Now() + time.Duration(j.ahead.Load()) }
 
-func TestALeaderThatWasSuspendedExpiresNobodyForIt(t *testing.T) {
-	j := &jumpy{}
+func TestLeaderClockJumpDoesNotExpireSessions(t *testing.T) {
+	j := &skippingClock{}
 	simulate(t, 1, func(c *Config) { j.Clock = c.Clock; c.Clock = j }, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		time.Sleep(5 * time.Second)
@@ -141,20 +141,20 @@ func setLease(t *testing.T, g *group, ttl time.Duration) *seqpb.SetLeaseReply {
 }
 
 // awaitReconnect waits until the leader closes the session's stream, and then resumes the session.
-func (a *alloc) toldAnew() {
+func (a *alloc) awaitReconnect() {
 	a.t.Helper()
 	<-a.done
-	a.open(a.again())
+	a.open(a.resumeHello())
 }
 
-func TestLeasesChangeTheirLengthWithoutALoss(t *testing.T) {
+func TestChangingLeaseTTLKeepsSectionOwners(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for _, ttl := range []time.Duration{6 * time.Second, 3 * time.Second} {
 			if r := setLease(t, g, ttl); r.Refusal != nil || r.TtlMs != uint32(ttl.Milliseconds()) || r.LongestMs != 6000 {
 				t.Fatalf("%+v", r)
 			}
-			a.toldAnew()
+			a.awaitReconnect()
 			if w := a.welcome; !w.Resumed || w.TtlMs != uint32(ttl.Milliseconds()) || w.MarginMs != w.TtlMs/10 || w.HeartbeatMs != w.TtlMs/5 {
 				t.Fatalf("welcome %+v", w)
 			}
@@ -171,7 +171,7 @@ func TestLeasesChangeTheirLengthWithoutALoss(t *testing.T) {
 
 // An AllocSvr that has not learned of the shorter lease may serve until its longer lease ends, so
 // no leader may reassign its sections before then.
-func TestAShorterLeaseWaitsForTheLongerOnesThatAreOut(t *testing.T) {
+func TestShorteningLeaseTTLHonorsOutstandingLeases(t *testing.T) {
 	const long = 10 * time.Second
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.LeaseTTL, c.Bugs.ForgetLongLease = long, bug }, func(t *testing.T, g *group) {
@@ -180,10 +180,10 @@ func TestAShorterLeaseWaitsForTheLongerOnesThatAreOut(t *testing.T) {
 			a.crash() // simulate a partitioned AllocSvr that keeps serving
 			last := time.Now()
 			setLease(t, g, 2*time.Second)
-			b.toldAnew()
+			b.awaitReconnect()
 			old := g.leader()
 			g.kill(old.cfg.ID)
-			b.toldAnew()
+			b.awaitReconnect()
 			g.start(old.cfg.ID)
 			eventually(t, time.Minute, "all sections", func() bool { return b.owned() == 16 })
 			if early := time.Since(last) < long; early != bug {
@@ -194,7 +194,7 @@ func TestAShorterLeaseWaitsForTheLongerOnesThatAreOut(t *testing.T) {
 	}
 }
 
-func TestARaftTimeoutThatALeaseDoesNotCoverIsRefused(t *testing.T) {
+func TestConfigRejectsRaftTimeoutTooLongForLease(t *testing.T) {
 	for _, c := range []struct {
 		ttl, raft time.Duration
 		ok        bool

@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-func TestStatusIsTheLeadersFromAnyNode(t *testing.T) {
+func TestAnyStoreReturnsLeaderStatus(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1")
 		time.Sleep(time.Second)
@@ -68,7 +68,7 @@ func TestStatusIsTheLeadersFromAnyNode(t *testing.T) {
 	})
 }
 
-func TestMembersCannotGoBelowAWorkingMajority(t *testing.T) {
+func TestRemoveStoreRefusesToBreakQuorum(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
@@ -93,12 +93,12 @@ func TestMembersCannotGoBelowAWorkingMajority(t *testing.T) {
 }
 
 // blackholeWire is a Raft transport whose requests to one store hang until they time out.
-type deafWire struct {
+type blackholeWire struct {
 	*raft.InmemTransport
 	gone *atomic.Value
 }
 
-func (w deafWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+func (w blackholeWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if w.gone.Load() == id {
 		time.Sleep(raftnet.IOTimeout)
 		return os.ErrDeadlineExceeded
@@ -106,13 +106,13 @@ func (w deafWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft
 	return w.InmemTransport.AppendEntries(id, to, q, r)
 }
 
-func (w deafWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (w blackholeWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func TestAMemberThatHasJustGoneDoesNotCountForTheMajority(t *testing.T) {
+func TestRemoveStoreExcludesJustFailedMemberFromQuorum(t *testing.T) {
 	var gone atomic.Value
-	simulateOver(t, 3, nil, func(tr *raft.InmemTransport) raft.Transport { return deafWire{tr, &gone} }, func(t *testing.T, g *group) {
+	simulateOver(t, 3, nil, func(tr *raft.InmemTransport) raft.Transport { return blackholeWire{tr, &gone} }, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
 		others := g.others(lead.cfg.ID)
@@ -131,7 +131,7 @@ func TestAMemberThatHasJustGoneDoesNotCountForTheMajority(t *testing.T) {
 	})
 }
 
-func TestARemovalThatWasCutShortCanBeRepeated(t *testing.T) {
+func TestInterruptedRemoveStoreCanBeRetried(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
@@ -154,7 +154,7 @@ func TestARemovalThatWasCutShortCanBeRepeated(t *testing.T) {
 	})
 }
 
-func TestALeaderThatIsRemovedHandsOnFirst(t *testing.T) {
+func TestRemovingLeaderTransfersLeadershipFirst(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
@@ -186,7 +186,7 @@ func TestALeaderThatIsRemovedHandsOnFirst(t *testing.T) {
 	})
 }
 
-func TestAnAddedStoreCatchesUpAndVotes(t *testing.T) {
+func TestAddedStoreCatchesUpAndVotes(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		w := newWriter(t, lead)
@@ -233,7 +233,7 @@ func TestAnAddedStoreCatchesUpAndVotes(t *testing.T) {
 }
 
 // The other stores still remember the generation token of the removed store that had the same name.
-func TestAStoreThatIsAddedUnderAnOldNameVotesAtOnce(t *testing.T) {
+func TestStoreReaddedUnderSameNameVotesImmediately(t *testing.T) {
 	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead, back := g.leader(), g.follower().cfg.ID
@@ -256,7 +256,7 @@ func TestAStoreThatIsAddedUnderAnOldNameVotesAtOnce(t *testing.T) {
 	})
 }
 
-func TestAMemberWithANewAddressMakesItKnown(t *testing.T) {
+func TestMemberAnnouncesItsNewAddress(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(2 * time.Second)

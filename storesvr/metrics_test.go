@@ -43,7 +43,7 @@ func gather(t *testing.T, n *Node) map[string]float64 {
 	return out
 }
 
-func TestMetricsTellWhatANodeIsAndDoes(t *testing.T) {
+func TestMetricsReportRoleAndActivity(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		time.Sleep(time.Second)
@@ -80,7 +80,7 @@ func TestMetricsTellWhatANodeIsAndDoes(t *testing.T) {
 	})
 }
 
-func TestMetricsOfTheDisk(t *testing.T) {
+func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()
@@ -103,7 +103,7 @@ func TestMetricsOfTheDisk(t *testing.T) {
 	}
 }
 
-func TestARefusalHasANameEvenIfItIsOfANewerProtocol(t *testing.T) {
+func TestUnknownRefusalCodeHasMetricLabel(t *testing.T) {
 	if requestKind(1) != "not leader" || state.Refusal(leader.RefusalKindsMax-1).String() != "refusal(31)" {
 		t.Error(requestKind(1), state.Refusal(31))
 	}

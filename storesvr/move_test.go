@@ -20,7 +20,7 @@ import (
 )
 
 // multiSet is a simulated cluster of several Sets. Set s1 keeps the directory.
-type realm struct {
+type multiSet struct {
 	t  *testing.T
 	mu sync.Mutex
 	of map[string]*group
@@ -36,21 +36,21 @@ type realm struct {
 	tune   func(*Config)
 }
 
-func realmAddr(set, id string) string { return set + "-" + rpcAddr(id) }
+func setNodeAddr(set, id string) string { return set + "-" + rpcAddr(id) }
 
-func (w *realm) stores(set string) (out []string) {
+func (w *multiSet) stores(set string) (out []string) {
 	for i := range w.of[set].n {
-		out = append(out, realmAddr(set, nodeID(i)))
+		out = append(out, setNodeAddr(set, nodeID(i)))
 	}
 	return out
 }
 
 // simulateSets starts Sets with the given numbers of nodes in simulated time, and runs play against
 // them.
-func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play func(t *testing.T, w *realm)) {
+func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play func(t *testing.T, w *multiSet)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &realm{t: t, of: map[string]*group{}, down: map[string]bool{}, tune: tune}
+		w := &multiSet{t: t, of: map[string]*group{}, down: map[string]bool{}, tune: tune}
 		for set, n := range nodes {
 			w.of[set] = emptyGroup(t, n, func(c *Config) { w.configure(set, c) })
 		}
@@ -74,10 +74,10 @@ func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play f
 	})
 }
 
-func (w *realm) configure(set string, c *Config) {
-	c.Set, c.RPCAddr = set, realmAddr(set, c.ID)
+func (w *multiSet) configure(set string, c *Config) {
+	c.Set, c.RPCAddr = set, setNodeAddr(set, c.ID)
 	for i := range c.Peers {
-		c.Peers[i].RPCAddr = realmAddr(set, c.Peers[i].ID)
+		c.Peers[i].RPCAddr = setNodeAddr(set, c.Peers[i].ID)
 	}
 	if set != "s1" {
 		c.Directory = w.stores("s1")
@@ -90,7 +90,7 @@ func (w *realm) configure(set string, c *Config) {
 		}
 		return directAdmin{n.admin}, nil
 	}
-	c.DialSets = func(addr string) (moves.Conn, error) { return reach{w, set, addr}, nil }
+	c.DialSets = func(addr string) (moves.Conn, error) { return setConn{w, set, addr}, nil }
 	c.atStep = func(step string) {
 		w.mu.Lock()
 		f := w.atStep
@@ -104,7 +104,7 @@ func (w *realm) configure(set string, c *Config) {
 	}
 }
 
-func (w *realm) node(addr string) (*Node, error) {
+func (w *multiSet) node(addr string) (*Node, error) {
 	set, rest, _ := strings.Cut(addr, "-")
 	w.mu.Lock()
 	g, down := w.of[set], w.down[set]
@@ -122,13 +122,13 @@ func (w *realm) node(addr string) (*Node, error) {
 }
 
 // setConn is a moves.Conn that looks up the node at its address on every call.
-type reach struct {
-	w          *realm
+type setConn struct {
+	w          *multiSet
 	from, addr string
 }
 
 // callSet calls the node that currently listens at r's address, unless either Set is down.
-func at[R any](r reach, call func(*moves.Service) (*R, error)) (*R, error) {
+func callSet[R any](r setConn, call func(*moves.Service) (*R, error)) (*R, error) {
 	r.w.mu.Lock()
 	down := r.w.down[r.from]
 	r.w.mu.Unlock()
@@ -142,21 +142,21 @@ func at[R any](r reach, call func(*moves.Service) (*R, error)) (*R, error) {
 	return call(n.moves)
 }
 
-func (reach) Close() error { return nil }
-func (r reach) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
-	return at(r, func(m *moves.Service) (*seqpb.DirectoryReply, error) { return m.Directory(ctx, q) })
+func (setConn) Close() error { return nil }
+func (r setConn) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
+	return callSet(r, func(m *moves.Service) (*seqpb.DirectoryReply, error) { return m.Directory(ctx, q) })
 }
-func (r reach) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error) {
-	return at(r, func(m *moves.Service) (*seqpb.SetCommandReply, error) { return m.Command(ctx, q) })
+func (r setConn) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error) {
+	return callSet(r, func(m *moves.Service) (*seqpb.SetCommandReply, error) { return m.Command(ctx, q) })
 }
-func (r reach) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
-	return at(r, func(m *moves.Service) (*seqpb.ExportReply, error) { return m.Export(ctx, q) })
+func (r setConn) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
+	return callSet(r, func(m *moves.Service) (*seqpb.ExportReply, error) { return m.Export(ctx, q) })
 }
-func (r reach) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.VerdictReply, error) {
-	return at(r, func(m *moves.Service) (*seqpb.VerdictReply, error) { return m.Verdict(ctx, q) })
+func (r setConn) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.VerdictReply, error) {
+	return callSet(r, func(m *moves.Service) (*seqpb.VerdictReply, error) { return m.Verdict(ctx, q) })
 }
-func (r reach) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
-	rep, err := at(r, func(m *moves.Service) (*seqpb.PartStateReply, error) { return m.PartState(ctx, q) })
+func (r setConn) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
+	rep, err := callSet(r, func(m *moves.Service) (*seqpb.PartStateReply, error) { return m.PartState(ctx, q) })
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
 	if rep != nil && !r.w.needsOwners {
@@ -171,13 +171,13 @@ func (r reach) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb
 }
 
 // owner attaches an AllocSvr to a Set.
-func (w *realm) owner(set string) *alloc {
+func (w *multiSet) owner(set string) *alloc {
 	w.t.Helper()
 	return w.of[set].owner(set + "-a")
 }
 
 // ensureSession resumes the AllocSvr's session with the current leader if its stream has ended.
-func (a *alloc) back(t *testing.T) {
+func (a *alloc) ensureSession(t *testing.T) {
 	t.Helper()
 	for range 100 {
 		select {
@@ -193,7 +193,7 @@ func (a *alloc) back(t *testing.T) {
 	t.Fatalf("%s finds no leader", a.node)
 }
 
-func (w *realm) move(from, to string, r ...*seqpb.Range) uint64 {
+func (w *multiSet) move(from, to string, r ...*seqpb.Range) uint64 {
 	w.t.Helper()
 	rep, err := w.of["s1"].leader().admin.SetMove(w.t.Context(), &seqpb.SetMoveRequest{From: from, To: to, Ranges: r})
 	if err != nil || rep.Refusal != nil {
@@ -202,7 +202,7 @@ func (w *realm) move(from, to string, r ...*seqpb.Range) uint64 {
 	return rep.Move.Id
 }
 
-func (w *realm) status(id uint64) *seqpb.MoveStatus {
+func (w *multiSet) status(id uint64) *seqpb.MoveStatus {
 	w.t.Helper()
 	for range 1000 {
 		rep, err := w.of["s1"].leader().admin.SetMoves(w.t.Context(), &seqpb.SetMovesRequest{Id: id})
@@ -215,14 +215,14 @@ func (w *realm) status(id uint64) *seqpb.MoveStatus {
 	return nil
 }
 
-func (w *realm) await(id uint64, within time.Duration, want string) *seqpb.MoveStatus {
+func (w *multiSet) await(id uint64, within time.Duration, want string) *seqpb.MoveStatus {
 	w.t.Helper()
 	eventually(w.t, within, fmt.Sprintf("move %d %s: %v", id, want, w.status(id)), func() bool { return w.status(id).State == want })
 	return w.status(id)
 }
 
 // owning returns the Sets that own a key according to their own state.
-func (w *realm) owning(k terms.Key) (out []string) {
+func (w *multiSet) owning(k terms.Key) (out []string) {
 	for _, set := range slices.Sorted(maps.Keys(w.of)) {
 		n := w.of[set].leader()
 		_ = n.group.Read(func(st *state.State) {
@@ -235,7 +235,7 @@ func (w *realm) owning(k terms.Key) (out []string) {
 }
 
 // ownedBy fails the test unless the given Set is the only owner of the key.
-func (w *realm) ownedBy(k terms.Key, set string) {
+func (w *multiSet) ownedBy(k terms.Key, set string) {
 	w.t.Helper()
 	if got := w.owning(k); len(got) != 1 || got[0] != set {
 		w.t.Fatalf("key %v is owned by %v, want %s", k, got, set)
@@ -244,7 +244,7 @@ func (w *realm) ownedBy(k terms.Key, set string) {
 
 // requireSplit checks the keys created by fill: s2 must own the given number of leading keys, and
 // s1 the rest.
-func (w *realm) split(moved, all uint64) {
+func (w *multiSet) requireSplit(moved, all uint64) {
 	w.t.Helper()
 	for i := range all {
 		w.ownedBy(uid(i*10), map[bool]string{true: "s2", false: "s1"}[i < moved])
@@ -263,7 +263,7 @@ func (a *alloc) fill(keys int) {
 }
 
 // requireNoGap checks that each key created by fill continues right after last, without a gap.
-func (a *alloc) goesOn(keys int, last terms.Seq) {
+func (a *alloc) requireNoGap(keys int, last terms.Seq) {
 	a.t.Helper()
 	for i := range keys {
 		if r := a.extend(uid(uint64(i)*10), 100); r.Refusal != state.OK || r.Floor != last || r.HoleTo != 0 {
@@ -272,8 +272,8 @@ func (a *alloc) goesOn(keys int, last terms.Seq) {
 	}
 }
 
-func TestARangeMovesThereAndBackAndLosesNothing(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, nil, func(t *testing.T, w *realm) {
+func TestMigrationRoundTripLeavesNoGaps(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		a, b := w.owner("s1"), w.owner("s2")
 		const keys = 100
 		a.fill(keys)
@@ -282,8 +282,8 @@ func TestARangeMovesThereAndBackAndLosesNothing(t *testing.T) {
 		if m.Keys != 80 || m.Parts < 5 || m.Reason != "" || m.KeysTotal != 80 || m.Checksum == "" {
 			t.Errorf("%+v", m)
 		}
-		w.split(80, keys)
-		b.goesOn(80, 57)
+		w.requireSplit(80, keys)
+		b.requireNoGap(80, 57)
 		if r := a.extend(uid(0), 100); r.Refusal != state.RefusedRange {
 			t.Errorf("the source still raises: %+v", r)
 		}
@@ -298,7 +298,7 @@ func TestARangeMovesThereAndBackAndLosesNothing(t *testing.T) {
 		}
 		// Migrate everything that s2 owns, as an operator does to empty a Set.
 		w.await(w.move("s2", "s1"), time.Minute, "done")
-		a.goesOn(80, 63)
+		a.requireNoGap(80, 63)
 		if rep, err := w.of["s1"].leader().admin.SetRetire(t.Context(), &seqpb.SetRetireRequest{Name: "s2"}); err != nil || rep.Refusal != nil {
 			t.Errorf("an empty set cannot be retired: %v %v", rep, err)
 		}

@@ -29,15 +29,15 @@ func BenchmarkMove(b *testing.B) {
 	}
 	addrs := func(set string) (out []string) {
 		for i := range 3 {
-			out = append(out, realmAddr(set, nodeID(i)))
+			out = append(out, setNodeAddr(set, nodeID(i)))
 		}
 		return out
 	}
 	for _, set := range []string{"s1", "s2"} {
 		of[set].Store(newRealGroup(b, 3, func(c *Config) {
-			c.Set, c.RPCAddr = set, realmAddr(set, c.ID)
+			c.Set, c.RPCAddr = set, setNodeAddr(set, c.ID)
 			for i := range c.Peers {
-				c.Peers[i].RPCAddr = realmAddr(set, c.Peers[i].ID)
+				c.Peers[i].RPCAddr = setNodeAddr(set, c.Peers[i].ID)
 			}
 			if set != "s1" {
 				c.Directory = addrs("s1")

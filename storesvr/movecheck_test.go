@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *realm) {
+func TestMigrationRejectsOutdatedOrFullTarget(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
 		leader := w.of["s2"].leader().cfg.ID
@@ -30,7 +30,7 @@ func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
 			"a follower of an older version": {follower, older, `store ` + follower + ` of set "s2" uses migration protocol 1, this one needs 2: upgrade it first`},
 			"a follower that cannot tell": {follower, func(r *seqpb.PartStateReply) {
 				*r = seqpb.PartStateReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER}}
-			}, `store ` + realmAddr("s2", follower) + ` of set "s2" uses migration protocol 0`},
+			}, `store ` + setNodeAddr("s2", follower) + ` of set "s2" uses migration protocol 0`},
 			"a full disk at the leader": {leader, full, `the disk of store ` + leader + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 			"a full disk at a follower": {follower, full, `the disk of store ` + follower + ` of set "s2" has 0 MB free, and at least 60 keys need`},
 		} {
@@ -64,8 +64,8 @@ func TestAMoveIsRefusedBeforeItStartsIfItsTargetCannotTakeIt(t *testing.T) {
 	})
 }
 
-func TestNothingMovesToASetThatNobodyServes(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestMigrationRejectsTargetWithoutAllocSvr(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		w.needsOwners = true
 		a := w.owner("s1")
 		a.fill(5)
@@ -79,8 +79,8 @@ func TestNothingMovesToASetThatNobodyServes(t *testing.T) {
 	})
 }
 
-func TestAMoveIntoTheDirectorysSetAsksItsStoresToo(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestMigrationIntoDirectorySetChecksItsFollowers(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		w.await(w.move("s1", "s2", uids(0, 599)), time.Minute, "done")
 		leader := w.of["s1"].leader()
 		w.onPartState(func(r *seqpb.PartStateReply) error {
@@ -96,13 +96,13 @@ func TestAMoveIntoTheDirectorysSetAsksItsStoresToo(t *testing.T) {
 	})
 }
 
-func (w *realm) onPartState(f func(*seqpb.PartStateReply) error) {
+func (w *multiSet) onPartState(f func(*seqpb.PartStateReply) error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.partState = f
 }
 
-func (w *realm) tryMove(dry bool) *seqpb.SetMoveReply {
+func (w *multiSet) tryMove(dry bool) *seqpb.SetMoveReply {
 	w.t.Helper()
 	rep, err := w.of["s1"].leader().admin.SetMove(w.t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{uids(0, 599)}, DryRun: dry})
 	if err != nil {
@@ -111,7 +111,7 @@ func (w *realm) tryMove(dry bool) *seqpb.SetMoveReply {
 	return rep
 }
 
-func TestTheRoomOfADiskIsKnown(t *testing.T) {
+func TestFreeReportsAvailableDiskSpace(t *testing.T) {
 	if free, err := files.Free(t.TempDir()); err != nil || free == 0 {
 		t.Errorf("%d bytes free, %v", free, err)
 	}

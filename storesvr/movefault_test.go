@@ -15,7 +15,7 @@ import (
 
 // atNth calls f once, just before the nth occurrence of a migration step. The returned flag is set
 // after f has returned.
-func (w *realm) atNth(step string, n int32, f func()) *atomic.Bool {
+func (w *multiSet) atNth(step string, n int32, f func()) *atomic.Bool {
 	var seen atomic.Int32
 	var done atomic.Bool
 	w.mu.Lock()
@@ -31,17 +31,17 @@ func (w *realm) atNth(step string, n int32, f func()) *atomic.Bool {
 
 // For each migration step, the leader of one of the three Sets is killed just before the step's
 // second occurrence. The migration must complete without intervention and without gaps.
-func TestAMoveSurvivesTheLossOfAnyLeaderAtEachStep(t *testing.T) {
+func TestMigrationSurvivesLeaderLossAtEachStep(t *testing.T) {
 	testenv.Long(t)
 	for _, step := range []string{"OpenPart", "Import", "Freeze", "Seal", "CommitPart", "Activate", "Drop", "EndPart"} {
 		for _, who := range []string{"s1", "s2", "s3"} {
 			t.Run(step+"/"+who, func(t *testing.T) {
-				simulateSets(t, map[string]int{"s1": 3, "s2": 3, "s3": 3}, nil, func(t *testing.T, w *realm) {
+				simulateSets(t, map[string]int{"s1": 3, "s2": 3, "s3": 3}, nil, func(t *testing.T, w *multiSet) {
 					a := w.owner("s1")
 					a.fill(60)
 					w.await(w.move("s1", "s2", uids(0, 599)), time.Minute, "done")
 					b, c := w.owner("s2"), w.owner("s3")
-					b.goesOn(60, 57)
+					b.requireNoGap(60, 57)
 					var victim string
 					died := w.atNth(step, 2, func() {
 						n := w.of[who].leader()
@@ -54,7 +54,7 @@ func TestAMoveSurvivesTheLossOfAnyLeaderAtEachStep(t *testing.T) {
 					time.Sleep(time.Second)
 					w.of[who].start(victim)
 					for _, o := range []*alloc{a, b, c} {
-						o.back(t)
+						o.ensureSession(t)
 					}
 					m := w.await(id, time.Minute, "done")
 					if m.Keys != 60 {
@@ -63,15 +63,15 @@ func TestAMoveSurvivesTheLossOfAnyLeaderAtEachStep(t *testing.T) {
 					for i := range uint64(60) {
 						w.ownedBy(uid(i*10), "s3")
 					}
-					c.goesOn(60, 57)
+					c.requireNoGap(60, 57)
 				})
 			})
 		}
 	}
 }
 
-func TestARangeThatIsNotVacatedInTimeIsServedAgain(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestChunkUnfreezesWhenOwnerDoesNotReleaseInTime(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
 		a.setKeep(true)
@@ -100,8 +100,8 @@ func TestARangeThatIsNotVacatedInTimeIsServedAgain(t *testing.T) {
 	})
 }
 
-func TestASealedRangeWaitsForTheDirectory(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *realm) {
+func TestSealedChunkWaitsForDirectoryDecision(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
 		w.await(w.move("s1", "s2", uids(0, 199)), time.Minute, "done")
@@ -124,14 +124,14 @@ func TestASealedRangeWaitsForTheDirectory(t *testing.T) {
 		}
 		w.of["s1"].start("n1")
 		w.await(id, time.Minute, "done")
-		c.goesOn(20, 57)
+		c.requireNoGap(20, 57)
 	})
 }
 
 // A sealed chunk cannot unfreeze on its own. If the target stays unreachable for longer than the
 // freeze timeout, the directory aborts the chunk, and the source resumes serving it.
-func TestASealedRangeIsServedAgainWhenItsTargetStaysAway(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestSealedChunkIsAbortedWhenTargetStaysUnreachable(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
 		cut := w.atNth("Freeze", 1, func() { w.setDown("s2", true) })
@@ -167,8 +167,8 @@ func TestASealedRangeIsServedAgainWhenItsTargetStaysAway(t *testing.T) {
 
 // Aborting a migration during its second chunk leaves the first chunk with the target and all other
 // keys with the source.
-func TestAnAbortedMoveLeavesTheRestWhereItWas(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestAbortedMigrationLeavesRemainingKeysAtSource(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a, b := w.owner("s1"), w.owner("s2")
 		a.fill(60)
 		w.atNth("Seal", 2, func() {
@@ -181,8 +181,8 @@ func TestAnAbortedMoveLeavesTheRestWhereItWas(t *testing.T) {
 		if m.Parts != 1 || m.Keys == 0 || m.Keys >= 60 || len(m.Moved) != 1 {
 			t.Errorf("%+v", m)
 		}
-		b.goesOn(int(m.Keys), 57)
-		w.split(m.Keys, 60)
+		b.requireNoGap(int(m.Keys), 57)
+		w.requireSplit(m.Keys, 60)
 		for i := int(m.Keys); i < 60; i++ {
 			if r := a.extend(uid(uint64(i)*10), 200); r.Refusal != state.OK || r.HoleTo != 0 {
 				t.Fatalf("key %d: %+v", i*10, r)
@@ -191,8 +191,8 @@ func TestAnAbortedMoveLeavesTheRestWhereItWas(t *testing.T) {
 	})
 }
 
-func TestMovesThatCannotBeAreRefusedEachWithItsReason(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *realm) {
+func TestInvalidMigrationsAreRejectedWithReason(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(40)
 		n := w.of["s1"].leader()
@@ -255,8 +255,8 @@ func TestMovesThatCannotBeAreRefusedEachWithItsReason(t *testing.T) {
 	})
 }
 
-func TestASetTakesTheClusterFromItsDirectoryAndWaitsForIt(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestNewSetBootstrapsWithClusterSettingsFromDirectory(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		one, two := metaOf(t, w.of["s1"].leader()), metaOf(t, w.of["s2"].leader())
 		if one.Genesis.ClusterID != two.Genesis.ClusterID || len(two.Genesis.Spaces) != len(one.Genesis.Spaces) || len(two.Ranges) != 0 || two.Directory != nil {
 			t.Errorf("%+v", two.Genesis)

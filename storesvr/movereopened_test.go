@@ -9,8 +9,8 @@ import (
 
 // A reopened Set may have lost the records of some keys. Such keys must start above the restore
 // margin in the target Set too, whether or not the migrated range contains any records.
-func TestKeysWithoutARecordKeepTheirMarginInAnotherSet(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestMigrationPreservesRestoreMarginForUnusedKeys(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()
 		for _, c := range []state.Command{state.Close{Reason: "old data"}, state.Reopen{Margin: 1000}} {
 			if rep, err := n.group.Propose(t.Context(), c); err != nil || rep.Refusal != state.OK {

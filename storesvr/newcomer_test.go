@@ -36,7 +36,7 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 // A wiped voter that has received only the start of a long log holds entries of the leader's term,
 // but lacks later entries that it acknowledged before the wipe. It must neither vote for a node
 // that was partitioned in the meantime nor receive that node's vote.
-func TestAWipedVoterThatCaughtUpHalfWayDecidesNoElection(t *testing.T) {
+func TestPartlyRecoveredStoreCannotElectLeader(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
 		name     string
@@ -80,7 +80,7 @@ func TestAWipedVoterThatCaughtUpHalfWayDecidesNoElection(t *testing.T) {
 				})
 				g.kill(first.cfg.ID)
 				loses.Store(nil)
-				g.nobodyLeads(t)
+				g.requireNoLeader(t)
 				g.start(first.cfg.ID)
 				sameState(t, g.leader(), g.nodes[witness], entries)
 				eventually(t, 10*time.Second, "the wiped one joins", func() bool { return g.disks[witness].Identity.Identity().Joined })
@@ -101,7 +101,7 @@ func (g *group) allJoin() {
 	})
 }
 
-func TestANewGroupElectsALeaderSoon(t *testing.T) {
+func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 	simulate(t, 5, nil, func(t *testing.T, g *group) {
 		start := time.Now()
 		g.leader()
@@ -144,14 +144,14 @@ func (d deadConns) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.T
 	return d.InmemTransport.TimeoutNow(id, to, q, r)
 }
 
-func TestDeadConnectionsDoNotKeepLeadershipFromBeingHandedOn(t *testing.T) {
+func TestLeadershipTransferRetriesDeadConnections(t *testing.T) {
 	var dead atomic.Int32
 	simulateOver(t, 3, nil, func(tr *raft.InmemTransport) raft.Transport { return deadConns{tr, &dead} }, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
 		_, term := lead.Leading()
 		dead.Store(3) // the size of the connection pool per peer
-		lead.handOn(t.Context())
+		lead.transferLeadership(t.Context())
 		if now := lead.group.Raft().State(); now == raft.Leader || lead.group.Raft().CurrentTerm() == term {
 			t.Fatalf("it is %v still, in term %d", now, lead.group.Raft().CurrentTerm())
 		}

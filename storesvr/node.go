@@ -106,9 +106,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {
-		n.leader.Run(n.founding, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.raiseVersion, n.recordGrowth, n.updateRaftAddress)...)
+		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.enableVersion, n.recordGrowth, n.updateRaftAddress)...)
 	})
-	n.wg.Go(n.tellFailure)
+	n.wg.Go(n.reportFailure)
 	if cfg.Guard != nil {
 		n.learnUsers()
 		n.wg.Go(n.followUsers)
@@ -120,7 +120,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) tellFailure() {
+func (n *Node) reportFailure() {
 	select {
 	case <-n.group.Failed():
 		n.failed <- n.group.Err()
@@ -168,7 +168,7 @@ func (n *Node) Kill() {
 func (n *Node) stop(ctx context.Context, orderly bool) error {
 	if orderly {
 		n.flushGrowth(ctx)
-		n.handOn(ctx)
+		n.transferLeadership(ctx)
 	}
 	n.cancel()
 	errs := []error{n.group.Leave(ctx)}
@@ -185,7 +185,7 @@ func (n *Node) stop(ctx context.Context, orderly bool) error {
 }
 
 // transferLeadership transfers leadership to a peer, if this node leads and has one.
-func (n *Node) handOn(ctx context.Context) {
+func (n *Node) transferLeadership(ctx context.Context) {
 	if !n.group.Status().Leads || len(n.group.Members()) < 2 || n.group.Err() != nil || n.leader.Releasing() {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // resumeHello returns the Hello of a process that resumes this session from an up-to-date arena.
-func (a *alloc) again() *seqpb.Hello {
+func (a *alloc) resumeHello() *seqpb.Hello {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	h := hello(a.node)
@@ -21,13 +21,13 @@ func (a *alloc) again() *seqpb.Hello {
 	return h
 }
 
-func (a *alloc) told() (*seqpb.Refusal, *seqpb.Directive) {
+func (a *alloc) lastReceived() (*seqpb.Refusal, *seqpb.Directive) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.refusal, a.directive
 }
 
-func TestAnArenaThatKnowsLessThanWasHeardIsNotResumed(t *testing.T) {
+func TestLeaderRejectsResumeFromStaleArena(t *testing.T) {
 	for what, older := range map[string]func(h *seqpb.Hello){
 		"heartbeat": func(h *seqpb.Hello) { h.Heartbeat-- },
 		"batch":     func(h *seqpb.Hello) { h.BatchSent--; h.BatchAcked-- },
@@ -40,7 +40,7 @@ func TestAnArenaThatKnowsLessThanWasHeardIsNotResumed(t *testing.T) {
 				time.Sleep(time.Second)
 				synctest.Wait() // let the leader receive any heartbeat that was just sent
 				a.crash()
-				h := a.again()
+				h := a.resumeHello()
 				older(h)
 				b := g.attach(h)
 				if refused := b.refusal.GetCode() == seqpb.RefusalCode_REFUSAL_OLD_ARENA; refused == bug {
@@ -54,7 +54,7 @@ func TestAnArenaThatKnowsLessThanWasHeardIsNotResumed(t *testing.T) {
 	}
 }
 
-func TestOneAllocSvrThatWasToldMoreThanTheStoresKnowClosesTheSet(t *testing.T) {
+func TestSetClosesWhenAllocSvrIsAheadOfStores(t *testing.T) {
 	for what, newer := range map[string]func(h *seqpb.Hello){
 		"a batch":                       func(h *seqpb.Hello) { h.BatchSent++; h.BatchAcked++ },
 		"an incarnation":                func(h *seqpb.Hello) { h.ResumeIncarnation++ },
@@ -68,13 +68,13 @@ func TestOneAllocSvrThatWasToldMoreThanTheStoresKnowClosesTheSet(t *testing.T) {
 				eventually(t, 20*time.Second, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
 				a.extend(a.anyKey(), 100)
 				a.crash()
-				h := a.again()
+				h := a.resumeHello()
 				newer(h)
 				c := g.attach(h)
 				if r := c.refusal; r.GetCode() != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED || !strings.Contains(r.Message, "old copy") || !strings.Contains(r.Message, "seqctl reopen") {
 					t.Errorf("the witness is told %+v", r)
 				}
-				took := eventually(t, time.Second, "the end of the other session", func() bool { r, _ := b.told(); return r != nil })
+				took := eventually(t, time.Second, "the end of the other session", func() bool { r, _ := b.lastReceived(); return r != nil })
 				if took > 100*time.Millisecond {
 					t.Errorf("the other AllocSvr was told after %v", took)
 				}
@@ -84,7 +84,7 @@ func TestOneAllocSvrThatWasToldMoreThanTheStoresKnowClosesTheSet(t *testing.T) {
 				}
 				// An AllocSvr that reconnects learns why the Set is closed.
 				d := g.attach(hello("a2"))
-				eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.told(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
+				eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
 				eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })
 				r, err := d.execute(state.Op{Kind: state.OpExtend, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
 				if err != nil || r.Results[0].Refusal != state.RefusedClosed {
@@ -95,7 +95,7 @@ func TestOneAllocSvrThatWasToldMoreThanTheStoresKnowClosesTheSet(t *testing.T) {
 	}
 }
 
-func TestAnotherFoundingIsRefused(t *testing.T) {
+func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		n := g.leader()
 		own := metaOf(t, n).Genesis
@@ -126,7 +126,7 @@ func TestAnotherFoundingIsRefused(t *testing.T) {
 	})
 }
 
-func TestAClosedSetIsNotReopenedWithoutAMargin(t *testing.T) {
+func TestReopenRequiresRestoreMargin(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		n := g.leader()
 		if rep, err := n.admin.CloseSet(t.Context(), &seqpb.CloseSetRequest{Reason: "old data"}); err != nil || rep.Refusal != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestReadIsLinearizableAndAcquiresNothing(t *testing.T) {
+func TestReadReturnsCommittedValuesWithoutReserving(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(5), 100)
@@ -40,12 +40,12 @@ func TestReadIsLinearizableAndAcquiresNothing(t *testing.T) {
 }
 
 // observedKeys is a Backend that calls got on every lookup.
-type eagerKeys struct {
+type observedKeys struct {
 	durable.Backend
 	got func()
 }
 
-func (e eagerKeys) Get(k terms.Key) (state.Record, bool) {
+func (e observedKeys) Get(k terms.Key) (state.Record, bool) {
 	e.got()
 	return e.Backend.Get(k)
 }
@@ -61,14 +61,14 @@ var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\
 
 // Each lookup may read from disk, and no entry is applied and no lease is renewed while the read
 // lock is held.
-func TestALongReadLetsOthersHaveTheirTurn(t *testing.T) {
+func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 	testenv.Slow(t)
 	const atOnce = 64 // keys that the leader reads per acquisition of the lock
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)
 		st := durable.MemoryStorage()
 		var got func()
-		st.Keys = eagerKeys{st.Keys, func() {
+		st.Keys = observedKeys{st.Keys, func() {
 			if got != nil {
 				got()
 			}

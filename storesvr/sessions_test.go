@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestAProcessThatResumesKeepsItsEpochsAndKillsItsPredecessorsBatches(t *testing.T) {
+func TestResumedSessionRejectsBatchesOfPreviousIncarnation(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(1), 100)
@@ -30,7 +30,7 @@ func TestAProcessThatResumesKeepsItsEpochsAndKillsItsPredecessorsBatches(t *test
 	})
 }
 
-func TestLostWelcomesDoNotCostTheSession(t *testing.T) {
+func TestSessionResumesAfterLostWelcomeMessages(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.crash()
@@ -59,7 +59,7 @@ func TestLostWelcomesDoNotCostTheSession(t *testing.T) {
 	})
 }
 
-func TestASecondAllocSvrOfTheSameNameIsRefused(t *testing.T) {
+func TestLeaderRejectsDuplicateAllocSvrName(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		g.attach(hello("a1"))
 		b := g.attach(hello("a1"))
@@ -70,7 +70,7 @@ func TestASecondAllocSvrOfTheSameNameIsRefused(t *testing.T) {
 	})
 }
 
-func TestHellosThatDoNotBelongAreRefused(t *testing.T) {
+func TestLeaderRejectsInvalidHello(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		for name, c := range map[string]struct {
 			spoil func(*seqpb.Hello)
@@ -103,7 +103,7 @@ func TestHellosThatDoNotBelongAreRefused(t *testing.T) {
 	})
 }
 
-func TestANodeIsWhoItsCertificateSays(t *testing.T) {
+func TestHelloNodeNameMustMatchCertificate(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		for name, welcome := range map[string]bool{"a1": true, "a2": false, "s1": false} {
 			p := dialSessionAs(g.leader(), access.Caller{TLS: true, Node: name})
@@ -118,7 +118,7 @@ func TestANodeIsWhoItsCertificateSays(t *testing.T) {
 	})
 }
 
-func TestAFollowerNamesTheLeader(t *testing.T) {
+func TestFollowerRedirectsToLeader(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		time.Sleep(time.Second)
@@ -139,7 +139,7 @@ func TestAFollowerNamesTheLeader(t *testing.T) {
 	})
 }
 
-func TestLeavingHandsEverythingOnWithoutAHole(t *testing.T) {
+func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		k := a.anyKey()
@@ -164,7 +164,7 @@ func TestLeavingHandsEverythingOnWithoutAHole(t *testing.T) {
 	})
 }
 
-func TestTheLastOneMayLeaveToo(t *testing.T) {
+func TestLastAllocSvrLeavesWithoutGap(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(5), 100)
@@ -181,7 +181,7 @@ func TestTheLastOneMayLeaveToo(t *testing.T) {
 	})
 }
 
-func TestRoutesAreAWholeTableAndThenDeltas(t *testing.T) {
+func TestSessionReceivesFullRouteTableThenDeltas(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		p := dialSession(g.leader())
 		p.up <- &seqpb.SessionUp{Hello: hello("a1")}

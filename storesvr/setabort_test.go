@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (w *realm) abort(id uint64, lost bool) *seqpb.SetMoveReply {
+func (w *multiSet) abort(id uint64, lost bool) *seqpb.SetMoveReply {
 	w.t.Helper()
 	rep, err := w.of["s1"].leader().admin.SetAbort(w.t.Context(), &seqpb.SetAbortRequest{Id: id, TargetLost: lost})
 	if err != nil {
@@ -20,14 +20,14 @@ func (w *realm) abort(id uint64, lost bool) *seqpb.SetMoveReply {
 }
 
 // setDown makes a Set unreachable, or reachable again.
-func (w *realm) setDown(set string, down bool) {
+func (w *multiSet) setDown(set string, down bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.down[set] = down
 }
 
-func TestAMoveToALostSetEndsWhenItIsGivenUpAndTheSetServesNothingWhenItComesBack(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestAbandonedTargetDiscardsChunkWhenItReturns(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
 		// Pause the migration at this step, so that it makes no progress while the abort checks the
@@ -63,7 +63,7 @@ func TestAMoveToALostSetEndsWhenItIsGivenUpAndTheSetServesNothingWhenItComesBack
 			t.Fatalf("%d keys have moved", moved)
 		}
 		// The source keeps serving all keys that were not committed, and no other Set owns them.
-		w.split(moved, 60)
+		w.requireSplit(moved, 60)
 		n := w.of["s2"].leader()
 		if in := metaOf(t, n).In[1]; in == nil || in.Phase != state.InImporting {
 			t.Fatalf("the target is not in the middle of its part: %+v", in)
@@ -81,8 +81,8 @@ func TestAMoveToALostSetEndsWhenItIsGivenUpAndTheSetServesNothingWhenItComesBack
 	})
 }
 
-func TestATargetThatWasGivenUpLetsGoEvenWhenItsMoveIsForgotten(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *realm) {
+func TestAbandonedTargetDiscardsChunkOfForgottenMigration(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
 		cut := w.atNth("Freeze", 2, func() { w.setDown("s2", true) })
@@ -116,8 +116,8 @@ func TestATargetThatWasGivenUpLetsGoEvenWhenItsMoveIsForgotten(t *testing.T) {
 	})
 }
 
-func TestALostSetIsNotGivenUpWithWhatItHasBeenGiven(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *realm) {
+func TestAbortCannotAbandonTargetWithCommittedChunk(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
 		cut := w.atNth("Activate", 1, func() { w.setDown("s2", true) })

@@ -13,7 +13,7 @@ import (
 const untilSilent = 2 * testTTL / 5
 
 // noCoolDown lets the leader rebalance sections immediately after they have moved.
-func moveAgain(c *Config) { c.Placement.CoolDown = 1 }
+func noCoolDown(c *Config) { c.Placement.CoolDown = 1 }
 
 func setDraining(t *testing.T, g *group, node string, draining bool) {
 	t.Helper()
@@ -22,8 +22,8 @@ func setDraining(t *testing.T, g *group, node string, draining bool) {
 	}
 }
 
-func TestADrainedNodeServesOnWhileTheOthersAreSilent(t *testing.T) {
-	simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
+func TestDrainingNodeKeepsSectionsWhileOthersAreUnresponsive(t *testing.T) {
+	simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		b.setQuiet(true)
 		time.Sleep(untilSilent)
@@ -37,8 +37,8 @@ func TestADrainedNodeServesOnWhileTheOthersAreSilent(t *testing.T) {
 	})
 }
 
-func TestNothingIsBalancedToASilentNode(t *testing.T) {
-	simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
+func TestBalancingSkipsUnresponsiveNode(t *testing.T) {
+	simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		setDraining(t, g, "a2", true)
 		eventually(t, time.Second, "a2 is empty", func() bool { return a.owned() == 16 })
@@ -54,8 +54,8 @@ func TestNothingIsBalancedToASilentNode(t *testing.T) {
 	})
 }
 
-func TestLostSectionsGoToWhoIsHeardOf(t *testing.T) {
-	simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
+func TestFailoverPrefersResponsiveNodes(t *testing.T) {
+	simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 		all := g.owners("a1", "a2", "a3")
 		a, b, c := all[0], all[1], all[2]
 		had, lost := c.owned(), a.owned()
@@ -73,8 +73,8 @@ func TestLostSectionsGoToWhoIsHeardOf(t *testing.T) {
 
 // If no responsive AllocSvr exists, assigning a section to an unresponsive one is better than
 // leaving it unowned.
-func TestLostSectionsGoToASilentNodeRatherThanNobody(t *testing.T) {
-	simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
+func TestFailoverUsesUnresponsiveNodeAsLastResort(t *testing.T) {
+	simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		a.setQuiet(true)
 		time.Sleep(testTTL - untilSilent - testTTL/5)
@@ -85,7 +85,7 @@ func TestLostSectionsGoToASilentNodeRatherThanNobody(t *testing.T) {
 
 // A machine that reboots sends a new Hello long before its old lease expires, which shows that the
 // old session is dead.
-func TestAMoveGetsAnotherTargetWhenItsOwnIsNotHeardOf(t *testing.T) {
+func TestHandoverIsRetargetedWhenTargetIsUnresponsive(t *testing.T) {
 	for name, silences := range map[string]func(*testing.T, *group, *alloc){
 		"overdue": func(_ *testing.T, _ *group, b *alloc) { b.setQuiet(true) },
 		"replaced": func(t *testing.T, g *group, b *alloc) {
@@ -96,7 +96,7 @@ func TestAMoveGetsAnotherTargetWhenItsOwnIsNotHeardOf(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 1, moveAgain, func(t *testing.T, g *group) {
+			simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 				all := g.owners("a1", "a2", "a3")
 				a, b := all[0], all[1]
 				a.setKeep(true) // keep the handovers pending

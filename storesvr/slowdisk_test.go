@@ -27,7 +27,7 @@ func (d slowDisk) StoreLogs(l []*raft.Log) error {
 
 // A leader whose disk takes 2 s per write would acknowledge no heartbeat for longer than the lease.
 // Another store must take over well before the lease expires.
-func TestALeaderWithAStuckDiskGivesWayWithinTheLease(t *testing.T) {
+func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
 		delays := map[string]*atomic.Int64{}
@@ -63,7 +63,7 @@ func TestALeaderWithAStuckDiskGivesWayWithinTheLease(t *testing.T) {
 	})
 }
 
-func TestDelayedWritesFollowTheFile(t *testing.T) {
+func TestDelayWritesReadsDelayFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delay")
 	st := durable.DelayWrites(durable.MemoryStorage(), file)
 	took := func() time.Duration {

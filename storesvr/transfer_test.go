@@ -35,7 +35,7 @@ func (h heldEntries) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *r
 
 // A store that has just lost leadership may be asked to transfer it before the store has noticed
 // the loss.
-func TestHandingOnWhatOneDoesNotHaveIsRefusedAsByAnyFollower(t *testing.T) {
+func TestTransferOnFollowerReturnsNotLeader(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		if err := g.follower().group.Transfer(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {
 			t.Fatal(err)
@@ -45,13 +45,13 @@ func TestHandingOnWhatOneDoesNotHaveIsRefusedAsByAnyFollower(t *testing.T) {
 
 // A leaked goroutine fails the test, because the synctest bubble cannot end. The leak depends on
 // scheduling and would occur in about half of the runs, so the scenario is repeated.
-func TestHandingOnToPeersThatAreGoneLeavesNothingBehind(t *testing.T) {
+func TestTransferToUnreachablePeersLeaksNoGoroutines(t *testing.T) {
 	for range 8 {
-		handOnToNobody(t)
+		transferToUnreachablePeers(t)
 	}
 }
 
-func handOnToNobody(t *testing.T) {
+func transferToUnreachablePeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var held atomic.Bool
 		release := make(chan struct{})
@@ -66,7 +66,7 @@ func handOnToNobody(t *testing.T) {
 		time.Sleep(time.Second)
 		held.Store(true)
 		entry := first.group.Raft().Barrier(0)
-		first.handOn(t.Context())
+		first.transferLeadership(t.Context())
 		g.setCut(first.cfg.ID, true)
 		if err := entry.Error(); err == nil {
 			t.Fatal("an entry was committed that nobody else can have")

@@ -11,9 +11,9 @@ import (
 
 // Names whose hashes collide at one position migrate to another Set and back in a single chunk,
 // however small the chunk size is. Each name continues from its own counter.
-func TestNamesOfOnePositionMoveTogetherAndKeepTheirCounters(t *testing.T) {
+func TestCollidingNamesMigrateTogetherAndKeepCounters(t *testing.T) {
 	tune := func(c *Config) { c.PartKeys = 2 }
-	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, tune, func(t *testing.T, w *realm) {
+	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, tune, func(t *testing.T, w *multiSet) {
 		a, b := w.owner("s1"), w.owner("s2")
 		const position, twins = 0x5eed_0000, 7
 		key := func(i int) terms.Key { return terms.Key{Space: 2, Hi: position, Lo: uint64(i) << 60} }

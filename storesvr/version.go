@@ -17,7 +17,7 @@ const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
 
 // enableVersion runs on the leader and enables this binary's cluster version once every node
 // supports it.
-func (n *Node) raiseVersion(ctx context.Context, log *zap.Logger) {
+func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	reason := ""
 	for pause := versionRetryMin; n.group.ClusterVersion() < state.MaxVersion; pause = min(pause*5/4, versionRetryMax) {
 		err := n.checkOtherSets(ctx)

@@ -82,8 +82,8 @@ func TestDowngradedNodesAreRefused(t *testing.T) {
 	})
 }
 
-func TestDirectorySetRaisesItsVersionLast(t *testing.T) {
-	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *realm) {
+func TestDirectorySetEnablesNewVersionLast(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		other := w.of["s2"]
 		for _, id := range other.others("") {
 			other.setCut(id, true)

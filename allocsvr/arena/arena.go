@@ -192,14 +192,14 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
 		}
 	}
-	m.know(spaces)
+	m.addSpaces(spaces)
 	return nil
 }
 
 // Know registers spaces that were added to the cluster.
 func (a *Arena) Know(spaces []terms.Space) {
 	if m := a.mem.Load(); m != nil {
-		m.know(spaces)
+		m.addSpaces(spaces)
 	}
 }
 

@@ -36,7 +36,7 @@ func TestNothingIsServedBeforeResetOrAdopt(t *testing.T) {
 	}
 }
 
-func TestKeysOfAllSpacesAreApart(t *testing.T) {
+func TestKeysHaveIndependentCountersAcrossSpaces(t *testing.T) {
 	a := heapArena(t)
 	n := name(t, "room")
 	keys := []terms.Key{
@@ -66,7 +66,7 @@ func TestKeysOfAllSpacesAreApart(t *testing.T) {
 	}
 }
 
-func TestKeysThatCannotBeAreRefused(t *testing.T) {
+func TestEnsureRejectsInvalidKeys(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{{Space: 3, Hi: 1}, {Space: 300, Hi: 1}, {Space: 0}, {Space: 7, Hi: 1<<40 + 1}, {Space: 1, Hi: 1, Lo: 1}} {
 		if _, err := a.Ensure(k); !errors.Is(err, terms.ErrBadKey) {
@@ -79,7 +79,7 @@ func TestKeysThatCannotBeAreRefused(t *testing.T) {
 	}
 }
 
-func TestASectionOpensOnlyAtAHigherEpoch(t *testing.T) {
+func TestSectionOpensOnlyAtHigherEpoch(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(5))
 	c.Extend(0, 10)
@@ -160,7 +160,7 @@ func TestEachListsOneSectionInOrder(t *testing.T) {
 	}
 }
 
-func TestFreedMemoryIsUsedAgain(t *testing.T) {
+func TestFreedMemoryIsReused(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	o.MaxBytes = 3 << 20 // enough for two extents, or 512 slots
 	a := openArena(t, o)
@@ -197,7 +197,7 @@ func TestFreedMemoryIsUsedAgain(t *testing.T) {
 	}
 }
 
-func TestAPageIsNotReusedWhileAReaderMayHoldIt(t *testing.T) {
+func TestFreedPageIsNotReusedWhileReaderHoldsGuard(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)
 	inside := a.Guard().Enter()
@@ -221,7 +221,7 @@ func TestAPageIsNotReusedWhileAReaderMayHoldIt(t *testing.T) {
 	inside.Exit()
 }
 
-func TestAFullArenaIsAnError(t *testing.T) {
+func TestFullArenaReturnsFullError(t *testing.T) {
 	t.Run("by its own limit", func(t *testing.T) {
 		o := testOptions(region.NewHeap("heap", 0))
 		o.MaxBytes = 2 << 20
@@ -267,7 +267,7 @@ func wantFull(t *testing.T, a *Arena, limit int64) {
 	t.Fatal("never full")
 }
 
-func TestASecondProcessIsTurnedAway(t *testing.T) {
+func TestOpenFailsWhileArenaIsLocked(t *testing.T) {
 	o := testOptions(nil)
 	o.Path = filepath.Join(t.TempDir(), "arena")
 	a := openArena(t, o)
@@ -282,7 +282,7 @@ func TestASecondProcessIsTurnedAway(t *testing.T) {
 	reopen(t, o)
 }
 
-func TestTheArenaIsNotOpenedThroughALink(t *testing.T) {
+func TestOpenRejectsSymlinkAndMissingDirectory(t *testing.T) {
 	dir := t.TempDir()
 	o := testOptions(nil)
 	o.Path = filepath.Join(dir, "arena")
@@ -300,7 +300,7 @@ func TestTheArenaIsNotOpenedThroughALink(t *testing.T) {
 
 // Goroutines race to lock the file while the lock holder removes it. At most one of them may hold
 // the lock at any time.
-func TestRemovingTheFileIsSafeAgainstOpeners(t *testing.T) {
+func TestLockStaysExclusiveWhileFileIsRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "arena")
 	var (
 		wg     sync.WaitGroup
@@ -338,7 +338,7 @@ func TestRemovingTheFileIsSafeAgainstOpeners(t *testing.T) {
 	wg.Wait()
 }
 
-func TestResetClosesWhatWasServed(t *testing.T) {
+func TestResetDiscardsKeysAndEpochs(t *testing.T) {
 	for what, o := range map[string]Options{"heap": testOptions(region.NewHeap("heap", 0)), "file": testOptions(nil)} {
 		t.Run(what, func(t *testing.T) {
 			if what == "file" {
@@ -375,7 +375,7 @@ func TestResetClosesWhatWasServed(t *testing.T) {
 	}
 }
 
-func TestImpossibleShapesAreRefused(t *testing.T) {
+func TestResetRejectsInvalidSectionsOrSpaces(t *testing.T) {
 	a := heapArena(t)
 	uids := testSpaces[0]
 	for what, err := range map[string]error{
@@ -393,7 +393,7 @@ func TestImpossibleShapesAreRefused(t *testing.T) {
 	ensure(t, a, uid(1)) // a rejected Reset leaves the arena usable
 }
 
-func TestBugSwitches(t *testing.T) {
+func TestBugFlagsDisableTheirSafeguards(t *testing.T) {
 	t.Run("close without bit", func(t *testing.T) {
 		o := testOptions(region.NewHeap("heap", 0))
 		o.Bugs.CloseWithoutBit = true

@@ -83,7 +83,7 @@ func BenchmarkTakeOneKey(b *testing.B) {
 	}
 }
 
-func TestTheHotPathDoesNotAllocate(t *testing.T) {
+func TestFindAndTakeDoNotAllocate(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	ensure(t, a, u).Extend(0, 1<<40)
@@ -101,7 +101,7 @@ func TestTheHotPathDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestSeekTakesAnyKeyAndFindsWhatFindFinds(t *testing.T) {
+func TestSeekFindsExistingKeysWithoutAddingAny(t *testing.T) {
 	var none Arena
 	if _, ok := none.Seek(uid(1)); ok {
 		t.Fatal("an arena that is not ready found a key")
@@ -136,7 +136,7 @@ func TestSeekTakesAnyKeyAndFindsWhatFindFinds(t *testing.T) {
 
 // A batch calls Seek before it checks that the section is open, so a cell from an earlier epoch
 // must not issue numbers.
-func TestACellSoughtBeforeItsSectionOpensAnewIsClosed(t *testing.T) {
+func TestCellFromSeekIsClosedAfterSectionReopens(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	for _, k := range []terms.Key{u, n} {

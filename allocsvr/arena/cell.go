@@ -67,7 +67,7 @@ type cellOwner struct {
 	stored func()
 }
 
-func (o *cellOwner) note() {
+func (o *cellOwner) afterWrite() {
 	if o.stored != nil {
 		o.stored()
 	}
@@ -213,12 +213,12 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		bound = floor
 	}
 	if note != nil && n != 0 {
-		note.intend(c, first, n)
+		note.writeIntent(c, first, n)
 		c.setCur(sealPending(uint64(floor), c.salt))
 		c.setMax(sealMax(uint64(bound)))
 		note.Commit(first)
 		c.setCur(seal(uint64(floor)+n, false, c.salt))
-		note.done(c)
+		note.clearIntent(c)
 		return first, true
 	}
 	c.setCur(seal(uint64(floor)+n, false, c.salt))
@@ -248,12 +248,12 @@ func (c Cell) Close() (cur terms.Seq) {
 
 func (c Cell) setCur(w uint64) {
 	c.w[0].Store(w)
-	c.own.note()
+	c.own.afterWrite()
 }
 
 func (c Cell) setMax(m uint64) {
 	c.w[1].Store(m)
-	c.own.note()
+	c.own.afterWrite()
 }
 
 // clear marks the cell unused. The cell is valid after each write, in case of a crash.

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestNumbersCountUpToTheBoundAndNoFurther(t *testing.T) {
+func TestTakeStopsAtBound(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(0))
 	if _, left, r := c.Take(1); r != TakeEmpty || left != 0 {
@@ -38,7 +38,7 @@ func TestNumbersCountUpToTheBoundAndNoFurther(t *testing.T) {
 	wantCell(t, c, 10, 10, false)
 }
 
-func TestNumbersAreRightAroundThe48thBitAndAtTheEnd(t *testing.T) {
+func TestTakeIsCorrectAcross48BitBoundaryAndNearMaxSeq(t *testing.T) {
 	a := heapArena(t)
 	for _, floor := range []terms.Seq{1<<48 - 3, 1<<48 - 1, 1 << 48, 5<<48 - 2, terms.MaxSeq - 8} {
 		c := ensure(t, a, uid(uint64(floor)))
@@ -56,7 +56,7 @@ func TestNumbersAreRightAroundThe48thBitAndAtTheEnd(t *testing.T) {
 	}
 }
 
-func TestABoundFarAwayIsServedInParts(t *testing.T) {
+func TestExtendClampsRangeTo48Bits(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(1))
 	c.Extend(7, terms.MaxSeq)
@@ -68,7 +68,7 @@ func TestABoundFarAwayIsServedInParts(t *testing.T) {
 	wantCell(t, c, 7+1<<47, 7+1<<47+valueMask, false)
 }
 
-func TestExtendNeverLowersAndNeverOpens(t *testing.T) {
+func TestExtendNeverLowersCounterOrReopensCell(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	c.Extend(100, 200)
@@ -97,7 +97,7 @@ func TestExtendNeverLowersAndNeverOpens(t *testing.T) {
 	wantCell(t, c, 250, 260, true)
 }
 
-func TestAKeyClosedBeforeItsFirstAnswerStaysClosed(t *testing.T) {
+func TestLateReservationDoesNotReopenClosedKey(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	if cur := c.Close(); cur != 0 {
@@ -109,7 +109,7 @@ func TestAKeyClosedBeforeItsFirstAnswerStaysClosed(t *testing.T) {
 	wantCell(t, c, 0, 0, true)
 }
 
-func TestTheFirstCallerGetsTheNumbersRightAboveTheFloor(t *testing.T) {
+func TestExtendTakeIssuesNumbersDirectlyAboveFloor(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
 	if first := c.ExtendTake(500, 600, 3); first != 501 {
@@ -129,7 +129,7 @@ func TestTheFirstCallerGetsTheNumbersRightAboveTheFloor(t *testing.T) {
 	wantCell(t, c, 5, 10, false)
 }
 
-func TestAnImpossibleCellStopsTheCaller(t *testing.T) {
+func TestCorruptCellPanics(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
 	c.Extend(0, 100)
@@ -150,7 +150,7 @@ func TestAnImpossibleCellStopsTheCaller(t *testing.T) {
 	}
 }
 
-func TestDyingBetweenTwoStoresNeverRepeatsANumber(t *testing.T) {
+func TestCrashBetweenCellWritesNeverRepeatsNumber(t *testing.T) {
 	for what, tc := range map[string]struct {
 		prepare, act func(c Cell)
 		// issued is the last number issued before act runs.

@@ -8,7 +8,7 @@ import (
 
 // The checksums of an open cell and a pending cell differ by a fixed amount. No single flipped bit
 // in cur, the closed flag or the checksum itself may produce that difference.
-func TestNoSingleBitMakesACellPending(t *testing.T) {
+func TestSingleBitFlipNeverMakesCellPending(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
@@ -34,7 +34,7 @@ func TestNoSingleBitMakesACellPending(t *testing.T) {
 
 // A flipped input bit must change the checksum by at least two, whatever the other inputs are, so
 // that mapping checksum 0 to 1 cannot hide the flip.
-func TestEverySingleBitMovesTheCheck(t *testing.T) {
+func TestChecksumDetectsEverySingleBitFlip(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mul        uint64
 		bits, keep int
@@ -58,7 +58,7 @@ func TestEverySingleBitMovesTheCheck(t *testing.T) {
 	}
 }
 
-func TestSealedWordsAreReadBackAndNeverZero(t *testing.T) {
+func TestSealedWordsRoundTripAndAreNeverZero(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Uint64Range(0, valueMask).Draw(t, "value")
 		flag := rapid.Bool().Draw(t, "flag")

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestWaitReturnsWhenAllWhoWereInsideHaveLeft(t *testing.T) {
+func TestGuardWaitReturnsAfterEarlierReadersExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		if err := g.Wait(t.Context()); err != nil {
@@ -44,7 +44,7 @@ func TestWaitReturnsWhenAllWhoWereInsideHaveLeft(t *testing.T) {
 	})
 }
 
-func TestNewReadersDoNotHoldTheWaiterUp(t *testing.T) {
+func TestNewReadersDoNotStarveGuardWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -72,7 +72,7 @@ func TestNewReadersDoNotHoldTheWaiterUp(t *testing.T) {
 	})
 }
 
-func TestWaitGivesUpWithItsContext(t *testing.T) {
+func TestGuardWaitHonorsContextDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		tok := g.Enter()
@@ -96,7 +96,7 @@ func TestWaitGivesUpWithItsContext(t *testing.T) {
 
 // A writer unpublishes a value and invalidates it after Wait returns. No reader may see an
 // invalidated value.
-func TestNothingIsBrokenUnderAReader(t *testing.T) {
+func TestGuardedReaderNeverSeesReclaimedValue(t *testing.T) {
 	type thing struct{ broken atomic.Bool }
 	g := NewGuard()
 	var present atomic.Pointer[thing]
@@ -135,7 +135,7 @@ func TestNothingIsBrokenUnderAReader(t *testing.T) {
 	wg.Wait()
 }
 
-func TestEnteringDoesNotAllocate(t *testing.T) {
+func TestGuardEnterDoesNotAllocate(t *testing.T) {
 	g := NewGuard()
 	if n := testing.AllocsPerRun(100, func() { g.Enter().Exit() }); n != 0 {
 		t.Fatal(n)

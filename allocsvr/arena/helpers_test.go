@@ -121,14 +121,14 @@ func wantUntrusted(t testing.TB, err error, reason Reason) {
 	}
 }
 
-type death struct{}
+type simulatedCrash struct{}
 
 // crashAtWrite runs f and aborts it after write n, counted from 0, to simulate a crash.
-func dieAt(a *Arena, n int, f func()) (died bool) {
+func crashAtWrite(a *Arena, n int, f func()) (died bool) {
 	defer func() {
 		a.owner.stored = nil
 		if r := recover(); r != nil {
-			if _, ok := r.(death); !ok {
+			if _, ok := r.(simulatedCrash); !ok {
 				panic(r)
 			}
 			died = true
@@ -136,7 +136,7 @@ func dieAt(a *Arena, n int, f func()) (died bool) {
 	}()
 	a.owner.stored = func() {
 		if n--; n < 0 {
-			panic(death{})
+			panic(simulatedCrash{})
 		}
 	}
 	f()
@@ -145,7 +145,7 @@ func dieAt(a *Arena, n int, f func()) (died bool) {
 
 // dumpState returns the arena's identity, sections, intents and initialized keys as text. It avoids
 // fmt because it is called very often.
-func known(a *Arena) string {
+func dumpState(a *Arena) string {
 	var s []byte
 	line := func(what string, values ...uint64) {
 		s = append(s, what...)

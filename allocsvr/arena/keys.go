@@ -173,7 +173,7 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 	if e := set.find(k); e != nil {
 		return m.cell(nameCell(e), k), nil
 	}
-	t, table := set.roomy(k.Lo, m.guard, m.pool.give)
+	t, table := set.tableForInsert(k.Lo, m.guard, m.pool.give)
 	local, err := t.takeEntry(func(i int) (uint32, *page, error) {
 		return m.pool.take(dirEntry{kind: nameSlotKind(sp.Kind), space: k.Space, no: nameSlotNumber(s.no, table, i)})
 	})
@@ -200,7 +200,7 @@ type section struct {
 	since *atomic.Uint64
 	keys  atomic.Int64
 	// generation is a unique number that changes whenever the section's content is discarded.
-	life atomic.Uint64
+	generation atomic.Uint64
 
 	mu    sync.Mutex
 	pages map[pageID]*pageMeta
@@ -244,13 +244,13 @@ func (s *section) set(epoch terms.Epoch, closed bool) {
 // bucket stays assigned to its block for the table's lifetime, even if the page is freed, and
 // growth or compaction builds a new table.
 type pageIndex struct {
-	table atomic.Pointer[[]pagePlace]
+	table atomic.Pointer[[]pageBucket]
 	// The counts below are guarded by memory.indexMu.
-	places int // occupied buckets, including those whose page was freed
-	live   int
+	occupied int // occupied buckets, including those whose page was freed
+	live     int
 }
 
-type pagePlace struct {
+type pageBucket struct {
 	block atomic.Uint64 // block number + 1, or 0 if the bucket is empty
 	page  atomic.Pointer[page]
 }
@@ -280,7 +280,7 @@ func (x *pageIndex) find(block uint64) *page {
 // put maps a block to its page. The caller must hold memory.indexMu.
 func (x *pageIndex) put(block uint64, p *page) {
 	t := x.table.Load()
-	if t == nil || (x.places+1)*2 > len(*t) {
+	if t == nil || (x.occupied+1)*2 > len(*t) {
 		t = x.rebuild()
 	}
 	places := *t
@@ -294,7 +294,7 @@ func (x *pageIndex) put(block uint64, p *page) {
 		case 0:
 			places[i].page.Store(p)
 			places[i].block.Store(block + 1)
-			x.places++
+			x.occupied++
 			x.live++
 			return
 		}
@@ -314,13 +314,13 @@ func (x *pageIndex) drop(block uint64) {
 	}
 }
 
-func (x *pageIndex) rebuild() *[]pagePlace {
+func (x *pageIndex) rebuild() *[]pageBucket {
 	size := pageIndexMin
 	for size < (x.live+1)*3 {
 		size *= 2
 	}
-	next := make([]pagePlace, size)
-	x.places = 0
+	next := make([]pageBucket, size)
+	x.occupied = 0
 	if t := x.table.Load(); t != nil {
 		for i := range *t {
 			from := &(*t)[i]
@@ -335,7 +335,7 @@ func (x *pageIndex) rebuild() *[]pagePlace {
 			}
 			next[j].page.Store(p)
 			next[j].block.Store(block)
-			x.places++
+			x.occupied++
 		}
 	}
 	x.table.Store(&next)

@@ -79,8 +79,8 @@ type dirEntry struct {
 	no    uint64
 }
 
-// ofSpace returns the kind of the space that the slot's keys belong to.
-func (d dirEntry) ofSpace() terms.Kind {
+// spaceKind returns the kind of the space that the slot's keys belong to.
+func (d dirEntry) spaceKind() terms.Kind {
 	if d.kind == kindSparseUIDs {
 		return terms.KindUID
 	}

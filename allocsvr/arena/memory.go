@@ -34,7 +34,7 @@ type space struct {
 }
 
 // generationCounter issues the values of section.generation for all arenas of this process.
-var lives atomic.Uint64
+var generationCounter atomic.Uint64
 
 func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *memory {
 	m := &memory{header: h, owner: owner, guard: guard}
@@ -54,15 +54,15 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 		m.sections[i] = &section{
 			no: terms.Section(i), word: &table[i*sectionWords], since: &table[i*sectionWords+1],
 		}
-		m.sections[i].life.Store(lives.Add(1))
+		m.sections[i].generation.Store(generationCounter.Add(1))
 	}
 	m.spaces.Store(&[]*space{})
-	m.know(h.spaces)
+	m.addSpaces(h.spaces)
 	return m
 }
 
 // addSpaces registers the spaces that are new. Concurrent readers see either all of them or none.
-func (m *memory) know(spaces []terms.Space) {
+func (m *memory) addSpaces(spaces []terms.Space) {
 	m.indexMu.Lock()
 	defer m.indexMu.Unlock()
 	next := slices.Clone(*m.spaces.Load())

@@ -113,7 +113,7 @@ func (s *nameSet) at(i int) *nameTable {
 
 // tableForInsert returns the first of a fingerprint's candidate tables that has a free entry, and
 // the table's index. The caller must hold the section's lock.
-func (s *nameSet) roomy(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
+func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
 		i = l.index(lo)
 		t = s.at(i)
@@ -125,7 +125,7 @@ func (s *nameSet) roomy(lo uint64, guard *Guard, give func(uint32)) (t *nameTabl
 }
 
 // isCandidateTable reports whether table i may hold a name with the given fingerprint.
-func holds(i int, lo uint64) bool {
+func isCandidateTable(i int, lo uint64) bool {
 	l := firstTable()
 	for i >= l.base+l.size {
 		l = l.next()

@@ -16,7 +16,7 @@ import (
 
 // The arena is compared with a map while keys are added and freed, sections are reopened and the
 // process restarts.
-func TestTheArenaHasTheKeysOfAMap(t *testing.T) {
+func TestArenaMatchesMapModelUnderRandomOperations(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := region.NewHeap("heap", 0)
 		open := func() *Arena {
@@ -112,7 +112,7 @@ func TestTheArenaHasTheKeysOfAMap(t *testing.T) {
 	})
 }
 
-func TestNamesAreFoundWhileOthersComeAndGo(t *testing.T) {
+func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 	a := heapArena(t)
 	const stay = 3000
 	key := func(i uint64) terms.Key { return terms.Key{Space: 2, Hi: i << 8, Lo: i * mulValue} }
@@ -153,7 +153,7 @@ func TestNamesAreFoundWhileOthersComeAndGo(t *testing.T) {
 	wg.Wait()
 }
 
-func TestNamesTakeLittleMoreThanThirtyTwoBytes(t *testing.T) {
+func TestMemoryPerNameIsCloseTo32Bytes(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled {
 		t.Skip("slow, and there is nothing to race with")

@@ -10,7 +10,7 @@ import (
 )
 
 // Wherever the process crashes, either the record is stored and its numbers are issued, or neither.
-func TestDyingWhileNotingLeavesBothOrNeither(t *testing.T) {
+func TestTakeNotedIsAtomicAcrossCrashes(t *testing.T) {
 	k := uid(77)
 	for what, tc := range map[string]struct {
 		prepare func(c Cell)
@@ -28,10 +28,10 @@ func TestDyingWhileNotingLeavesBothOrNeither(t *testing.T) {
 				c := ensure(t, a, k)
 				tc.prepare(c)
 				records := map[terms.Seq]int{}
-				died := dieAt(a, at, func() {
+				died := crashAtWrite(a, at, func() {
 					tc.act(c, &Note{Key: k, Data: [3]uint64{7, 8, 9}, Commit: func(first terms.Seq) {
 						records[first]++
-						a.owner.note()
+						a.owner.afterWrite()
 					}})
 				})
 				_ = a.Close(false)
@@ -80,12 +80,12 @@ func TestDyingWhileNotingLeavesBothOrNeither(t *testing.T) {
 	}
 }
 
-func TestANoteThatCannotBeKeptFreesItsNumbers(t *testing.T) {
+func TestFailedIntentCommitLeavesNumbersUnissued(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	c := ensure(t, a, uid(1))
 	c.Extend(0, 10)
-	dieAt(a, 1, func() { c.TakeNoted(2, &Note{Key: uid(1), Commit: func(terms.Seq) {}}) })
+	crashAtWrite(a, 1, func() { c.TakeNoted(2, &Note{Key: uid(1), Commit: func(terms.Seq) {}}) })
 	_ = a.Close(false)
 	a, err := Open(testOptions(h))
 	if err != nil {
@@ -106,7 +106,7 @@ func TestANoteThatCannotBeKeptFreesItsNumbers(t *testing.T) {
 	}
 }
 
-func TestNotedAndPlainTakersShareAKey(t *testing.T) {
+func TestConcurrentTakeAndTakeNotedIssueUniqueNumbers(t *testing.T) {
 	a := heapArena(t)
 	const each = 5000
 	c := ensure(t, a, uid(1))
@@ -146,7 +146,7 @@ func TestNotedAndPlainTakersShareAKey(t *testing.T) {
 	}
 }
 
-func TestRecordPagesLiveAndDieWithTheSection(t *testing.T) {
+func TestRecordPagesSurviveRestartAndAreFreedWithSection(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	p, err := a.Records.Take(3)

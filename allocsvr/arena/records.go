@@ -50,7 +50,7 @@ const (
 
 type intent = [intentWords]atomic.Uint64
 
-func (n *Note) intend(c Cell, first terms.Seq, count uint64) {
+func (n *Note) writeIntent(c Cell, first terms.Seq, count uint64) {
 	w := c.own.intent(c.stripe())
 	w[0].Store(0)
 	w[1].Store(n.Key.Hi)
@@ -62,12 +62,12 @@ func (n *Note) intend(c Cell, first terms.Seq, count uint64) {
 	}
 	low := uint64(n.Key.Space)<<16 | 1
 	w[0].Store(checkIntent(w, low)<<32 | low)
-	c.own.note()
+	c.own.afterWrite()
 }
 
-func (n *Note) done(c Cell) {
+func (n *Note) clearIntent(c Cell) {
 	c.own.intent(c.stripe())[0].Store(0)
-	c.own.note()
+	c.own.afterWrite()
 }
 
 // intent returns a stripe's intent record. The caller holds the Guard, which blocks a concurrent
@@ -120,14 +120,14 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 			return 0, max - cur, TakeEmpty
 		}
 		first = cur + 1
-		note.intend(c, first, n)
+		note.writeIntent(c, first, n)
 		if !c.w[0].CompareAndSwap(w, sealPending(uint64(cur), c.salt)) {
 			continue // a concurrent Take won the race
 		}
-		c.own.note()
+		c.own.afterWrite()
 		note.Commit(first)
 		c.setCur(seal(uint64(cur)+n, false, c.salt))
-		note.done(c)
+		note.clearIntent(c)
 		return first, max - cur - terms.Seq(n), TakeOK
 	}
 }
@@ -178,10 +178,10 @@ type Records struct {
 
 // Page holds 4096 bytes of one section's records.
 type Page struct {
-	Words   *[PageWords]atomic.Uint64
-	section terms.Section
-	slot    uint32
-	life    uint64
+	Words      *[PageWords]atomic.Uint64
+	section    terms.Section
+	slot       uint32
+	generation uint64
 }
 
 // PageWords is the number of words in a Page.
@@ -224,7 +224,7 @@ func (r *Records) Life(s terms.Section) uint64 {
 	if err != nil {
 		return 0
 	}
-	return sec.life.Load()
+	return sec.generation.Load()
 }
 
 // Take allocates a zeroed page for the section. It returns a *FullError if no page is available.
@@ -246,7 +246,7 @@ func (r *Records) Take(s terms.Section) (*Page, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Page{Words: mem, section: s, slot: slot, life: sec.life.Load()}
+	p := &Page{Words: mem, section: s, slot: slot, generation: sec.generation.Load()}
 	sec.records = append(sec.records, p)
 	return p, nil
 }
@@ -279,7 +279,7 @@ func (r *Records) Move(p *Page, to terms.Section) *Page {
 		return nil
 	}
 	m.pool.renew(p.slot, dirEntry{kind: kindRecords, no: uint64(to)})
-	q := &Page{Words: p.Words, section: to, slot: p.slot, life: dest.life.Load()}
+	q := &Page{Words: p.Words, section: to, slot: p.slot, generation: dest.generation.Load()}
 	dest.records = append(dest.records, q)
 	return q
 }
@@ -292,7 +292,7 @@ func (r *Records) Pages(s terms.Section) (pages []*Page, life uint64) {
 	}
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	return slices.Clone(sec.records), sec.life.Load()
+	return slices.Clone(sec.records), sec.generation.Load()
 }
 
 func sinceSalt(s terms.Section) uint64 { return uint64(s)*mulLo + mulSpace }
@@ -324,7 +324,7 @@ func (s *section) dropRecords(p *Page) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.records, p)
-	if i < 0 || s.life.Load() != p.life {
+	if i < 0 || s.generation.Load() != p.generation {
 		return false
 	}
 	s.records = slices.Delete(s.records, i, i+1)

@@ -37,7 +37,7 @@ func fill(t testing.TB, a *Arena) {
 	a.CloseSection(3)
 }
 
-func TestTheNextProcessContinuesExactly(t *testing.T) {
+func TestRestartedProcessContinuesAtNextNumber(t *testing.T) {
 	for what, o := range map[string]Options{"heap": testOptions(region.NewHeap("heap", 0)), "file": testOptions(nil)} {
 		t.Run(what, func(t *testing.T) {
 			if what == "file" {
@@ -45,13 +45,13 @@ func TestTheNextProcessContinuesExactly(t *testing.T) {
 			}
 			a := openArena(t, o)
 			fill(t, a)
-			want, stats := known(a), a.Stats()
+			want, stats := dumpState(a), a.Stats()
 			for range 3 {
 				if err := a.Close(false); err != nil {
 					t.Fatal(err)
 				}
 				a = reopen(t, o)
-				if got := known(a); got != want {
+				if got := dumpState(a); got != want {
 					t.Fatalf("got\n%swant\n%s", got, want)
 				}
 				if got := a.Stats(); got.Keys != stats.Keys || got.Bytes != stats.Bytes || got.Reserved != stats.Reserved {
@@ -69,7 +69,7 @@ func TestTheNextProcessContinuesExactly(t *testing.T) {
 	}
 }
 
-func TestAResumedArenaGoesOnGrowingAndFreeing(t *testing.T) {
+func TestResumedArenaCanAddAndFreeKeys(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	const n = 12000 // enough names to fill several slots in each section
@@ -103,7 +103,7 @@ func TestAResumedArenaGoesOnGrowingAndFreeing(t *testing.T) {
 	}
 }
 
-func TestAdoptNotesTheIncarnation(t *testing.T) {
+func TestAdoptPersistsIncarnation(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	_ = a.Close(false)
@@ -122,17 +122,17 @@ func TestAdoptNotesTheIncarnation(t *testing.T) {
 	}
 }
 
-func TestADeathWhileGrowingIsHarmless(t *testing.T) {
+func TestArenaResumesAfterCrashDuringGrow(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	fill(t, a)
-	want := known(a)
+	want := dumpState(a)
 	if err := h.Grow(h.Size() + extentBytes); err != nil { // simulates a crash before the extent count is updated
 		t.Fatal(err)
 	}
 	_ = a.Close(false)
 	a = reopen(t, testOptions(h))
-	if got := known(a); got != want {
+	if got := dumpState(a); got != want {
 		t.Fatalf("got\n%swant\n%s", got, want)
 	}
 	for i := range uint64(600) {
@@ -140,7 +140,7 @@ func TestADeathWhileGrowingIsHarmless(t *testing.T) {
 	}
 }
 
-func TestBadArenasAreNotTrusted(t *testing.T) {
+func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 	word := func(h *region.Heap, off int64) interface{ Store(uint64) } { return &h.Words(off, 8)[0] }
 	load := func(h *region.Heap, off int64) uint64 { return h.Words(off, 8)[0].Load() }
 	front := int64(3 * pageBytes) // size of the test arena's header, section table and intents
@@ -262,7 +262,7 @@ func TestBadArenasAreNotTrusted(t *testing.T) {
 	}
 }
 
-func TestABadFileIsNotTrusted(t *testing.T) {
+func TestGarbageFileIsRejected(t *testing.T) {
 	for what, content := range map[string][]byte{
 		"one byte": {1}, "text": []byte(strings.Repeat("hello ", 1000)), "zero pages": make([]byte, 3*pageBytes),
 		"ones": []byte(strings.Repeat("\xff", 2*pageBytes)),
@@ -289,7 +289,7 @@ func TestABadFileIsNotTrusted(t *testing.T) {
 
 // The test flips every bit of a small arena in turn. Each flip must either fail verification or
 // leave the arena's state unchanged.
-func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
+func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 	testenv.Slow(t)
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
@@ -310,13 +310,13 @@ func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
 	a.Records.NoteSince(5, 1234567890123)
 	interrupted := ensure(t, a, uid(100)) // will have a pending intent; uid 3 gets a void one
 	interrupted.Extend(0, 10)
-	dieAt(a, 4, func() {
+	crashAtWrite(a, 4, func() {
 		interrupted.TakeNoted(2, &Note{Key: uid(100), Data: [3]uint64{1, 2, 3}, Commit: func(terms.Seq) {}})
 	})
 	void := Note{Key: uid(3), Data: [3]uint64{4, 5, 6}}
 	c, _ := a.Find(uid(3))
-	void.intend(c, 7, 1)
-	want := known(a)
+	void.writeIntent(c, 7, 1)
+	want := dumpState(a)
 	used := a.mem.Load().pool.used
 	_ = a.Close(false)
 	regions := []struct {
@@ -355,7 +355,7 @@ func TestEveryFlippedBitIsNoticedOrHarmless(t *testing.T) {
 			default:
 				harmless++
 				reader.install(reader.verified)
-				if got := known(reader); got != want {
+				if got := dumpState(reader); got != want {
 					t.Fatalf("%s: bit %d of word %d (%#x) flipped unnoticed:\n%swant\n%s", r.name, bit%64, bit/64, old, got, want)
 				}
 				reader.mem.Store(nil)

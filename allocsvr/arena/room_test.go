@@ -19,7 +19,7 @@ func namesOf(t *testing.T, s terms.Section, prefix string, n int) (ks []terms.Ke
 }
 
 // availablePages reclaims freed memory and returns the number of pages available for new keys.
-func room(a *Arena) int64 {
+func availablePages(a *Arena) int64 {
 	a.Settle()
 	p := a.mem.Load().pool
 	p.mu.Lock()
@@ -28,26 +28,26 @@ func room(a *Arena) int64 {
 }
 
 // Settle reclaims a page once all of its names are freed, even if its section is not used again.
-func TestAPageWithoutNamesIsRoom(t *testing.T) {
+func TestSettleReclaimsPageWithoutNames(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", namesPerSlot)
-	before := room(a)
+	before := availablePages(a)
 	for _, k := range ks {
 		ensure(t, a, k)
 	}
-	if got := room(a); got != before-1 {
+	if got := availablePages(a); got != before-1 {
 		t.Fatalf("room for %d pages, want %d", got, before-1)
 	}
 	inside := a.Guard().Enter()
 	for _, k := range ks {
 		a.Free(k)
 	}
-	if got := room(a); got != before-1 {
+	if got := availablePages(a); got != before-1 {
 		t.Fatalf("room for %d pages while a reader may be in one of them, want %d", got, before-1)
 	}
 	inside.Exit()
 	a.Settle() // reclaims the name entries, which starts the page's grace period
-	if got := room(a); got != before {
+	if got := availablePages(a); got != before {
 		t.Fatalf("room for %d pages, want %d", got, before)
 	}
 	if _, used, _ := a.Usage(); used != 0 {
@@ -70,9 +70,9 @@ func shelfOf(t *testing.T, a *Arena, k terms.Key) (found Shelf) {
 }
 
 // Names that are added during an eviction must not keep the evicted page allocated.
-func TestAShelfThatLeavesTakesNoName(t *testing.T) {
+func TestPageBeingEvictedGetsNoNewNames(t *testing.T) {
 	a := heapArena(t)
-	before := room(a)
+	before := availablePages(a)
 	old, young := namesOf(t, 3, "old", namesPerSlot/2), namesOf(t, 3, "young", namesPerSlot/2)
 	for _, k := range old {
 		ensure(t, a, k)
@@ -84,43 +84,43 @@ func TestAShelfThatLeavesTakesNoName(t *testing.T) {
 		ensure(t, a, young[i])
 	}
 	a.Settle()
-	if got := room(a); got != before-1 {
+	if got := availablePages(a); got != before-1 {
 		t.Errorf("room for %d pages, want all but one of %d", got, before)
 	}
 }
 
-func TestAShelfWithAnOpenKeyStays(t *testing.T) {
+func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
 	a := heapArena(t)
-	before := room(a)
+	before := availablePages(a)
 	ks := namesOf(t, 3, "n", 3)
 	ensure(t, a, ks[0])
 	shelfOf(t, a, ks[0]).Leave()
 	ensure(t, a, ks[1])
-	if got := room(a); got != before-2 {
+	if got := availablePages(a); got != before-2 {
 		t.Fatalf("room for %d pages, want %d", got, before-2)
 	}
 	shelfOf(t, a, ks[0]) // this scan finds an open key and cancels Leave
 	a.Free(ks[1])
 	a.Settle()
 	ensure(t, a, ks[2])
-	if got := room(a); got != before-1 {
+	if got := availablePages(a); got != before-1 {
 		t.Errorf("room for %d pages, want %d", got, before-1)
 	}
 }
 
 // A table that has all of its slots stores new names in pages that are being emptied.
-func TestATableOfLeavingShelvesIsUsed(t *testing.T) {
+func TestFullTableReusesPageBeingEvicted(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)
 	for _, k := range ks {
 		ensure(t, a, k)
 	}
 	shelfOf(t, a, ks[0]).Leave()
-	before := room(a)
+	before := availablePages(a)
 	a.Free(ks[0])
 	a.Settle()
 	ensure(t, a, ks[0])
-	if got := room(a); got != before {
+	if got := availablePages(a); got != before {
 		t.Errorf("room for %d pages, want %d", got, before)
 	}
 }

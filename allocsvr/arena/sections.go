@@ -252,7 +252,7 @@ func (m *memory) forget(s *section) {
 	}
 	s.records = nil
 	s.since.Store(0)
-	s.life.Store(lives.Add(1))
+	s.generation.Store(generationCounter.Add(1))
 }
 
 // Free discards one key. Before calling Free, the caller must close the key, wait for the Guard,

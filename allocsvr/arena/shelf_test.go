@@ -18,7 +18,7 @@ func ages(a *Arena, age bool) map[terms.Key]int {
 	return got
 }
 
-func TestAKeyAgesWhileItsNumberStandsStill(t *testing.T) {
+func TestKeyAgeIncreasesWhileKeyIsIdle(t *testing.T) {
 	a := heapArena(t)
 	still, moving, room := uid(1), uid(2), name(t, "room")
 	for _, k := range []terms.Key{still, moving, room} {
@@ -41,7 +41,7 @@ func TestAKeyAgesWhileItsNumberStandsStill(t *testing.T) {
 }
 
 // A Shelf that was listed before its page was freed and reused must report no keys.
-func TestAShelfOfAPageThatHasGoneIsEmpty(t *testing.T) {
+func TestScanOfFreedPageFindsNoKeys(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{uid(1), name(t, "room")} {
 		ensure(t, a, k).Extend(0, 10)

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestKeysOfAnAddedSpaceOutliveTheProcess(t *testing.T) {
+func TestKeysOfAddedSpaceSurviveRestart(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)
 	more := append(slices.Clone(testSpaces), terms.Space{ID: 10, Name: "inbox", Kind: terms.KindName}, terms.Space{ID: 11, Name: "device", Kind: terms.KindUID, MaxUID: 999}, terms.Space{ID: 12, Name: "member", Kind: terms.KindUID, MaxUID: 1 << 63})
@@ -62,7 +62,7 @@ func TestKeysOfAnAddedSpaceOutliveTheProcess(t *testing.T) {
 }
 
 // Stored like dense uids, each Snowflake ID would occupy a whole 4096-byte page.
-func TestSparseUIDsTakeNoMoreThanNamesAndOutliveTheProcess(t *testing.T) {
+func TestSparseUIDsAreStoredCompactlyAndSurviveRestart(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)
 	const n = 20_000

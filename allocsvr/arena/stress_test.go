@@ -28,7 +28,7 @@ func (s *store) extend(cur terms.Seq) (floor, bound terms.Seq) {
 	return s.floor, s.bound
 }
 
-func (s *store) giveBack(t *testing.T, cur terms.Seq) {
+func (s *store) release(t *testing.T, cur terms.Seq) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cur < s.floor || cur > s.bound {
@@ -40,7 +40,7 @@ func (s *store) giveBack(t *testing.T, cur terms.Seq) {
 // Goroutines take numbers while keys are extended, evicted and reopened, and whole sections are
 // closed and reopened. No number may be issued twice. Every release is exact, so no number may be
 // skipped either.
-func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
+func TestNoDuplicatesOrGapsWhileKeysCloseAndReopen(t *testing.T) {
 	const keys, takers, perTaker = 12, 4, 4000
 	a := heapArena(t)
 	g := a.Guard()
@@ -147,7 +147,7 @@ func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
 		defer tok.Exit()
 		cur, max, _ := c.Load()
 		if max != 0 {
-			stores[i].giveBack(t, cur)
+			stores[i].release(t, cur)
 		}
 		if rand.IntN(2) == 0 {
 			a.Free(key(i))
@@ -172,7 +172,7 @@ func TestNoNumberTwiceWhileKeysCloseAndReopen(t *testing.T) {
 			tok := g.Enter()
 			if c, ok := a.Find(key(i)); ok {
 				if cur, max, _ := c.Load(); max != 0 {
-					stores[i].giveBack(t, cur)
+					stores[i].release(t, cur)
 				}
 			}
 			tok.Exit()

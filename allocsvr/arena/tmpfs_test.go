@@ -26,7 +26,7 @@ func smallTmpfs(t *testing.T, bytes int64) string {
 	return dir
 }
 
-func TestAFullFileSystemIsAnErrorAndNoSignal(t *testing.T) {
+func TestFullFileSystemReturnsErrorInsteadOfSIGBUS(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("mounting a small tmpfs needs root")
 	}

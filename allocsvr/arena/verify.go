@@ -135,11 +135,11 @@ func (v *verifier) slots() error {
 		sp := v.m.space(d.space)
 		if sp == nil {
 			// The space was created after the header was written. Matches fills in its name later.
-			v.m.know([]terms.Space{{ID: d.space, Kind: d.ofSpace(), MaxUID: math.MaxUint64}})
+			v.m.addSpaces([]terms.Space{{ID: d.space, Kind: d.spaceKind(), MaxUID: math.MaxUint64}})
 			sp = v.m.space(d.space)
 		}
-		if sp.Kind != d.ofSpace() {
-			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d holds a %s of space %d, which has %ss", slot, d.ofSpace(), d.space, sp.Kind)
+		if sp.Kind != d.spaceKind() {
+			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d holds a %s of space %d, which has %ss", slot, d.spaceKind(), d.space, sp.Kind)
 		}
 		var err error
 		if d.kind == terms.KindUID {
@@ -218,7 +218,7 @@ func (v *verifier) records(slot uint32, d dirEntry) error {
 	if err != nil {
 		return err
 	}
-	s.records = append(s.records, &Page{Words: v.m.pool.at(slot), section: s.no, slot: slot, life: s.life.Load()})
+	s.records = append(s.records, &Page{Words: v.m.pool.at(slot), section: s.no, slot: slot, generation: s.generation.Load()})
 	return nil
 }
 
@@ -253,7 +253,7 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 		if k.Section(v.m.header.sections) != s.no {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "a name of section %d among those of %d", k.Section(v.m.header.sections), s.no)
 		}
-		if !holds(table, k.Lo) || first+i >= nameTableMax {
+		if !isCandidateTable(table, k.Lo) || first+i >= nameTableMax {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "a name where no search looks")
 		}
 		if set.find(k) != nil {

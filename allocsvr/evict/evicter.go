@@ -139,9 +139,9 @@ func (v *Evicter) step(ctx context.Context) {
 	v.pressed = v.cfg.HighWater >= 0 && (g.pressed(v.pressed, keys, used, limit) || v.crowded && used > g.low)
 	now := time.Now()
 	due := v.lapped.IsZero() || now.Sub(v.lapped) >= v.pace.lapEvery(v.pressed)
-	if due && !v.aging || !v.lapping && v.pressed && (v.crowded || !v.pace.spent) {
+	if due && !v.aging || !v.lapping && v.pressed && (v.crowded || !v.pace.noCandidates) {
 		v.lapping, v.aging, v.left, v.shelves = true, due, len(v.cfg.Table.All()), nil
-		v.pace.began(due)
+		v.pace.beginLap(due)
 		if due {
 			v.lapped = now
 		}
@@ -154,11 +154,11 @@ func (v *Evicter) step(ctx context.Context) {
 		}
 		sh, ok := v.next()
 		if !ok {
-			v.pace.ended(now.Sub(v.begun), v.aging, v.crowded)
+			v.pace.endLap(now.Sub(v.begun), v.aging, v.crowded)
 			v.lapping, v.aging = false, false
 			break
 		}
-		items = append(items, v.look(sh, now.Sub(v.begun), room)...)
+		items = append(items, v.scanShelf(sh, now.Sub(v.begun), room)...)
 	}
 	if len(items) == 0 {
 		return
@@ -188,7 +188,7 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 
 // scanShelf ages the keys of a shelf and closes those to be evicted. If room is true, it evicts the
 // whole page provided that the page is old enough.
-func (v *Evicter) look(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
+func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]
 	open, youngest := false, arena.AgeMax
@@ -198,11 +198,11 @@ func (v *Evicter) look(sh arena.Shelf, now time.Duration, room bool) []storelink
 			open, youngest = true, min(youngest, h.Age)
 		}
 	})
-	whole := room && open && v.pace.old(youngest, v.crowded)
+	whole := room && open && v.pace.evictable(youngest, v.crowded)
 	if whole {
 		sh.Leave()
 	} else if open {
-		v.pace.stays(youngest)
+		v.pace.keep(youngest)
 	}
 	for _, h := range v.held {
 		if whole || h.Closed || v.pace.idle(h.Age, now) {

@@ -19,15 +19,15 @@ type pace struct {
 	ends [arena.AgeMax]time.Duration
 	laps int
 	// evictAge is the minimum age at which a page is evicted under memory pressure.
-	crowd int
+	evictAge int
 	// kept counts the pages not evicted in this lap, indexed by the age of their most recently used
 	// key.
-	left [arena.AgeMax + 1]int
+	kept [arena.AgeMax + 1]int
 	// noCandidates is true if no page can be evicted until keys have aged further.
-	spent bool
+	noCandidates bool
 }
 
-func newPace(idleAfter time.Duration) pace { return pace{idleAfter: idleAfter, crowd: arena.AgeMax} }
+func newPace(idleAfter time.Duration) pace { return pace{idleAfter: idleAfter, evictAge: arena.AgeMax} }
 
 const (
 	// pressedLapEvery is the interval between aging laps under memory pressure.
@@ -50,26 +50,26 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 
 // beginLap records the start of a lap. An aging lap increases the eviction age by one, because
 // pages unused since the last lap become one lap older.
-func (p *pace) began(aging bool) {
-	p.left = [arena.AgeMax + 1]int{}
+func (p *pace) beginLap(aging bool) {
+	p.kept = [arena.AgeMax + 1]int{}
 	if aging {
-		p.crowd = min(p.crowd+1, arena.AgeMax)
+		p.evictAge = min(p.evictAge+1, arena.AgeMax)
 	}
 }
 
 // endLap records the end of a lap. aged is true for an aging lap, and crowded is true if a request
 // is waiting for arena space.
-func (p *pace) ended(now time.Duration, aged, crowded bool) {
+func (p *pace) endLap(now time.Duration, aged, crowded bool) {
 	if aged {
 		copy(p.ends[1:], p.ends[:])
 		p.ends[0] = now
 		p.laps++
 	}
-	p.crowd = arena.AgeMax
-	for p.crowd > 0 && p.left[p.crowd] == 0 {
-		p.crowd--
+	p.evictAge = arena.AgeMax
+	for p.evictAge > 0 && p.kept[p.evictAge] == 0 {
+		p.evictAge--
 	}
-	p.spent = p.crowd == 0 && !crowded
+	p.noCandidates = p.evictAge == 0 && !crowded
 }
 
 // idle reports whether a key of this age has certainly been unused for idleAfter.
@@ -79,12 +79,12 @@ func (p *pace) idle(age int, now time.Duration) bool {
 
 // evictable reports whether memory pressure evicts a page whose most recently used key has the
 // given age.
-func (p *pace) old(youngest int, crowded bool) bool {
-	return youngest >= p.crowd && (youngest > 0 || crowded)
+func (p *pace) evictable(youngest int, crowded bool) bool {
+	return youngest >= p.evictAge && (youngest > 0 || crowded)
 }
 
 // keep counts a page that is not evicted in this lap.
-func (p *pace) stays(youngest int) { p.left[youngest]++ }
+func (p *pace) keep(youngest int) { p.kept[youngest]++ }
 
 // Hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
 const Hysteresis = 10

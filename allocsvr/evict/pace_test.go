@@ -10,20 +10,20 @@ import (
 // lap runs one eviction pass over pages of the given ages, evicting at most one. It returns the age
 // of the evicted page, or −1.
 func lap(p *pace, aging, crowded bool, ages ...int) (chosen int) {
-	p.began(aging)
+	p.beginLap(aging)
 	chosen = -1
 	for _, age := range ages {
-		if chosen < 0 && p.old(age, crowded) {
+		if chosen < 0 && p.evictable(age, crowded) {
 			chosen = age
 			continue
 		}
-		p.stays(age)
+		p.keep(age)
 	}
-	p.ended(time.Second, aging, crowded)
+	p.endLap(time.Second, aging, crowded)
 	return chosen
 }
 
-func TestALapTakesTheOldestThatTheLastOneLeft(t *testing.T) {
+func TestPassEvictsOldestPagesKeptByPreviousPass(t *testing.T) {
 	p := newPace(0)
 	for i, l := range []struct {
 		aging, crowded bool
@@ -50,15 +50,15 @@ func TestALapTakesTheOldestThatTheLastOneLeft(t *testing.T) {
 	}
 }
 
-func TestLapsAreSpentWhenAllIsInUse(t *testing.T) {
+func TestNoEvictionCandidatesWhenAllPagesAreInUse(t *testing.T) {
 	p := newPace(0)
 	for i, l := range []struct {
 		crowded bool
 		age     int
 		want    bool
 	}{{false, 1, false}, {false, 0, true}, {true, 0, false}, {false, 2, false}} {
-		if lap(&p, false, l.crowded, l.age, l.age); p.spent != l.want {
-			t.Errorf("lap %d: spent %v", i, p.spent)
+		if lap(&p, false, l.crowded, l.age, l.age); p.noCandidates != l.want {
+			t.Errorf("lap %d: spent %v", i, p.noCandidates)
 		}
 	}
 }

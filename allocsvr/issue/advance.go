@@ -42,7 +42,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 	for i := range asks {
 		todo[i] = pending{at: i, key: asks[i].Key}
 	}
-	s.persist(ctx, len(asks), most, todo, func(_ context.Context, todo []pending) []pending {
+	s.pollUntilDone(ctx, len(asks), most, todo, func(_ context.Context, todo []pending) []pending {
 		var send []*sections.Advance
 		rest := todo[:0]
 		for _, p := range todo {

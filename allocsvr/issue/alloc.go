@@ -32,7 +32,7 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
 	s.prefetch(asks)
-	var ahead [seekAhead]sought
+	var ahead [seekAhead]seekResult
 	for i := range asks[:min(seekAhead, len(asks))] {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
 	}
@@ -93,7 +93,7 @@ func (s *Issuer) prefetch(asks []Ask) {
 }
 
 // seekResult is the result of Arena.Seek for one key.
-type sought struct {
+type seekResult struct {
 	cell  arena.Cell
 	found bool
 }
@@ -105,7 +105,7 @@ const seekAhead = 8
 // take issues the numbers if the key has enough reserved. The caller must hold the guard, and must
 // have checked that the section is open and the lease valid.
 func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.Cell) bool {
-	first, left, r, fail := a.takeNoted(cell)
+	first, left, r, fail := a.takeAndRecord(cell)
 	if fail != nil {
 		a.Fail(fail)
 		return true
@@ -120,7 +120,7 @@ func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.
 
 // takeAndRecord is Cell.Take, except that for an Ask with a request ID it records the result in the
 // deduplication cache in the same step.
-func (a *Ask) takeNoted(cell arena.Cell) (first, left terms.Seq, r arena.TakeResult, fail *status.Failure) {
+func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.TakeResult, fail *status.Failure) {
 	if a.token == nil {
 		first, left, r = cell.Take(uint64(a.N))
 		return first, left, r, nil
@@ -138,26 +138,26 @@ func (c *pending) follow(other pending) {
 
 // poll answers an Ask with numbers or a failure if it can. Otherwise it records in c what the Ask
 // must wait for.
-func (s *Issuer) look(a *Ask, c *pending) (answered bool) {
+func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
 	s.cfg.Count.ColdLooks.Add(1)
 	if c.replay != nil {
 		c.replay.answer(a)
 		return true
 	}
-	if c.original = nil; !a.begun() && s.cfg.Table.Serves(a.Key) {
+	if c.original = nil; !a.mayTake() && s.cfg.Table.Serves(a.Key) {
 		switch was := s.begin(a); {
 		case a.answered():
 			return true
 		case was.Kind == requestid.Hit:
-			c.replay = s.declareAgain(a.Key, was.First)
+			c.replay = s.startReplay(a.Key, was.First)
 			c.wait = sections.Wait{End: c.replay.done}
 			return false
 		case was.Kind == requestid.Busy:
-			c.wait, c.original = sections.Wait{Late: errUnderWay}, was.Original
+			c.wait, c.original = sections.Wait{Late: errDuplicateInFlight}, was.Original
 			return false
 		}
 	}
-	if a.begun() && s.takeCold(a) {
+	if a.mayTake() && s.takeCold(a) {
 		return true
 	}
 	wait, fail := s.cfg.Table.Acquire(a.Key, terms.Seq(a.N), c.wait.Raise)
@@ -203,7 +203,7 @@ func (s *Issuer) takeCold(a *Ask) (answered bool) {
 		return true
 	}
 	first, h, fail := s.cfg.Table.TakeFirst(in, a.Key, terms.Seq(a.N), func(floor, bound terms.Seq) (terms.Seq, *status.Failure) {
-		return a.extendTakeNoted(cell, floor, bound)
+		return a.extendTakeAndRecord(cell, floor, bound)
 	})
 	switch {
 	case fail != nil:
@@ -218,7 +218,7 @@ func (s *Issuer) takeCold(a *Ask) (answered bool) {
 
 // extendTakeAndRecord is Cell.ExtendTake, except that it also records the result of an Ask with a
 // request ID.
-func (a *Ask) extendTakeNoted(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
+func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
 	if a.token == nil {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
 	}
@@ -228,6 +228,6 @@ func (a *Ask) extendTakeNoted(cell arena.Cell, floor, bound terms.Seq) (first te
 
 // mayTake reports whether the Ask may take numbers: it either has no request ID or holds the ID's
 // token.
-func (a *Ask) begun() bool { return a.ID == nil || a.token != nil }
+func (a *Ask) mayTake() bool { return a.ID == nil || a.token != nil }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }

@@ -73,7 +73,7 @@ func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool)
 	c.todo, c.answered = pendings(cold, func(i int) terms.Key { return asks[i].Key }), make([]int, 0, len(cold))
 	slices.SortStableFunc(c.todo, func(a, b pending) int { return a.key.Compare(b.key) })
 	c.news, c.settled = s.signals()
-	if c.look(now); most <= 0 {
+	if c.poll(now); most <= 0 {
 		c.failWaiting(func(p *pending) *status.Failure { return cmp.Or(p.wait.Late, errReserving) })
 	}
 	if c.finish() {
@@ -124,7 +124,7 @@ func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 		c.expire(context.Canceled, true)
 	case c.due(now):
 		c.news, c.settled = news, settled
-		c.look(now)
+		c.poll(now)
 	}
 	if done = c.finish(); len(c.answered) > 0 {
 		answered := c.answered
@@ -142,15 +142,15 @@ func (c *Cold) due(now time.Time) bool {
 			if closed(p.wait.End) {
 				return true
 			}
-		} else if at := c.lookAt(p); closed(c.news) || closed(p.original) || !at.IsZero() && !now.Before(at) {
+		} else if at := c.pollAt(p); closed(c.news) || closed(p.original) || !at.IsZero() && !now.Before(at) {
 			return true
 		}
 	}
 	return false
 }
 
-// lookAt returns when to poll a key again if no signal arrives, or the zero time for never.
-func (c *Cold) lookAt(p *pending) time.Time {
+// pollAt returns when to poll a key again if no signal arrives, or the zero time for never.
+func (c *Cold) pollAt(p *pending) time.Time {
 	if p.wait.Passing {
 		return c.handOver
 	}
@@ -165,7 +165,7 @@ func (c *Cold) wakeAt(now time.Time) time.Time {
 	}
 	for i := range c.todo {
 		p := &c.todo[i]
-		at := c.lookAt(p)
+		at := c.pollAt(p)
 		switch {
 		case closed(p.wait.End) || closed(p.original):
 			return now
@@ -181,7 +181,7 @@ func (c *Cold) wakeAt(now time.Time) time.Time {
 
 // poll answers the keys whose numbers have arrived, and starts the operations that the remaining
 // keys need.
-func (c *Cold) look(now time.Time) {
+func (c *Cold) poll(now time.Time) {
 	s := c.s
 	share := len(c.todo) // how many more keys may have a reservation in flight
 	if s.cfg.Count.Crowded.Load() > 0 {
@@ -196,13 +196,13 @@ func (c *Cold) look(now time.Time) {
 		case n > 0 && rest[n-1].key == p.key && p.replay == nil && p.commit == nil && rest[n-1].commit == nil:
 			p.follow(rest[n-1])
 		case s.needsStores(&c.asks[p.at], p):
-			if !inFlight && c.lookExact(&c.asks[p.at], p) {
+			if !inFlight && c.pollExact(&c.asks[p.at], p) {
 				c.answered = append(c.answered, p.at)
 				continue
 			}
 		case !inFlight && share <= 0 && p.wait.Raise == nil && p.replay == nil && s.cfg.Table.Serves(p.key):
 			p.follow(last)
-		case !inFlight && s.look(&c.asks[p.at], p):
+		case !inFlight && s.poll(&c.asks[p.at], p):
 			c.answered = append(c.answered, p.at)
 			continue
 		case p.wait.Room:

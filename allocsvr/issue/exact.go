@@ -97,7 +97,7 @@ func (s *Issuer) needsStores(a *Ask, p *pending) bool {
 
 // pollExact is Issuer.poll for an Ask that goes through the stores. It collects the operations to
 // send in c.
-func (c *Cold) lookExact(a *Ask, p *pending) (answered bool) {
+func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	s, t := c.s, c.s.cfg.Table
 	if p.commit != nil {
 		return s.committed(a, p)
@@ -152,12 +152,12 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 	case a.answered():
 		return true
 	case was.Kind == requestid.Hit:
-		p.replay = s.declareAgain(a.Key, was.First)
+		p.replay = s.startReplay(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
 	case was.Kind == requestid.Miss && a.token != nil:
 		p.wait = atOnce // pollExact releases the token.
 	default:
-		p.wait = sections.Wait{Late: errUnderWay, Until: time.Now().Add(pollPause)}
+		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
 	}
 	return false
 }
@@ -234,7 +234,7 @@ func (c *Cold) expire(why error, force bool) {
 		case op != nil && closed(op.done) && c.s.committed(&c.asks[p.at], p):
 			c.answered = append(c.answered, p.at)
 		case p.commit == nil || op.withdraw(force):
-			c.fail(p, c.s.tooLate(p.wait.Late, why))
+			c.fail(p, c.s.timeoutFailure(p.wait.Late, why))
 		case force:
 			c.fail(p, errInDoubt)
 		default:

@@ -139,7 +139,7 @@ func (r Result) Prev() terms.Seq { return r.First - 1 }
 
 // timeoutFailure returns the failure for a key that timed out. late, if not nil, describes what the
 // key was waiting for.
-func (s *Issuer) tooLate(late *status.Failure, err error) *status.Failure {
+func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
 		return sections.ErrStopping

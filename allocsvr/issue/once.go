@@ -18,7 +18,7 @@ import (
 // token, without which it cannot take numbers. A token holder never needs another token to finish,
 // so requests cannot deadlock.
 
-var errUnderWay = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this id is still under way")
+var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this id is still under way")
 
 // begin checks the deduplication cache for the Ask's request ID. It answers a cache hit, unless the
 // cached result followed a gap, which the caller must then read and report again.
@@ -48,7 +48,7 @@ type replay struct {
 }
 
 // startReplay starts reading the key's gaps from the stores in the background.
-func (s *Issuer) declareAgain(key terms.Key, first terms.Seq) *replay {
+func (s *Issuer) startReplay(key terms.Key, first terms.Seq) *replay {
 	r := &replay{first: first, done: make(chan struct{})}
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.MaxWait)
@@ -66,12 +66,12 @@ func (r *replay) answer(a *Ask) {
 		return
 	}
 	a.Result = Result{First: r.first, Count: a.N, Replayed: true}
-	a.HoleFrom, a.HoleTo = holeBefore(r.gaps, r.first)
+	a.HoleFrom, a.HoleTo = gapBefore(r.gaps, r.first)
 }
 
 // gapBefore returns the recorded gap that ends just before first, merged with adjacent gaps. It
 // returns zeros if there is none.
-func holeBefore(gaps []*seqpb.Gap, first terms.Seq) (from, to terms.Seq) {
+func gapBefore(gaps []*seqpb.Gap, first terms.Seq) (from, to terms.Seq) {
 	for _, g := range slices.Backward(gaps) {
 		switch {
 		case to == 0 && terms.Seq(g.From) < first && terms.Seq(g.To) >= first-1:

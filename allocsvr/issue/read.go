@@ -114,7 +114,7 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most ti
 	}
 	todo := pendings(cold, func(i int) terms.Key { return reads[i].Key })
 	back := readRetryMin
-	s.persist(ctx, len(reads), most, todo, func(ctx context.Context, todo []pending) []pending {
+	s.pollUntilDone(ctx, len(reads), most, todo, func(ctx context.Context, todo []pending) []pending {
 		pause := back
 		back = min(2*back, readRetryMax)
 		var exact, owned, rest []pending

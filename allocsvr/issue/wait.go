@@ -40,7 +40,7 @@ const handOverWait = 250 * time.Millisecond
 // calls look, which answers the keys that it can, starts operations for the others and returns
 // them. It calls fail for each key that it gives up on. It returns false if too many requests are
 // already waiting.
-func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo []pending,
+func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration, todo []pending,
 	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
 ) bool {
 	if !s.enter(keys) {
@@ -75,7 +75,7 @@ func (s *Issuer) persist(ctx context.Context, keys int, most time.Duration, todo
 		if ctx.Err() != nil || s.stopping() {
 			// The caller has canceled or timed out, or the node is stopping.
 			for _, p := range todo {
-				fail(p.at, s.tooLate(p.wait.Late, ctx.Err()))
+				fail(p.at, s.timeoutFailure(p.wait.Late, ctx.Err()))
 			}
 			return true
 		}
@@ -124,7 +124,7 @@ func (s *Issuer) awaitAny(ctx context.Context, until time.Time, event <-chan str
 }
 
 // keysPerWaitSlot is the number of keys that count as one additional request against MaxInFlight.
-const keysAWait = 64
+const keysPerWaitSlot = 64
 
 // enter adds a request to the waiting count. It returns false if too many requests are waiting;
 // otherwise the caller must call leave later.
@@ -142,7 +142,7 @@ func (s *Issuer) leave(keys int) { s.cfg.Count.Waiting.Add(-s.weight(keys)) }
 // weight returns how much a request counts against MaxInFlight. It is capped so that even the
 // largest request can be admitted.
 func (s *Issuer) weight(keys int) int64 {
-	return int64(min(1+keys/keysAWait, max(1, s.cfg.MaxInFlight/8)))
+	return int64(min(1+keys/keysPerWaitSlot, max(1, s.cfg.MaxInFlight/8)))
 }
 
 func (s *Issuer) stopping() bool { return closed(s.cfg.Stopping) }

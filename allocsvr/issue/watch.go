@@ -98,13 +98,13 @@ func (p *pusher) run(ctx context.Context, kw *keyWatch) error {
 		case <-p.s.cfg.Stopping:
 			return sections.ErrStopping
 		}
-		doubtful := kw.look()
+		doubtful := kw.poll()
 		// Send the values found in the arena without waiting for the store reads.
 		if err := p.push(kw); err != nil {
 			return err
 		}
 		if len(doubtful) > 0 {
-			kw.ask(ctx, doubtful)
+			kw.readKeys(ctx, doubtful)
 			if err := p.push(kw); err != nil {
 				return err
 			}
@@ -124,7 +124,7 @@ func (p *pusher) pause() time.Duration { return watchPause(p.interval, p.s.cfg.C
 
 // push sends the pending updates, or a keepalive if one is due.
 func (p *pusher) push(kw *keyWatch) error {
-	m := kw.news()
+	m := kw.updates()
 	if m == nil {
 		if time.Since(p.last) < watchAlive {
 			return nil
@@ -195,14 +195,14 @@ func newKeyWatch(s *Issuer, keys []terms.Key) *keyWatch {
 
 // poll reads the cells of the keys that may have changed, and returns the keys that must be read
 // from the stores.
-func (kw *keyWatch) look() (doubtful []int) {
+func (kw *keyWatch) poll() (doubtful []int) {
 	r := kw.s.cfg.Table.Ranges()
 	moved := r != kw.ranges
 	kw.ranges, kw.polls, kw.pollAll = r, false, len(kw.unread) == 0
 	var found []int
 	rest := kw.sections[:0]
 	for _, ws := range kw.sections {
-		found = kw.lookAt(&ws, moved, found)
+		found = kw.pollAt(&ws, moved, found)
 		if len(ws.keys) > 0 {
 			rest = append(rest, ws)
 		}
@@ -216,9 +216,9 @@ func (kw *keyWatch) look() (doubtful []int) {
 	return append(doubtful, found...)
 }
 
-// lookAt polls the keys of one section. It holds the guard for that section only, so that closing a
+// pollAt polls the keys of one section. It holds the guard for that section only, so that closing a
 // section does not wait for all of a large subscription.
-func (kw *keyWatch) lookAt(ws *watchedSection, moved bool, doubtful []int) []int {
+func (kw *keyWatch) pollAt(ws *watchedSection, moved bool, doubtful []int) []int {
 	defer kw.s.cfg.Arena.Guard().Enter().Exit()
 	live := ws.keys[:0]
 	for _, i := range ws.keys {
@@ -290,7 +290,7 @@ func (k *watchedKey) set(v terms.Seq, held bool) {
 
 // readKeys reads up to watchReadKeys of the keys as Current does. Keys that this node does not
 // serve are dropped from the subscription, and keys that time out stay unread.
-func (kw *keyWatch) ask(ctx context.Context, doubtful []int) {
+func (kw *keyWatch) readKeys(ctx context.Context, doubtful []int) {
 	n := min(len(doubtful), watchReadKeys)
 	rs := make([]Read, n)
 	for j, i := range doubtful[:n] {
@@ -333,7 +333,7 @@ func (kw *keyWatch) fail(i int, f *status.Failure) {
 }
 
 // updates returns the changes and failures not yet sent, or nil if there are none.
-func (kw *keyWatch) news() *seqpb.KeyValues {
+func (kw *keyWatch) updates() *seqpb.KeyValues {
 	m := &seqpb.KeyValues{Failures: kw.failed}
 	kw.failed = nil
 	for i := range kw.keys {

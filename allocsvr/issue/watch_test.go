@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestManyWatchedKeysAreLookedAtLessOften(t *testing.T) {
+func TestWatchIntervalGrowsWithWatchedKeys(t *testing.T) {
 	if watchPause(watchInterval, 1000) != watchInterval {
 		t.Error("few keys stretch the interval")
 	}

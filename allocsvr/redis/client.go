@@ -20,63 +20,63 @@ type client struct {
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
 	// who is the client's login. Its permissions can change at any time.
-	who    *access.Login
-	resp   int // RESP protocol version, 2 or 3
-	space  int // the database number
-	db     rediskey.Database
-	name   string
-	tx     transaction
-	parser parser
-	t      *turn // set while commands are running
-	held   int   // bytes that chargeBuffers has added to Server.bufferedBytes
+	who          *access.Login
+	resp         int // RESP protocol version, 2 or 3
+	space        int // the database number
+	db           rediskey.Database
+	name         string
+	tx           transaction
+	parser       parser
+	t            *workspace // set while commands are running
+	chargedBytes int        // bytes that chargeBuffers has added to Server.bufferedBytes
 
 	subscriptions []subscription
 }
 
 // authorized reports whether the client is authenticated and has at least read permission.
-func (c *client) letIn() bool { return c.authed && c.who.May(readRule) == nil }
+func (c *client) authorized() bool { return c.authed && c.who.May(readRule) == nil }
 
 var readRule = access.RuleOf(access.Redis, "GET")
 
 const (
 	// unauthenticatedArgsMax limits the argument count of an incomplete command from an
 	// unauthenticated client. Redis has the same limit.
-	strangerArgs = 10
+	unauthenticatedArgsMax = 10
 	// bufferedBytesMax limits the total memory that all clients hold in partial commands,
 	// transactions and unread replies.
-	heldMax = 32 << 20
+	bufferedBytesMax = 32 << 20
 	// A client's buffers do not count toward bufferedBytesMax unless they exceed bufferedBytesFree.
-	heldSmall = 8 << 10
+	bufferedBytesFree = 8 << 10
 )
 
 // chargeBuffers counts the given connection buffer size, plus the client's parser and transaction
 // memory, toward bufferedBytesMax. It returns false if the client's usage grew and the total
 // exceeds that limit.
-func (c *client) hold(buffers int) bool {
+func (c *client) chargeBuffers(buffers int) bool {
 	n := buffers + cap(c.parser.spans)*spanBytes + cap(c.tx.text)
-	if n <= heldSmall {
+	if n <= bufferedBytesFree {
 		n = 0
 	}
-	more := n - c.held
-	c.held = n
-	return more == 0 || c.s.held.Add(int64(more)) <= heldMax || more < 0
+	more := n - c.chargedBytes
+	c.chargedBytes = n
+	return more == 0 || c.s.bufferedBytes.Add(int64(more)) <= bufferedBytesMax || more < 0
 }
 
 // release frees the client's parser and transaction memory after its last reply was sent.
 func (c *client) release() {
 	c.parser, c.tx = parser{}, transaction{}
-	c.s.held.Add(-int64(c.held))
-	c.held = 0
+	c.s.bufferedBytes.Add(-int64(c.chargedBytes))
+	c.chargedBytes = 0
 }
 
-var errNoRoom = protocolErrorf("client buffers are full of partial commands or unread replies: try again")
+var errBuffersFull = protocolErrorf("client buffers are full of partial commands or unread replies: try again")
 
 // commandStatus tells the connection's handler what to do after a command.
-type verdict uint8
+type commandStatus uint8
 
 const (
 	// done means that the next command may run.
-	done verdict = iota
+	done commandStatus = iota
 	// waiting means that the caller must run workspace.waits, which writes the pending replies.
 	waiting
 	// redo means that earlier commands must wait first, and that this command must be retried after
@@ -96,14 +96,14 @@ const unsentMax = 64 << 10
 
 // process runs the commands in the input and returns the number of bytes consumed. If the status is
 // done, any remaining bytes are an incomplete command.
-func (c *client) carryOut(in []byte) (used int, v verdict) {
+func (c *client) process(in []byte) (used int, v commandStatus) {
 	defer func() {
 		if v != waiting {
 			c.t.endRequests()
 		}
 	}()
 	for {
-		if c.tx.runs {
+		if c.tx.running {
 			n, v := c.commands(c.tx.text[c.tx.at:])
 			if c.tx.at += n; v != done {
 				return used, v
@@ -117,16 +117,16 @@ func (c *client) carryOut(in []byte) (used int, v verdict) {
 	}
 }
 
-func (c *client) commands(in []byte) (used int, v verdict) {
+func (c *client) commands(in []byte) (used int, v commandStatus) {
 	t := c.t
 	for used < len(in) {
 		args, n, err := c.parser.next(in[used:], t.args)
 		t.args = args
-		if n == 0 && err == nil && c.parser.multi && c.parser.left+len(c.parser.spans) > strangerArgs && !c.letIn() {
+		if n == 0 && err == nil && c.parser.multi && c.parser.left+len(c.parser.spans) > unauthenticatedArgsMax && !c.authorized() {
 			err = protocolErrorf("unauthenticated multibulk length")
 		}
 		switch {
-		case err != nil && !c.settle():
+		case err != nil && !c.flushBatch():
 			return used, waiting // the bad command is parsed again after the wait
 		case err != nil:
 			var pe *protocolError
@@ -135,13 +135,13 @@ func (c *client) commands(in []byte) (used int, v verdict) {
 			}
 			return len(in), quit
 		case n == 0:
-			return used, c.settled()
+			return used, c.flushStatus()
 		case len(args) == 0:
 			used += n
 			continue
 		}
-		if c.id < c.s.disconnectBelow.Load() && !c.tx.runs {
-			if !c.settle() {
+		if c.id < c.s.disconnectBelow.Load() && !c.tx.running {
+			if !c.flushBatch() {
 				return used, waiting
 			}
 			return len(in), quit
@@ -158,18 +158,18 @@ func (c *client) commands(in []byte) (used int, v verdict) {
 		if v != done {
 			return used, v
 		}
-		if len(t.w.b) > unsentMax && !c.tx.runs {
-			if v = c.settled(); v == done {
+		if len(t.w.b) > unsentMax && !c.tx.running {
+			if v = c.flushStatus(); v == done {
 				v = full
 			}
 			return used, v
 		}
 	}
-	return used, c.settled()
+	return used, c.flushStatus()
 }
 
-func (c *client) settled() verdict {
-	if !c.settle() {
+func (c *client) flushStatus() commandStatus {
+	if !c.flushBatch() {
 		return waiting
 	}
 	return done
@@ -181,7 +181,7 @@ func (c *client) settled() verdict {
 // A rejected command after MULTI, or a WATCH before it, aborts the transaction, so that EXEC runs
 // nothing. This protects a client that pipelines MULTI … EXEC and so sees the error too late.
 type transaction struct {
-	open, spoiled, runs bool
+	open, aborted, running bool
 
 	commands int
 	text     []byte
@@ -192,23 +192,23 @@ type transaction struct {
 const transactionMax = maxCommand
 
 // queue handles a command that arrives after MULTI. raw is the command's wire encoding.
-func (c *client) queue(args [][]byte, raw []byte) verdict {
+func (c *client) queue(args [][]byte, raw []byte) commandStatus {
 	tx := &c.tx
 	cmd, reason := c.find(args)
 	switch {
 	case reason != "":
-	case cmd.kind&atOnce != 0:
+	case cmd.kind&notQueued != 0:
 		return c.do(args)
-	case cmd.kind&alone != 0:
+	case cmd.kind&notInTransaction != 0:
 		reason = fmt.Sprintf("ERR %s is not allowed in a transaction", printable(args[0]))
 	case len(tx.text)+len(raw) > transactionMax:
 		reason = fmt.Sprintf("ERR transaction of more than %d bytes: send fewer commands at once", transactionMax)
 	}
 	if reason != "" {
-		tx.spoil()
+		tx.abort()
 		return c.refuse(reason)
 	}
-	if !tx.spoiled {
+	if !tx.aborted {
 		tx.commands++
 		tx.text = append(tx.text, raw...)
 	}
@@ -216,7 +216,7 @@ func (c *client) queue(args [][]byte, raw []byte) verdict {
 	return done
 }
 
-func (tx *transaction) spoil() { *tx = transaction{open: tx.open, spoiled: true} }
+func (tx *transaction) abort() { *tx = transaction{open: tx.open, aborted: true} }
 
 func multi(c *client, _ [][]byte) {
 	if c.tx.open {
@@ -238,15 +238,15 @@ func discard(c *client, _ [][]byte) {
 
 // execute handles EXEC. It writes the reply header, and client.process then runs the queued
 // commands.
-func execute(c *client, _ [][]byte) verdict {
+func execute(c *client, _ [][]byte) commandStatus {
 	switch tx := &c.tx; {
 	case !tx.open:
 		c.t.w.error("ERR EXEC without MULTI")
-	case tx.spoiled:
+	case tx.aborted:
 		c.tx = transaction{}
 		c.t.w.error("EXECABORT Transaction discarded because of previous errors.")
 	default:
-		tx.open, tx.runs = false, true
+		tx.open, tx.running = false, true
 		c.t.w.array(tx.commands)
 		return executing
 	}
@@ -259,12 +259,12 @@ func watch(c *client, _ [][]byte) {
 		c.t.w.error("ERR WATCH inside MULTI is not allowed")
 		return
 	}
-	c.tx.spoil()
+	c.tx.abort()
 	c.t.w.error("ERR WATCH is not supported, and the next EXEC will do nothing: INCR and SETNX need no transaction")
 }
 
 func unwatch(c *client, _ [][]byte) {
-	if !c.tx.runs {
+	if !c.tx.running {
 		c.tx = transaction{}
 	}
 	c.t.w.simple("OK")

@@ -14,7 +14,7 @@ import (
 
 // The test runs real Python, Go and Node.js client libraries with their default settings, which
 // covers their connection setup and reply parsing.
-func TestRealClientsWork(t *testing.T) {
+func TestPythonGoAndNodeClientLibrariesWork(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("builds and fetches clients")

@@ -13,11 +13,11 @@ import (
 
 // command describes one Redis command. docs/reference/redis.md lists them all.
 type command struct {
-	run func(c *client, args [][]byte) verdict
+	run func(c *client, args [][]byte) commandStatus
 	// minArgs and maxArgs bound the number of arguments after the name. A negative maxArgs means no
 	// limit.
-	least, most int
-	kind        kind
+	minArgs, maxArgs int
+	kind             kind
 	// rule is the command's authorization rule from package access.
 	rule access.Rule
 	// op is the pipeline operation under which the command is counted, or nil.
@@ -32,15 +32,15 @@ type kind uint16
 
 const (
 	// allowedBeforeAuth marks a command that needs no password.
-	open kind = 1 << iota
+	allowedBeforeAuth kind = 1 << iota
 	// batched marks a command that runs in one batch with adjacent commands of the same operation
 	// (see client.batch).
 	batched
 	// notInTransaction marks a command that is rejected in a transaction, because its reply is
 	// large or it changes later replies.
-	alone
+	notInTransaction
 	// notQueued marks a command that runs immediately even inside a transaction.
-	atOnce
+	notQueued
 	// writes and reads mark commands that modify or read counters.
 	writes
 	reads
@@ -55,90 +55,90 @@ const (
 var commands map[string]*command
 
 const (
-	neverBack    = "numbers are never taken back"
-	neverRemoved = "a counter is never removed, or its numbers would be issued again"
-	notListed    = "keys are not listed: only a fingerprint of each name is stored"
-	noScripts    = "there are no scripts: INCR, INCRBY and SETNX are atomic by themselves"
+	neverDecreased = "numbers are never taken back"
+	neverRemoved   = "a counter is never removed, or its numbers would be issued again"
+	notListed      = "keys are not listed: only a fingerprint of each name is stored"
+	noScripts      = "there are no scripts: INCR, INCRBY and SETNX are atomic by themselves"
 )
 
 func init() {
 	seed := setting{ifAbsent: true, reply: replyApplied}.pairs
 	commands = map[string]*command{
-		"INCR":        {run: incr, least: 1, most: 1, kind: batched | writes | keyed},
-		"INCRBY":      {run: onKeys(incrBy), least: 2, most: 2, kind: batched | writes | keyed},
-		"DECRBY":      {run: decrBy, refuses: decrements, least: 2, most: 2, kind: batched | writes | keyed},
-		"INCRBYFLOAT": {run: onKeys(incrByFloat), least: 2, most: 2, kind: writes | keyed},
-		"EVAL":        {run: eval, refuses: unknownScript, least: 2, most: -1, kind: writes},
+		"INCR":        {run: incr, minArgs: 1, maxArgs: 1, kind: batched | writes | keyed},
+		"INCRBY":      {run: onKeys(incrBy), minArgs: 2, maxArgs: 2, kind: batched | writes | keyed},
+		"DECRBY":      {run: decrBy, refuses: decrements, minArgs: 2, maxArgs: 2, kind: batched | writes | keyed},
+		"INCRBYFLOAT": {run: onKeys(incrByFloat), minArgs: 2, maxArgs: 2, kind: writes | keyed},
+		"EVAL":        {run: eval, refuses: unknownScript, minArgs: 2, maxArgs: -1, kind: writes},
 
-		"GET":    {run: onKeys(get), least: 1, most: 1, kind: batched | reads | keyed},
-		"GETEX":  {run: getExpiring, least: 1, most: 3, kind: batched | reads | keyed},
-		"MGET":   {run: onKeys(read(answerValues)), least: 1, most: -1, kind: reads | keys},
-		"EXISTS": {run: onKeys(read(answerCount)), least: 1, most: -1, kind: reads | keys},
-		"STRLEN": {run: onKeys(read(answerLength)), least: 1, most: 1, kind: reads | keyed},
-		"TYPE":   {run: onKeys(read(answerType)), least: 1, most: 1, kind: reads | keyed},
-		"TTL":    {run: onKeys(read(answerTTL)), least: 1, most: 1, kind: reads | keyed},
-		"PTTL":   {run: onKeys(read(answerTTL)), least: 1, most: 1, kind: reads | keyed},
+		"GET":    {run: onKeys(get), minArgs: 1, maxArgs: 1, kind: batched | reads | keyed},
+		"GETEX":  {run: getExpiring, minArgs: 1, maxArgs: 3, kind: batched | reads | keyed},
+		"MGET":   {run: onKeys(read(answerValues)), minArgs: 1, maxArgs: -1, kind: reads | keys},
+		"EXISTS": {run: onKeys(read(answerCount)), minArgs: 1, maxArgs: -1, kind: reads | keys},
+		"STRLEN": {run: onKeys(read(answerLength)), minArgs: 1, maxArgs: 1, kind: reads | keyed},
+		"TYPE":   {run: onKeys(read(answerType)), minArgs: 1, maxArgs: 1, kind: reads | keyed},
+		"TTL":    {run: onKeys(read(answerTTL)), minArgs: 1, maxArgs: 1, kind: reads | keyed},
+		"PTTL":   {run: onKeys(read(answerTTL)), minArgs: 1, maxArgs: 1, kind: reads | keyed},
 
-		"SET":    {run: setTo, least: 2, most: -1, kind: writes | keyed},
-		"SETEX":  {run: setExpiring, least: 3, most: 3, kind: writes | keyed},
-		"PSETEX": {run: setExpiring, least: 3, most: 3, kind: writes | keyed},
-		"SETNX":  {run: onKeys(seed), least: 2, most: 2, kind: writes | keyed},
-		"GETSET": {run: onKeys(setting{reply: replyPrevious}.pairs), least: 2, most: 2, kind: writes | keyed},
-		"MSET":   {run: onKeys(setting{}.pairs), least: 2, most: -1, kind: writes | keys | paired},
-		"MSETNX": {run: onKeys(seed), least: 2, most: -1, kind: writes | keys | paired},
+		"SET":    {run: setTo, minArgs: 2, maxArgs: -1, kind: writes | keyed},
+		"SETEX":  {run: setExpiring, minArgs: 3, maxArgs: 3, kind: writes | keyed},
+		"PSETEX": {run: setExpiring, minArgs: 3, maxArgs: 3, kind: writes | keyed},
+		"SETNX":  {run: onKeys(seed), minArgs: 2, maxArgs: 2, kind: writes | keyed},
+		"GETSET": {run: onKeys(setting{reply: replyPrevious}.pairs), minArgs: 2, maxArgs: 2, kind: writes | keyed},
+		"MSET":   {run: onKeys(setting{}.pairs), minArgs: 2, maxArgs: -1, kind: writes | keys | paired},
+		"MSETNX": {run: onKeys(seed), minArgs: 2, maxArgs: -1, kind: writes | keys | paired},
 
-		"HINCRBY":      {run: onFields(incrBy), least: 3, most: 3, kind: batched | writes | keyed},
-		"HINCRBYFLOAT": {run: onFields(incrByFloat), least: 3, most: 3, kind: writes | keyed},
-		"HGET":         {run: onFields(get), least: 2, most: 2, kind: batched | reads | keyed},
-		"HMGET":        {run: onFields(read(answerValues)), least: 2, most: -1, kind: reads | keyed},
-		"HEXISTS":      {run: onFields(read(answerCount)), least: 2, most: 2, kind: reads | keyed},
-		"HSTRLEN":      {run: onFields(read(answerLength)), least: 2, most: 2, kind: reads | keyed},
-		"HSET":         {run: onFields(setting{reply: replyCreated}.pairs), least: 3, most: -1, kind: writes | keyed | paired},
-		"HMSET":        {run: onFields(setting{}.pairs), least: 3, most: -1, kind: writes | keyed | paired},
-		"HSETNX":       {run: onFields(seed), least: 3, most: 3, kind: writes | keyed},
+		"HINCRBY":      {run: onFields(incrBy), minArgs: 3, maxArgs: 3, kind: batched | writes | keyed},
+		"HINCRBYFLOAT": {run: onFields(incrByFloat), minArgs: 3, maxArgs: 3, kind: writes | keyed},
+		"HGET":         {run: onFields(get), minArgs: 2, maxArgs: 2, kind: batched | reads | keyed},
+		"HMGET":        {run: onFields(read(answerValues)), minArgs: 2, maxArgs: -1, kind: reads | keyed},
+		"HEXISTS":      {run: onFields(read(answerCount)), minArgs: 2, maxArgs: 2, kind: reads | keyed},
+		"HSTRLEN":      {run: onFields(read(answerLength)), minArgs: 2, maxArgs: 2, kind: reads | keyed},
+		"HSET":         {run: onFields(setting{reply: replyCreated}.pairs), minArgs: 3, maxArgs: -1, kind: writes | keyed | paired},
+		"HMSET":        {run: onFields(setting{}.pairs), minArgs: 3, maxArgs: -1, kind: writes | keyed | paired},
+		"HSETNX":       {run: onFields(seed), minArgs: 3, maxArgs: 3, kind: writes | keyed},
 
-		"EXPIRE":    {run: now(expire), least: 2, most: 3, kind: writes | keyed},
-		"PEXPIRE":   {run: now(expire), least: 2, most: 3, kind: writes | keyed},
-		"EXPIREAT":  {run: now(expire), least: 2, most: 3, kind: writes | keyed},
-		"PEXPIREAT": {run: now(expire), least: 2, most: 3, kind: writes | keyed},
-		"PERSIST":   {run: now(expire), least: 1, most: 1, kind: writes | keyed},
+		"EXPIRE":    {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
+		"PEXPIRE":   {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
+		"EXPIREAT":  {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
+		"PEXPIREAT": {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
+		"PERSIST":   {run: nonBlocking(expire), minArgs: 1, maxArgs: 1, kind: writes | keyed},
 
-		"MULTI":   {run: now(multi), kind: atOnce},
-		"EXEC":    {run: execute, kind: atOnce},
-		"DISCARD": {run: now(discard), kind: atOnce},
-		"WATCH":   {run: now(watch), least: 1, most: -1, kind: atOnce | keys},
-		"UNWATCH": {run: now(unwatch)},
+		"MULTI":   {run: nonBlocking(multi), kind: notQueued},
+		"EXEC":    {run: execute, kind: notQueued},
+		"DISCARD": {run: nonBlocking(discard), kind: notQueued},
+		"WATCH":   {run: nonBlocking(watch), minArgs: 1, maxArgs: -1, kind: notQueued | keys},
+		"UNWATCH": {run: nonBlocking(unwatch)},
 
-		"WAIT":    {run: now(wait), least: 2, most: 2},
-		"WAITAOF": {run: now(waitAOF), least: 3, most: 3},
+		"WAIT":    {run: nonBlocking(wait), minArgs: 2, maxArgs: 2},
+		"WAITAOF": {run: nonBlocking(waitAOF), minArgs: 3, maxArgs: 3},
 
-		"SENTINEL":     {run: now(sentinel), least: 1, most: 2, kind: alone},
-		"SUBSCRIBE":    {run: now(subscribe("subscribe", false)), refuses: otherChannels, least: 1, most: channelsMax, kind: alone},
-		"PSUBSCRIBE":   {run: now(subscribe("psubscribe", true)), refuses: otherChannels, least: 1, most: channelsMax, kind: alone},
-		"UNSUBSCRIBE":  {run: now(unsubscribe("unsubscribe", false)), refuses: otherChannels, most: channelsMax, kind: alone},
-		"PUNSUBSCRIBE": {run: now(unsubscribe("punsubscribe", true)), refuses: otherChannels, most: channelsMax, kind: alone},
+		"SENTINEL":     {run: nonBlocking(sentinel), minArgs: 1, maxArgs: 2, kind: notInTransaction},
+		"SUBSCRIBE":    {run: nonBlocking(subscribe("subscribe", false)), refuses: otherChannels, minArgs: 1, maxArgs: channelsMax, kind: notInTransaction},
+		"PSUBSCRIBE":   {run: nonBlocking(subscribe("psubscribe", true)), refuses: otherChannels, minArgs: 1, maxArgs: channelsMax, kind: notInTransaction},
+		"UNSUBSCRIBE":  {run: nonBlocking(unsubscribe("unsubscribe", false)), refuses: otherChannels, maxArgs: channelsMax, kind: notInTransaction},
+		"PUNSUBSCRIBE": {run: nonBlocking(unsubscribe("punsubscribe", true)), refuses: otherChannels, maxArgs: channelsMax, kind: notInTransaction},
 
-		"READONLY":  {run: now(acknowledge)},
-		"READWRITE": {run: now(acknowledge)},
+		"READONLY":  {run: nonBlocking(acknowledge)},
+		"READWRITE": {run: nonBlocking(acknowledge)},
 
-		"PING":    {run: now(ping), most: 1},
-		"ECHO":    {run: now(func(c *client, a [][]byte) { c.t.w.bulk(a[0]) }), least: 1, most: 1},
-		"SELECT":  {run: now(selectSpace), least: 1, most: 1},
-		"HELLO":   {run: now(hello), most: -1, kind: open | alone},
-		"AUTH":    {run: now(auth), least: 1, most: 2, kind: open | alone},
-		"CLIENT":  {run: now(aboutClient), least: 1, most: -1, kind: alone},
-		"CLUSTER": {run: now(aboutCluster), least: 1, most: -1, kind: alone},
-		"COMMAND": {run: now(aboutCommands), most: -1, kind: alone},
-		"CONFIG":  {run: now(configGet), least: 1, most: -1, kind: alone},
-		"INFO":    {run: now(info), most: -1, kind: alone},
-		"ROLE":    {run: now(role), kind: alone},
-		"QUIT":    {run: goodbye, most: -1, kind: open | atOnce},
+		"PING":    {run: nonBlocking(ping), maxArgs: 1},
+		"ECHO":    {run: nonBlocking(func(c *client, a [][]byte) { c.t.w.bulk(a[0]) }), minArgs: 1, maxArgs: 1},
+		"SELECT":  {run: nonBlocking(selectSpace), minArgs: 1, maxArgs: 1},
+		"HELLO":   {run: nonBlocking(hello), maxArgs: -1, kind: allowedBeforeAuth | notInTransaction},
+		"AUTH":    {run: nonBlocking(auth), minArgs: 1, maxArgs: 2, kind: allowedBeforeAuth | notInTransaction},
+		"CLIENT":  {run: nonBlocking(clientCommand), minArgs: 1, maxArgs: -1, kind: notInTransaction},
+		"CLUSTER": {run: nonBlocking(clusterCommand), minArgs: 1, maxArgs: -1, kind: notInTransaction},
+		"COMMAND": {run: nonBlocking(commandCommand), maxArgs: -1, kind: notInTransaction},
+		"CONFIG":  {run: nonBlocking(configGet), minArgs: 1, maxArgs: -1, kind: notInTransaction},
+		"INFO":    {run: nonBlocking(info), maxArgs: -1, kind: notInTransaction},
+		"ROLE":    {run: nonBlocking(role), kind: notInTransaction},
+		"QUIT":    {run: quitCommand, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
 		// A web page can make a browser send an HTTP request to this port. These words identify
 		// such a request, and close the connection without a reply.
-		"POST":  {run: hangUp, most: -1, kind: open | atOnce},
-		"HOST:": {run: hangUp, most: -1, kind: open | atOnce},
+		"POST":  {run: hangUp, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
+		"HOST:": {run: hangUp, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
 
-		"DECR":     {refused: neverBack},
+		"DECR":     {refused: neverDecreased},
 		"DEL":      {refused: neverRemoved},
 		"UNLINK":   {refused: neverRemoved},
 		"GETDEL":   {refused: neverRemoved},
@@ -162,8 +162,8 @@ func init() {
 }
 
 // nonBlocking adapts a handler that always completes without waiting.
-func now(run func(c *client, args [][]byte)) func(*client, [][]byte) verdict {
-	return func(c *client, args [][]byte) verdict {
+func nonBlocking(run func(c *client, args [][]byte)) func(*client, [][]byte) commandStatus {
+	return func(c *client, args [][]byte) commandStatus {
 		run(c, args)
 		return done
 	}
@@ -192,9 +192,9 @@ func (c *client) find(args [][]byte) (cmd *command, reason string) {
 		return nil, fmt.Sprintf("ERR unknown command '%s'", printable(args[0]))
 	case cmd.refused != "":
 		return nil, fmt.Sprintf("ERR %s is refused: %s", string(name), cmd.refused)
-	case given < cmd.least || cmd.most >= 0 && given > cmd.most || cmd.kind&paired != 0 && (given-cmd.least)%2 != 0:
+	case given < cmd.minArgs || cmd.maxArgs >= 0 && given > cmd.maxArgs || cmd.kind&paired != 0 && (given-cmd.minArgs)%2 != 0:
 		return nil, fmt.Sprintf("ERR wrong number of arguments for '%s' command", strings.ToLower(string(name)))
-	case !c.authed && cmd.kind&open == 0:
+	case !c.authed && cmd.kind&allowedBeforeAuth == 0:
 		return nil, noAuth
 	}
 	if reason = c.denied(cmd.rule); reason == "" && cmd.refuses != nil {
@@ -223,7 +223,7 @@ func (c *client) denied(r access.Rule) string {
 }
 
 // do validates and runs one command without blocking.
-func (c *client) do(args [][]byte) verdict {
+func (c *client) do(args [][]byte) commandStatus {
 	notReady := c.s.cfg.Guard.Ready()
 	cmd, reason := c.find(args)
 	if notReady != nil {
@@ -232,15 +232,15 @@ func (c *client) do(args [][]byte) verdict {
 	if reason != "" {
 		return c.refuse(reason)
 	}
-	if cmd.kind&batched == 0 && !c.settle() {
+	if cmd.kind&batched == 0 && !c.flushBatch() {
 		return redo
 	}
 	return cmd.run(c, args[1:])
 }
 
 // refuse writes an error reply, after the replies of any batched commands that precede it.
-func (c *client) refuse(reason string) verdict {
-	if !c.settle() {
+func (c *client) refuse(reason string) commandStatus {
+	if !c.flushBatch() {
 		return redo
 	}
 	code := seqpb.Code_CODE_INVALID_ARGUMENT
@@ -260,9 +260,9 @@ func printable(b []byte) string {
 	return strings.Trim(strconv.QuoteToASCII(string(b)), `"`)
 }
 
-func goodbye(c *client, _ [][]byte) verdict {
+func quitCommand(c *client, _ [][]byte) commandStatus {
 	c.t.w.simple("OK")
 	return quit
 }
 
-func hangUp(*client, [][]byte) verdict { return quit }
+func hangUp(*client, [][]byte) commandStatus { return quit }

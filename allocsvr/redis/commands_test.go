@@ -10,8 +10,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-func TestAStandardClientWorks(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestGoRedisClientRunsBasicCommands(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		ctx := context.Background()
 		for _, protocol := range []int{2, 3} {
@@ -71,8 +71,8 @@ func TestKeysOwnedElsewhereAreForwarded(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeDoneIsAnErrorWithAReason(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestInvalidCommandsReturnDescriptiveErrors(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)
 		c := newClient(t, s, goredis.Options{})
 		for _, cmd := range []struct {
@@ -123,7 +123,7 @@ func TestWhatCannotBeDoneIsAnErrorWithAReason(t *testing.T) {
 	})
 }
 
-func TestAPasswordIsDemanded(t *testing.T) {
+func TestConfiguredPasswordIsRequired(t *testing.T) {
 	s, _ := start(t, Config{Password: "open sesame"})
 	ctx := context.Background()
 	if err := newClient(t, s, goredis.Options{}).Incr(ctx, "1").Err(); err == nil || !strings.Contains(err.Error(), "NOAUTH") {
@@ -141,7 +141,7 @@ func TestAPasswordIsDemanded(t *testing.T) {
 }
 
 func TestPipelinesAreAnsweredInOrder(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		c := newClient(t, s, goredis.Options{})
 		p := c.Pipeline()
@@ -161,8 +161,8 @@ func TestPipelinesAreAnsweredInOrder(t *testing.T) {
 }
 
 // Commands of all kinds arrive in one packet, and each reply must match its command.
-func TestAMixedPipelineIsAnsweredInOrder(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestMixedPipelineIsAnsweredInOrder(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)
 		c := raw(t, s)
 		_, _ = io.WriteString(c, "INCR 1\r\nINCR 5000\r\nINCRBY 1 x\r\nINCR 1\r\nGET 1\r\nMGET 1 5000 2\r\nINCRBY 1 10\r\nINCRBY 1 -1\r\n"+

@@ -28,7 +28,7 @@ func read(answer func(*client, []dispatch.Item)) handler {
 		_ = c.t.req.Run() // finish reports the error
 		finish(c)
 	}
-	return func(c *client, in scope, texts [][]byte) verdict {
+	return func(c *client, in scope, texts [][]byte) commandStatus {
 		r := c.begin(dispatch.Current)
 		for _, text := range texts {
 			if _, err := c.add(in, text); err != nil {
@@ -75,10 +75,12 @@ func digits(it *dispatch.Item) string {
 
 func answerLength(c *client, reads []dispatch.Item) { c.t.w.int(int64(len(digits(&reads[0])))) }
 
-func get(c *client, in scope, a [][]byte) verdict { return c.batch(dispatch.Current, in, a[0], 0) }
+func get(c *client, in scope, a [][]byte) commandStatus {
+	return c.batch(dispatch.Current, in, a[0], 0)
+}
 
 // getExpiring handles GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
-func getExpiring(c *client, a [][]byte) verdict {
+func getExpiring(c *client, a [][]byte) commandStatus {
 	if len(a) == 3 || len(a) == 2 && !strings.EqualFold(string(a[1]), "PERSIST") {
 		if refusal := checkExpiry(a[1:]); refusal != "" {
 			return c.refuse(refusal)
@@ -145,7 +147,7 @@ func (c *client) fail(err error) {
 }
 
 // failRequest records the current request as failed, and writes its error.
-func (c *client) failRequest(err error) verdict {
+func (c *client) failRequest(err error) commandStatus {
 	c.t.req.Record(err)
 	c.fail(err)
 	return done

@@ -4,38 +4,38 @@ import "time"
 
 // timeout returns how long the loop waits for a peer to finish a command, read its replies or
 // close.
-func (l *loop) patience(c *conn) time.Duration {
-	if l.stopped && c.left {
+func (l *loop) timeout(c *conn) time.Duration {
+	if l.stopped && c.halfClosed {
 		return min(l.s.cfg.linger, l.s.cfg.MaxWait)
 	}
 	return l.s.cfg.MaxWait
 }
 
 // startDeadline starts the connection's timeout unless it is already running.
-func (l *loop) hurry(c *conn) {
-	if !c.by.IsZero() {
+func (l *loop) startDeadline(c *conn) {
+	if !c.deadline.IsZero() {
 		return
 	}
-	wait := l.patience(c)
-	c.by = time.Now().Add(wait)
-	l.late[c] = struct{}{}
+	wait := l.timeout(c)
+	c.deadline = time.Now().Add(wait)
+	l.withDeadline[c] = struct{}{}
 	switch {
-	case l.clock == nil:
-		l.clock = time.AfterFunc(wait, l.ring)
-	case len(l.late) == 1 || l.stopped && c.left:
-		l.clock.Reset(wait)
+	case l.timer == nil:
+		l.timer = time.AfterFunc(wait, l.onTimer)
+	case len(l.withDeadline) == 1 || l.stopped && c.halfClosed:
+		l.timer.Reset(wait)
 	}
 }
 
 // clearDeadline cancels the connection's timeout.
-func (l *loop) inTime(c *conn) {
-	if !c.by.IsZero() {
-		c.by = time.Time{}
-		delete(l.late, c)
+func (l *loop) clearDeadline(c *conn) {
+	if !c.deadline.IsZero() {
+		c.deadline = time.Time{}
+		delete(l.withDeadline, c)
 	}
 }
 
-func (l *loop) ring() {
+func (l *loop) onTimer() {
 	l.expires.Store(true)
 	l.post(nil)
 }
@@ -43,16 +43,16 @@ func (l *loop) ring() {
 // expire closes the connections whose deadline has passed.
 func (l *loop) expire() {
 	now, first, pause := time.Now(), time.Time{}, l.s.cfg.MaxWait
-	for c := range l.late {
+	for c := range l.withDeadline {
 		switch {
-		case !now.Before(c.by):
+		case !now.Before(c.deadline):
 			l.drop(c)
-		case first.IsZero() || c.by.Before(first):
-			first, pause = c.by, l.patience(c)
+		case first.IsZero() || c.deadline.Before(first):
+			first, pause = c.deadline, l.timeout(c)
 		}
 	}
-	if len(l.late) > 0 {
+	if len(l.withDeadline) > 0 {
 		// Wait at least an eighth of the timeout, so that many deadlines are handled in one pass.
-		l.clock.Reset(max(first.Sub(now), pause/8))
+		l.timer.Reset(max(first.Sub(now), pause/8))
 	}
 }

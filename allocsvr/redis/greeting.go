@@ -158,7 +158,7 @@ func (c *client) pairs(n int) {
 	c.t.w.array(2 * n)
 }
 
-func aboutClient(c *client, a [][]byte) {
+func clientCommand(c *client, a [][]byte) {
 	switch strings.ToUpper(string(a[0])) {
 	case "SETNAME":
 		if len(a) == 2 {
@@ -195,7 +195,7 @@ func (c *client) tracking(a [][]byte) {
 	c.t.w.error("ERR numbers are not tracked: read them when you need them")
 }
 
-func aboutCommands(c *client, a [][]byte) {
+func commandCommand(c *client, a [][]byte) {
 	what := ""
 	if len(a) > 0 {
 		what = strings.ToUpper(string(a[0]))
@@ -227,8 +227,8 @@ func aboutCommands(c *client, a [][]byte) {
 // describe writes a command's COMMAND INFO entry, with its arity and key positions. Cluster clients
 // use the positions to choose a node.
 func (c *client) describe(name string, cmd *command) {
-	arity := int64(cmd.least + 1)
-	if cmd.most != cmd.least {
+	arity := int64(cmd.minArgs + 1)
+	if cmd.maxArgs != cmd.minArgs {
 		arity = -arity
 	}
 	first, last := int64(0), int64(0)
@@ -353,7 +353,7 @@ func (s *Server) members() []member {
 	return members
 }
 
-func aboutCluster(c *client, a [][]byte) {
+func clusterCommand(c *client, a [][]byte) {
 	w := &c.t.w
 	switch members := c.s.members(); strings.ToUpper(string(a[0])) {
 	case "SLOTS":

@@ -113,9 +113,9 @@ func (l *counters) CurrentEach(_ context.Context, reads []allocsvr.Read, _ time.
 }
 
 // fakeForward serves the keys that the local fake does not own, and returns fixed values for them.
-type elsewhereForward struct{ own *counters }
+type fakeForward struct{ own *counters }
 
-func (elsewhereForward) Alloc(_ context.Context, calls []Call) {
+func (fakeForward) Alloc(_ context.Context, calls []Call) {
 	for i := range calls {
 		if c := &calls[i]; c.Key == "4294967295" {
 			c.Err = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no owner")
@@ -125,7 +125,7 @@ func (elsewhereForward) Alloc(_ context.Context, calls []Call) {
 	}
 }
 
-func (f elsewhereForward) Current(_ context.Context, calls []Call) {
+func (f fakeForward) Current(_ context.Context, calls []Call) {
 	for i := range calls {
 		c := &calls[i]
 		if c.Value = 77; f.own == nil {
@@ -139,7 +139,7 @@ func (f elsewhereForward) Current(_ context.Context, calls []Call) {
 	}
 }
 
-func (f elsewhereForward) Advance(_ context.Context, to []Advance) {
+func (f fakeForward) Advance(_ context.Context, to []Advance) {
 	f.own.mu.Lock()
 	defer f.own.mu.Unlock()
 	for i := range to {
@@ -178,7 +178,7 @@ func start(t *testing.T, cfg Config) (*Server, *counters) {
 	l := newCounters()
 	cfg.Local, cfg.Spaces, cfg.Version = l, terms.DefaultSpaces, "test"
 	if cfg.Forward == nil {
-		cfg.Forward = elsewhereForward{l}
+		cfg.Forward = fakeForward{l}
 	}
 	s, err := Serve(ln, cfg)
 	if err != nil {

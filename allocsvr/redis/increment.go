@@ -17,7 +17,7 @@ func increment(text []byte) (n uint32, refusal string) {
 	case err != nil:
 		return 0, notInteger
 	case n < 0:
-		return 0, "ERR increment must not be negative: " + neverBack
+		return 0, "ERR increment must not be negative: " + neverDecreased
 	case n > math.MaxUint32:
 		return 0, "ERR increment is too large: ask for fewer numbers at once"
 	default:
@@ -25,18 +25,18 @@ func increment(text []byte) (n uint32, refusal string) {
 	}
 }
 
-func incr(c *client, a [][]byte) verdict { return c.batch(dispatch.Alloc, scope{}, a[0], 1) }
+func incr(c *client, a [][]byte) commandStatus { return c.batch(dispatch.Alloc, scope{}, a[0], 1) }
 
-func incrBy(c *client, in scope, a [][]byte) verdict {
+func incrBy(c *client, in scope, a [][]byte) commandStatus {
 	switch n, refusal := increment(a[1]); {
 	case refusal != "":
 		return c.refuse(refusal)
 	case n > 0:
 		return c.batch(dispatch.Alloc, in, a[0], n)
-	case !c.settle():
+	case !c.flushBatch():
 		return redo
 	}
-	return c.incrementAlone(in, a[0], 0, func(v int64) { c.t.w.int(v) })
+	return c.incrementUnbatched(in, a[0], 0, func(v int64) { c.t.w.int(v) })
 }
 
 // decrements returns the reason for rejecting a DECRBY, or "" if its argument is zero or negative.
@@ -44,16 +44,16 @@ func decrements(a [][]byte) string {
 	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
 		return ""
 	}
-	return neverBack
+	return neverDecreased
 }
 
-func decrBy(c *client, a [][]byte) verdict {
+func decrBy(c *client, a [][]byte) commandStatus {
 	return incrBy(c, scope{}, [][]byte{a[0], bytes.TrimPrefix(a[1], []byte("-"))})
 }
 
 // incrByFloat accepts only integer increments. Some clients send INCRBYFLOAT for every numeric
 // type.
-func incrByFloat(c *client, in scope, a [][]byte) verdict {
+func incrByFloat(c *client, in scope, a [][]byte) commandStatus {
 	f, err := strconv.ParseFloat(string(a[1]), 64)
 	if err != nil {
 		return c.refuse("ERR value is not a valid float")
@@ -62,7 +62,7 @@ func incrByFloat(c *client, in scope, a [][]byte) verdict {
 	if refusal != "" {
 		return c.refuse(refusal)
 	}
-	return c.incrementAlone(in, a[0], n, c.decimal)
+	return c.incrementUnbatched(in, a[0], n, c.decimal)
 }
 
 // beginIncrement starts an unbatched increment and returns the operation that runs it. An increment
@@ -80,7 +80,7 @@ func (c *client) beginIncrement(in scope, text []byte, n uint32) (*dispatch.Oper
 	return op, err
 }
 
-func (c *client) incrementAlone(in scope, text []byte, n uint32, answer func(int64)) verdict {
+func (c *client) incrementUnbatched(in scope, text []byte, n uint32, answer func(int64)) commandStatus {
 	op, err := c.beginIncrement(in, text, n)
 	if err != nil {
 		return c.failRequest(err)

@@ -15,14 +15,14 @@ type scope struct {
 	inHash bool
 }
 
-type handler func(c *client, in scope, args [][]byte) verdict
+type handler func(c *client, in scope, args [][]byte) commandStatus
 
-func onKeys(h handler) func(*client, [][]byte) verdict {
-	return func(c *client, a [][]byte) verdict { return h(c, scope{}, a) }
+func onKeys(h handler) func(*client, [][]byte) commandStatus {
+	return func(c *client, a [][]byte) commandStatus { return h(c, scope{}, a) }
 }
 
-func onFields(h handler) func(*client, [][]byte) verdict {
-	return func(c *client, a [][]byte) verdict { return h(c, scope{hash: a[0], inHash: true}, a[1:]) }
+func onFields(h handler) func(*client, [][]byte) commandStatus {
+	return func(c *client, a [][]byte) commandStatus { return h(c, scope{hash: a[0], inHash: true}, a[1:]) }
 }
 
 // useDatabase resolves a database number. The result stays valid, because spaces never change.
@@ -74,7 +74,7 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 
 // later admits the current request and schedules run on a goroutine that may block. run writes the
 // reply.
-func (c *client) later(run func(r *dispatch.Request) error) verdict {
+func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)
 	}

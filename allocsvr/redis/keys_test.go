@@ -17,7 +17,7 @@ func (c *client) key(text []byte) (*terms.Space, terms.Key, error) {
 	return counter.Space, counter.Key, err
 }
 
-func TestDatabase0TakesEveryKey(t *testing.T) {
+func TestDatabase0AcceptsUIDsAndNames(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	name := func(text string) terms.Key {
 		k, err := spaces[1].NameKey(text)
@@ -57,7 +57,7 @@ func TestDatabase0TakesEveryKey(t *testing.T) {
 	}
 }
 
-func TestUIDsNeedNoSpaceOfNames(t *testing.T) {
+func TestUIDKeysWorkWithoutNameSpace(t *testing.T) {
 	s := &Server{cfg: Config{Spaces: func() []terms.Space { return terms.DefaultSpaces()[:1] }}}
 	if _, _, err := (&client{s: s}).key([]byte("042")); err == nil || !strings.Contains(err.Error(), `uid "042" is not an integer in [0, 4294967295]`) {
 		t.Error(err)
@@ -80,7 +80,7 @@ func FuzzDecimal(f *testing.F) {
 	})
 }
 
-func TestNamesAreTheSameOnBothDatabases(t *testing.T) {
+func TestDatabases0And1ShareNamedCounters(t *testing.T) {
 	s, _ := start(t, Config{})
 	ctx := context.Background()
 	zero, one := newClient(t, s, goredis.Options{}), newClient(t, s, goredis.Options{DB: 1})

@@ -13,7 +13,7 @@ import (
 
 // Clients write a whole command before they read, so the server must consume an oversized command
 // and reply with an error instead of resetting the connection.
-func TestACommandBeyondTheLimitsIsToldWhy(t *testing.T) {
+func TestOversizedCommandGetsErrorReplyBeforeClose(t *testing.T) {
 	uid := func(i int) string { return fmt.Sprint(4_000_000_000 + i) }
 	long := func(n int) func(int) string {
 		return func(int) string { return strings.Repeat("x", n) }
@@ -44,7 +44,7 @@ func TestACommandBeyondTheLimitsIsToldWhy(t *testing.T) {
 	}
 }
 
-func TestAPeerThatSendsForEverAfterItsLastReplyIsCutOff(t *testing.T) {
+func TestPeerThatKeepsSendingAfterLastReplyIsDisconnected(t *testing.T) {
 	for name, c := range map[string]struct {
 		maxWait time.Duration
 		last    string
@@ -71,8 +71,8 @@ func TestAPeerThatSendsForEverAfterItsLastReplyIsCutOff(t *testing.T) {
 	}
 }
 
-func TestWhatComesAfterTheLastReplyIsNotKept(t *testing.T) {
-	h := loopByHand(t, newCounters())
+func TestInputAfterLastReplyIsNotBuffered(t *testing.T) {
+	h := newManualLoop(t, newCounters())
 	h.send([]byte("*1000000\r\n$4\r\nMGET\r\n$1\r\n1\r\n"))
 	h.want("-ERR Protocol error: invalid multibulk length: a command and at most 10000 arguments are accepted\r\n")
 	piece := make([]byte, readBytes)
@@ -80,7 +80,7 @@ func TestWhatComesAfterTheLastReplyIsNotKept(t *testing.T) {
 		if n := cap(h.c.rest) + cap(h.c.unsent) + cap(h.c.parser.spans); n != 0 {
 			t.Fatalf("%d bytes are kept", n)
 		}
-		if h.c.by.IsZero() {
+		if h.c.deadline.IsZero() {
 			t.Fatal("it may go on for ever")
 		}
 		if sent > discardMax {
@@ -90,7 +90,7 @@ func TestWhatComesAfterTheLastReplyIsNotKept(t *testing.T) {
 		sent += len(piece)
 		h.l.step()
 	}
-	if h.l.open != 0 || len(h.l.late) != 0 {
-		t.Errorf("%d connections, %d of them late", h.l.open, len(h.l.late))
+	if h.l.open != 0 || len(h.l.withDeadline) != 0 {
+		t.Errorf("%d connections, %d of them late", h.l.open, len(h.l.withDeadline))
 	}
 }

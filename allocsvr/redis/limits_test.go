@@ -20,8 +20,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestMalformedInputEndsTheConnectionWithAReason(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestMalformedInputGetsErrorAndClosesConnection(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		for name, c := range map[string]struct{ in, want string }{
 			"bulk of 1 GB":        {"*2\r\n$4\r\nINCR\r\n$1073741824\r\n", "-ERR Protocol error: invalid bulk length"},
@@ -56,7 +56,7 @@ func TestInlineCommandsWork(t *testing.T) {
 
 func TestEndlessInputIsNotBuffered(t *testing.T) {
 	testenv.Slow(t)
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		var before, after runtime.MemStats
 		runtime.GC()
@@ -88,9 +88,9 @@ func TestEndlessInputIsNotBuffered(t *testing.T) {
 	})
 }
 
-func TestASlowCommandIsCutOff(t *testing.T) {
+func TestIncompleteCommandTimesOut(t *testing.T) {
 	testenv.Slow(t)
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		cfg.MaxWait = 100 * time.Millisecond
 		s, _ := start(t, cfg)
 		c := raw(t, s)
@@ -107,8 +107,8 @@ func TestASlowCommandIsCutOff(t *testing.T) {
 	})
 }
 
-func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestSilentConnectionsDoNotLockOutClients(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		cfg.MaxConns = 16
 		s, _ := start(t, cfg)
 		ping := func(what string, c net.Conn) {
@@ -179,9 +179,9 @@ func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) 
 }
 
 // The partial commands of all clients share one memory limit, even if the clients are authorized.
-func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
+func TestTotalBufferMemoryOfClientsIsBounded(t *testing.T) {
 	testenv.Slow(t)
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		cfg.MaxWait = time.Minute // so that no partial command times out during the test
 		s, _ := start(t, cfg)
 		part := []byte("*10001\r\n$4\r\nMGET\r\n" + strings.Repeat("$128\r\n"+strings.Repeat("k", 128)+"\r\n", 8000))
@@ -197,9 +197,9 @@ func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
 				t.Fatal(err)
 			}
 			// A rejected client's memory is released immediately.
-			for began := time.Now(); s.held.Load() > heldMax; time.Sleep(time.Millisecond) {
+			for began := time.Now(); s.bufferedBytes.Load() > bufferedBytesMax; time.Sleep(time.Millisecond) {
 				if time.Since(began) > 10*time.Second {
-					t.Fatalf("%d bytes are kept", s.held.Load())
+					t.Fatalf("%d bytes are kept", s.bufferedBytes.Load())
 				}
 			}
 		}
@@ -215,8 +215,8 @@ func TestClientsTogetherKeepOnlySoMuch(t *testing.T) {
 	})
 }
 
-func TestWhoHasNotLoggedInSendsNoLongCommands(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestLongCommandsRequireAuthentication(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		cfg.Password = "secret"
 		s, _ := start(t, cfg)
 		c := raw(t, s)

@@ -20,9 +20,9 @@ type loop struct {
 	s    *Server
 	poll *poller
 	buf  []byte
-	t    *turn
+	t    *workspace
 	// spare holds workspaces to replace those that waiting connections keep.
-	spare []*turn
+	spare []*workspace
 
 	// calls counts the epoll_wait, read and write system calls, for tests.
 	calls uint64
@@ -36,20 +36,20 @@ type loop struct {
 	again, turns []*conn
 	// withDeadline holds the connections that have a deadline, and timer fires when the earliest is
 	// due.
-	late    map[*conn]struct{}
-	clock   *time.Timer
-	expires atomic.Bool
-	stopped bool // set when the loop accepts no more commands
+	withDeadline map[*conn]struct{}
+	timer        *time.Timer
+	expires      atomic.Bool
+	stopped      bool // set when the loop accepts no more commands
 	// now is the time at which the latest events arrived.
 	now time.Time
 	// evictPending is set when some connection has its evicted flag set.
-	crowded atomic.Bool
+	evictPending atomic.Bool
 
 	mu sync.Mutex
 	// inbox holds connections that are new or have finished waiting. Its length is roughly bounded
 	// by Config.MaxConns.
 	inbox, taken []*conn
-	rung         bool // a wakeup was signaled and has not been handled yet
+	wakePending  bool // a wakeup was signaled and has not been handled yet
 	closed       bool
 }
 
@@ -60,7 +60,7 @@ func newLoop(s *Server) (*loop, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &loop{s: s, poll: p, buf: make([]byte, readBytes), t: &turn{}, late: map[*conn]struct{}{}}, nil
+	return &loop{s: s, poll: p, buf: make([]byte, readBytes), t: &workspace{}, withDeadline: map[*conn]struct{}{}}, nil
 }
 
 // post wakes the loop and, unless c is nil, passes it a connection. Any goroutine may call it.
@@ -76,8 +76,8 @@ func (l *loop) post(c *conn) {
 	if c != nil {
 		l.inbox = append(l.inbox, c)
 	}
-	if !l.rung {
-		l.rung = true
+	if !l.wakePending {
+		l.wakePending = true
 		l.poll.wake()
 	}
 }
@@ -113,16 +113,16 @@ func (l *loop) step() (over bool) {
 		if ev := &events[i]; ev.Fd == wakeSlot {
 			woken = true
 		} else {
-			l.noticed(l.slots[ev.Fd], ev.Events)
+			l.handleEvents(l.slots[ev.Fd], ev.Events)
 		}
 	}
 	l.again, l.turns = l.turns[:0], l.again
 	for _, c := range l.turns {
 		c.queued = false
-		l.turn(c)
+		l.readAndServe(c)
 	}
 	if woken {
-		l.lookAround()
+		l.checkNotifications()
 	}
 	return l.stopped && l.open == 0
 }
@@ -134,15 +134,15 @@ func (l *loop) broken(err error) {
 	l.s.ln.Close()
 	l.s.refuse()
 	l.s.kill()
-	l.s.loops.lookAround()
+	l.s.loops.checkNotifications()
 }
 
 // checkNotifications handles requests from other goroutines: posted connections, expired deadlines,
 // evictions and shutdown.
-func (l *loop) lookAround() {
+func (l *loop) checkNotifications() {
 	stopping := l.s.serving.Err() != nil // read before the inbox, so that no new connection is missed at shutdown
 	l.mu.Lock()
-	l.taken, l.inbox, l.rung = l.inbox, l.taken[:0], false
+	l.taken, l.inbox, l.wakePending = l.inbox, l.taken[:0], false
 	l.mu.Unlock()
 	for i, c := range l.taken {
 		l.taken[i] = nil
@@ -155,10 +155,10 @@ func (l *loop) lookAround() {
 	if l.expires.Swap(false) {
 		l.expire()
 	}
-	if l.crowded.Swap(false) {
+	if l.evictPending.Swap(false) {
 		l.each(func(c *conn) {
-			if c.unwanted.Load() {
-				l.doom(c)
+			if c.evicted.Load() {
+				l.abort(c)
 			}
 		})
 	}
@@ -166,18 +166,18 @@ func (l *loop) lookAround() {
 		l.stopped = true
 		l.each(func(c *conn) {
 			if !c.waits && len(c.unsent) == 0 {
-				l.leave(c) // a partial command is discarded
+				l.closeGracefully(c) // a partial command is discarded
 			}
 		})
 	}
 	if l.s.ctx.Err() != nil {
-		l.each(l.doom)
+		l.each(l.abort)
 	}
 }
 
 // abort closes a connection, or marks it to be closed when its pending command finishes.
-func (l *loop) doom(c *conn) {
-	if c.doomed = true; !c.waits {
+func (l *loop) abort(c *conn) {
+	if c.closeAfterWait = true; !c.waits {
 		l.drop(c)
 	}
 }
@@ -191,8 +191,8 @@ func (l *loop) each(f func(*conn)) {
 }
 
 func (l *loop) end() {
-	if l.clock != nil {
-		l.clock.Stop()
+	if l.timer != nil {
+		l.timer.Stop()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -229,11 +229,11 @@ func (l *loop) drop(c *conn) {
 	l.slots[c.slot] = nil
 	l.free = append(l.free, c.slot)
 	l.open--
-	delete(l.late, c)
+	delete(l.withDeadline, c)
 }
 
 // handleEvents handles the epoll events of one connection.
-func (l *loop) noticed(c *conn, events uint32) {
+func (l *loop) handleEvents(c *conn, events uint32) {
 	const hangUp = unix.EPOLLRDHUP | unix.EPOLLHUP | unix.EPOLLERR
 	if events&(unix.EPOLLIN|hangUp) != 0 {
 		c.readable = true
@@ -245,11 +245,11 @@ func (l *loop) noticed(c *conn, events uint32) {
 		l.sendRest(c)
 		return
 	}
-	l.turn(c)
+	l.readAndServe(c)
 }
 
 // readAndServe reads once from the connection and runs the commands that arrived.
-func (l *loop) turn(c *conn) {
+func (l *loop) readAndServe(c *conn) {
 	if c.fd < 0 || !c.readable || c.waits || len(c.unsent) > 0 {
 		return // c.readable stays set, so the read happens later
 	}
@@ -266,11 +266,11 @@ func (l *loop) turn(c *conn) {
 		l.drop(c)
 		return
 	}
-	if c.letIn() {
+	if c.authorized() {
 		c.guest.ActiveAt(l.now)
 	}
 	c.readable = n == len(l.buf) || c.hungUp
-	if c.left {
+	if c.halfClosed {
 		l.discard(c, n)
 		return
 	}
@@ -296,10 +296,10 @@ func (l *loop) later(c *conn) {
 func (l *loop) answer(c *conn, in []byte) {
 	c.t = l.t
 	for {
-		used, v := c.carryOut(in)
+		used, v := c.process(in)
 		in = in[used:]
 		if used > 0 {
-			l.inTime(c)
+			l.clearDeadline(c)
 		}
 		if v == waiting {
 			c.keep(in)
@@ -315,20 +315,20 @@ func (l *loop) answer(c *conn, in []byte) {
 		}
 		if sent < len(out) {
 			c.unsent = append(c.unsent[:0], out[sent:]...)
-			c.leaves = v == quit
+			c.closeAfterSend = v == quit
 			l.t.clear()
 			c.keep(in)
-			if !c.hold(cap(c.rest) + cap(c.unsent)) {
+			if !c.chargeBuffers(cap(c.rest) + cap(c.unsent)) {
 				l.drop(c)
 				return
 			}
-			l.inTime(c)
-			l.hurry(c)
+			l.clearDeadline(c)
+			l.startDeadline(c)
 			return
 		}
 		l.t.clear()
 		if v == quit || v == done && l.stopped {
-			l.leave(c)
+			l.closeGracefully(c)
 			return
 		}
 		if v == done {
@@ -336,13 +336,13 @@ func (l *loop) answer(c *conn, in []byte) {
 		}
 	}
 	c.keep(in)
-	if !c.hold(cap(c.rest)) {
-		_, _ = l.send(c, []byte("-ERR "+errNoRoom.Error()+"\r\n"))
-		l.leave(c)
+	if !c.chargeBuffers(cap(c.rest)) {
+		_, _ = l.send(c, []byte("-ERR "+errBuffersFull.Error()+"\r\n"))
+		l.closeGracefully(c)
 		return
 	}
 	if len(in) > 0 {
-		l.hurry(c)
+		l.startDeadline(c)
 	}
 	l.later(c)
 }
@@ -379,9 +379,9 @@ func (l *loop) sendRest(c *conn) {
 		return
 	}
 	c.unsent = nil
-	l.inTime(c)
-	if c.leaves {
-		l.leave(c)
+	l.clearDeadline(c)
+	if c.closeAfterSend {
+		l.closeGracefully(c)
 		return
 	}
 	l.answer(c, c.rest)
@@ -391,15 +391,15 @@ func (l *loop) sendRest(c *conn) {
 // resets it, so a peer that is still sending, such as one with an oversized command, would see the
 // reset instead of the reply. The loop therefore discards input until the peer closes, up to
 // discardMax bytes and for at most Config.MaxWait, or lingerMax during shutdown.
-func (l *loop) leave(c *conn) {
+func (l *loop) closeGracefully(c *conn) {
 	if unix.Shutdown(c.fd, unix.SHUT_WR) != nil {
 		l.drop(c)
 		return
 	}
-	c.left, c.rest = true, nil
+	c.halfClosed, c.rest = true, nil
 	c.release()
-	l.inTime(c)
-	l.hurry(c)
+	l.clearDeadline(c)
+	l.startDeadline(c)
 	l.later(c)
 }
 
@@ -417,11 +417,11 @@ func (l *loop) discard(c *conn, n int) {
 // workspace, and the loop switches to another.
 func (l *loop) wait(c *conn) {
 	c.waits = true
-	l.inTime(c)
+	l.clearDeadline(c)
 	if n := len(l.spare); n > 0 {
 		l.t, l.spare = l.spare[n-1], l.spare[:n-1]
 	} else {
-		l.t = &turn{}
+		l.t = &workspace{}
 	}
 	l.s.wg.Go(func() {
 		c.await()
@@ -437,7 +437,7 @@ func (l *loop) resume(c *conn) {
 		l.spare = append(l.spare, l.t)
 	}
 	l.t = c.t
-	if c.doomed {
+	if c.closeAfterWait {
 		l.t.clear()
 		l.drop(c)
 		return

@@ -24,19 +24,19 @@ import (
 )
 
 // manualLoop is an event loop with one connection, which the test steps manually.
-type byHand struct {
+type manualLoop struct {
 	*testing.T
 	l    *loop
 	c    *conn
 	peer int
 }
 
-func loopByHand(t *testing.T, local Local) *byHand {
+func newManualLoop(t *testing.T, local Local) *manualLoop {
 	t.Helper()
 	s := &Server{
 		crowd: crowd.New(crowd.Limits{All: 1, Strangers: 1}, zap.NewNop()),
 		cfg: Config{
-			Local: local, Forward: elsewhereForward{}, Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
+			Local: local, Forward: fakeForward{}, Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
 		},
 	}
 	s.cfg.Pipeline = pipelineOf(&s.cfg)
@@ -50,8 +50,8 @@ func loopByHand(t *testing.T, local Local) *byHand {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &byHand{t, l, &conn{client: client{s: s, authed: true, resp: 2}, l: l, fd: fds[0]}, fds[1]}
-	h.c.guest = s.crowd.Enter(place{h.c, nil})
+	h := &manualLoop{t, l, &conn{client: client{s: s, authed: true, resp: 2}, l: l, fd: fds[0]}, fds[1]}
+	h.c.guest = s.crowd.Enter(limitedConn{h.c, nil})
 	l.join(h.c)
 	t.Cleanup(func() {
 		s.wg.Wait()
@@ -63,20 +63,20 @@ func loopByHand(t *testing.T, local Local) *byHand {
 }
 
 // send writes b from the peer's end of the connection.
-func (h *byHand) send(b []byte) {
+func (h *manualLoop) send(b []byte) {
 	if n, err := unix.Write(h.peer, b); n != len(b) {
 		h.Fatalf("%d of %d bytes are sent: %v", n, len(b), err)
 	}
 }
 
 // take reads the bytes that the peer has received, without blocking.
-func (h *byHand) take(b []byte) []byte {
+func (h *manualLoop) take(b []byte) []byte {
 	n, _ := unix.Read(h.peer, b)
 	return b[:max(n, 0)]
 }
 
 // want steps the loop until the peer has received the given replies, and fails on any others.
-func (h *byHand) want(want string) {
+func (h *manualLoop) want(want string) {
 	h.Helper()
 	var got []byte
 	buf := make([]byte, 64<<10)
@@ -96,42 +96,42 @@ func (h *byHand) want(want string) {
 
 // mixedCommands covers warm, cold and forwarded keys, rejected commands, and both array and inline
 // syntax.
-const medley = "*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n" + "*2\r\n$4\r\nINCR\r\n$3\r\n650\r\n" + "INCR 5000\r\n" + "\r\n" + "*0\r\n" +
+const mixedCommands = "*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n" + "*2\r\n$4\r\nINCR\r\n$3\r\n650\r\n" + "INCR 5000\r\n" + "\r\n" + "*0\r\n" +
 	"*3\r\n$6\r\nINCRBY\r\n$3\r\n650\r\n$2\r\n10\r\n" + "INCRBY 1 x\r\n" + "*4\r\n$4\r\nMGET\r\n$1\r\n1\r\n$4\r\n5000\r\n$3\r\n650\r\n" +
 	"GET 650\r\n" + "FOO\r\n" + "*2\r\n$4\r\nECHO\r\n$3\r\n\r\n*\r\n" + "incr 650\r\nPING\r\n"
 
-const medleyReplies = ":1\r\n:1\r\n:1000001\r\n:11\r\n-ERR value is not an integer or out of range\r\n" +
+const mixedReplies = ":1\r\n:1\r\n:1000001\r\n:11\r\n-ERR value is not an integer or out of range\r\n" +
 	"*3\r\n$1\r\n1\r\n$2\r\n77\r\n$2\r\n11\r\n$2\r\n11\r\n-ERR unknown command 'FOO'\r\n$3\r\n\r\n*\r\n:12\r\n+PONG\r\n"
 
-func TestCommandsMayArriveInAnyPieces(t *testing.T) {
-	for at := 1; at < len(medley); at++ {
+func TestCommandsSplitAtAnyByteAreAnswered(t *testing.T) {
+	for at := 1; at < len(mixedCommands); at++ {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			h := loopByHand(t, newCounters())
-			h.send([]byte(medley[:at]))
+			h := newManualLoop(t, newCounters())
+			h.send([]byte(mixedCommands[:at]))
 			h.l.step()
-			h.send([]byte(medley[at:]))
-			h.want(medleyReplies)
-			if len(h.c.rest) != 0 || !h.c.by.IsZero() {
-				t.Errorf("%q is left, until %v", h.c.rest, h.c.by)
+			h.send([]byte(mixedCommands[at:]))
+			h.want(mixedReplies)
+			if len(h.c.rest) != 0 || !h.c.deadline.IsZero() {
+				t.Errorf("%q is left, until %v", h.c.rest, h.c.deadline)
 			}
 		})
 	}
 	t.Run("byte by byte", func(t *testing.T) {
-		h := loopByHand(t, newCounters())
+		h := newManualLoop(t, newCounters())
 		go func() {
-			for i := range len(medley) {
-				_, _ = unix.Write(h.peer, []byte{medley[i]})
+			for i := range len(mixedCommands) {
+				_, _ = unix.Write(h.peer, []byte{mixedCommands[i]})
 			}
 		}()
 		var got []byte
 		buf := make([]byte, 1<<10)
-		for range 10 * len(medley) {
-			if got = append(got, h.take(buf)...); len(got) >= len(medleyReplies) {
+		for range 10 * len(mixedCommands) {
+			if got = append(got, h.take(buf)...); len(got) >= len(mixedReplies) {
 				break
 			}
 			h.l.step()
 		}
-		if string(got) != medleyReplies {
+		if string(got) != mixedReplies {
 			t.Fatalf("got %q", got)
 		}
 	})
@@ -139,7 +139,7 @@ func TestCommandsMayArriveInAnyPieces(t *testing.T) {
 
 // countedForward records the batch size of each Alloc call.
 type countedForward struct {
-	elsewhereForward
+	fakeForward
 	mu   sync.Mutex
 	runs []int
 }
@@ -148,10 +148,10 @@ func (f *countedForward) Alloc(ctx context.Context, calls []Call) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.runs = append(f.runs, len(calls))
-	f.elsewhereForward.Alloc(ctx, calls)
+	f.fakeForward.Alloc(ctx, calls)
 }
 
-func TestWhatWaitsInAPipelineWaitsTogether(t *testing.T) {
+func TestPipelinedColdAndForwardedCommandsAreBatched(t *testing.T) {
 	f := &countedForward{}
 	s, l := start(t, Config{Forward: f})
 	c := raw(t, s)
@@ -255,7 +255,7 @@ func awaitConns(t *testing.T, s *Server, n int) {
 	}
 }
 
-func TestAPeerMayLeaveWhileItsCommandWaits(t *testing.T) {
+func TestPeerCanDisconnectWhileCommandIsBlocked(t *testing.T) {
 	for name, leave := range map[string]func(*net.TCPConn) error{
 		"closes": (*net.TCPConn).Close,
 		"resets": func(c *net.TCPConn) error { _ = c.SetLinger(0); return c.Close() },
@@ -286,7 +286,7 @@ func TestAPeerMayLeaveWhileItsCommandWaits(t *testing.T) {
 }
 
 // Commands sent before EOF are answered, even if reading them takes several reads.
-func TestAHalfClosedPeerGetsItsReplies(t *testing.T) {
+func TestHalfClosedPeerGetsItsReplies(t *testing.T) {
 	s, _ := start(t, Config{})
 	c := raw(t, s)
 	const n = 20_000
@@ -300,8 +300,8 @@ func TestAHalfClosedPeerGetsItsReplies(t *testing.T) {
 	}
 }
 
-func TestAPeerThatDoesNotReadIsNotReadFrom(t *testing.T) {
-	h := loopByHand(t, newCounters())
+func TestServerStopsReadingWhileRepliesAreUnread(t *testing.T) {
+	h := newManualLoop(t, newCounters())
 	in := []byte(strings.Repeat("INFO\r\n", 1000))
 	sent := 0
 	for len(h.c.unsent) == 0 {
@@ -323,7 +323,7 @@ func TestAPeerThatDoesNotReadIsNotReadFrom(t *testing.T) {
 			t.Fatalf("%d bytes are kept of what such a peer sent", n)
 		}
 	}
-	if h.c.by.IsZero() {
+	if h.c.deadline.IsZero() {
 		t.Error("it may do so for ever")
 	}
 	h.send([]byte("ECHO end\r\n"))
@@ -338,12 +338,12 @@ func TestAPeerThatDoesNotReadIsNotReadFrom(t *testing.T) {
 	if n := bytes.Count(got, []byte("# Server")); n != sent {
 		t.Errorf("%d replies to %d commands", n, sent)
 	}
-	if !h.c.by.IsZero() {
+	if !h.c.deadline.IsZero() {
 		t.Error("it is in time, and still has a deadline")
 	}
 }
 
-func TestAPeerThatDoesNotReadIsCutOff(t *testing.T) {
+func TestPeerThatDoesNotReadRepliesIsDisconnected(t *testing.T) {
 	s, _ := start(t, Config{MaxWait: 100 * time.Millisecond})
 	c := raw(t, s)
 	in := []byte(strings.Repeat("INFO\r\n", 1000))
@@ -358,7 +358,7 @@ func TestAPeerThatDoesNotReadIsCutOff(t *testing.T) {
 	awaitConns(t, s, 0)
 }
 
-func TestThousandsOfConnectionsComeAndGo(t *testing.T) {
+func TestConnectionChurnLeaksNoDescriptors(t *testing.T) {
 	testenv.Slow(t)
 	s, _ := start(t, Config{})
 	fds := func() int {
@@ -406,7 +406,7 @@ func TestThousandsOfConnectionsComeAndGo(t *testing.T) {
 	}
 }
 
-func TestStopAnswersWhatIsBehindTheCommandUnderWay(t *testing.T) {
+func TestStopAnswersCommandsPipelinedAfterBlockedCommand(t *testing.T) {
 	s, l := start(t, Config{})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR 667\r\nINCR 1\r\nGET 650\r\nPING\r\n")
@@ -424,9 +424,9 @@ func TestStopAnswersWhatIsBehindTheCommandUnderWay(t *testing.T) {
 }
 
 // warmLocal is a fake Local that never blocks and allocates no memory.
-type steady struct{ last terms.Seq }
+type warmLocal struct{ last terms.Seq }
 
-func (s *steady) AllocReady(asks []allocsvr.Ask) int {
+func (s *warmLocal) AllocReady(asks []allocsvr.Ask) int {
 	for i := range asks {
 		a := &asks[i]
 		a.Result, a.Err = allocsvr.Result{First: s.last + 1, Count: a.N}, nil
@@ -435,21 +435,23 @@ func (s *steady) AllocReady(asks []allocsvr.Ask) int {
 	return 0
 }
 
-func (s *steady) CurrentReady(reads []allocsvr.Read) int {
+func (s *warmLocal) CurrentReady(reads []allocsvr.Read) int {
 	for i := range reads {
 		reads[i].Value, reads[i].Err = s.last, nil
 	}
 	return 0
 }
 
-func (s *steady) AllocEach(context.Context, []allocsvr.Ask, time.Duration) { panic("it need not wait") }
-func (s *steady) CurrentEach(context.Context, []allocsvr.Read, time.Duration) {
+func (s *warmLocal) AllocEach(context.Context, []allocsvr.Ask, time.Duration) {
+	panic("it need not wait")
+}
+func (s *warmLocal) CurrentEach(context.Context, []allocsvr.Read, time.Duration) {
 	panic("it need not wait")
 }
 
 // A packet of any number of warm commands costs one epoll_wait, one read and one write, and no heap
 // allocation.
-func TestAWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
+func TestWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
 	const name = "a_name_of_more_than_thirty_two_bytes"
 	spaces := terms.DefaultSpaces()
 	for title, in := range map[string]string{
@@ -461,7 +463,7 @@ func TestAWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
 		"blank lines": "\r\n\r\n*0\r\nPING\r\n",
 	} {
 		t.Run(title, func(t *testing.T) {
-			h := loopByHand(t, &steady{last: 1 << 40})
+			h := newManualLoop(t, &warmLocal{last: 1 << 40})
 			h.c.s.cfg.Spaces = func() []terms.Space { return spaces }
 			b, buf := []byte(in), make([]byte, 64<<10)
 			packet := func() {

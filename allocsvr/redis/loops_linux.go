@@ -52,12 +52,12 @@ func (ls *loops) take(nc net.Conn, c client) bool {
 	l := ls.all[ls.next%len(ls.all)]
 	ls.next++
 	k := &conn{client: c, l: l, fd: fd}
-	k.guest = c.s.crowd.Enter(place{k, nc.RemoteAddr()})
+	k.guest = c.s.crowd.Enter(limitedConn{k, nc.RemoteAddr()})
 	l.post(k)
 	return true
 }
 
-func (ls *loops) lookAround() {
+func (ls *loops) checkNotifications() {
 	for _, l := range ls.all {
 		l.post(nil)
 	}
@@ -101,17 +101,17 @@ type conn struct {
 	readable, hungUp bool
 	// waits is set while a goroutine runs a blocking command. closeAfterSend closes the connection
 	// once unsent is sent, and closeAfterWait closes it once the blocking command ends.
-	waits, leaves, doomed bool
-	queued                bool // set while the connection is in loop.again
+	waits, closeAfterSend, closeAfterWait bool
+	queued                                bool // set while the connection is in loop.again
 	// halfClosed is set after the last reply was sent. discarded counts the bytes received since
 	// then.
-	left      bool
-	discarded int
+	halfClosed bool
+	discarded  int
 	// deadline is the time by which the peer must finish its command, read its replies, or close a
 	// half-closed connection.
-	by time.Time
+	deadline time.Time
 	// evicted is set when the connection limiter wants this connection closed to admit another.
-	unwanted atomic.Bool
+	evicted atomic.Bool
 }
 
 // keep saves the input that has not run yet.
@@ -131,18 +131,18 @@ func (c *conn) close() {
 }
 
 // limitedConn adapts a conn to the interface of the port's connection limiter.
-type place struct {
+type limitedConn struct {
 	c    *conn
 	addr net.Addr
 }
 
-func (p place) RemoteAddr() net.Addr { return p.addr }
+func (p limitedConn) RemoteAddr() net.Addr { return p.addr }
 
 // Close requests that the loop close the connection. Closing the descriptor directly is unsafe,
 // because its number may have been reused.
-func (p place) Close() error {
-	p.c.unwanted.Store(true)
-	p.c.l.crowded.Store(true)
+func (p limitedConn) Close() error {
+	p.c.evicted.Store(true)
+	p.c.l.evictPending.Store(true)
 	p.c.l.post(nil)
 	return nil
 }

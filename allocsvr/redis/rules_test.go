@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-func TestEveryCommandHasARule(t *testing.T) {
+func TestEveryCommandHasAuthorizationRule(t *testing.T) {
 	var served []string
 	for name, cmd := range commands {
 		if cmd.refused == "" {

@@ -32,7 +32,7 @@ func unknownScript(a [][]byte) string {
 }
 
 // eval handles EVAL script 1 key increment.
-func eval(c *client, a [][]byte) verdict {
+func eval(c *client, a [][]byte) commandStatus {
 	s, _ := findScript(a)
 	n, refusal := increment(a[3])
 	if refusal != "" {

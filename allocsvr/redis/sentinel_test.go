@@ -16,8 +16,8 @@ func conversation(t *testing.T, s *Server) func(command string) string {
 	return func(command string) string { return reply(t, c, r, command) }
 }
 
-func TestSentinelNamesThisNodeOnlyWhileItServes(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestSentinelReportsNodeAsMasterOnlyWhileReady(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		t.Parallel()
 		var down atomic.Bool
 		cfg.Node, cfg.Cluster = "a2", "prod"
@@ -54,7 +54,7 @@ func TestSentinelNamesThisNodeOnlyWhileItServes(t *testing.T) {
 	})
 }
 
-func TestWaitReportsTheReplicasOfACommit(t *testing.T) {
+func TestWaitReportsDurableReplicaCount(t *testing.T) {
 	s, _ := start(t, Config{Replicas: func() int { return 1 }})
 	say := conversation(t, s)
 	for command, want := range map[string]string{

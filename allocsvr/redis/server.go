@@ -81,13 +81,13 @@ const discardMax = 4 << 20
 
 // Server serves the Redis protocol on one listener.
 type Server struct {
-	cfg   Config
-	ln    net.Listener
-	loops loops
-	wg    sync.WaitGroup
-	crowd *crowd.Crowd
-	ids   atomic.Int64
-	held  atomic.Int64 // total charged by client.chargeBuffers
+	cfg           Config
+	ln            net.Listener
+	loops         loops
+	wg            sync.WaitGroup
+	crowd         *crowd.Crowd
+	ids           atomic.Int64
+	bufferedBytes atomic.Int64 // total charged by client.chargeBuffers
 
 	// sentinelOnce starts disconnectWhenUnready. Clients whose ID is below disconnectBelow are
 	// disconnected.
@@ -118,7 +118,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, ln: ln, accepting: make(chan struct{}),
-		crowd: crowd.New(crowd.Limits{All: cfg.MaxConns, Strangers: max(1, cfg.MaxConns/strangersShare)}, cfg.Logger),
+		crowd: crowd.New(crowd.Limits{All: cfg.MaxConns, Strangers: max(1, cfg.MaxConns/unauthenticatedShare)}, cfg.Logger),
 	}
 	s.serving, s.refuse = context.WithCancel(context.Background())
 	s.ctx, s.kill = context.WithCancel(context.Background())
@@ -140,7 +140,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	s.ln.Close()
 	<-s.accepting
 	s.refuse()
-	s.loops.lookAround()
+	s.loops.checkNotifications()
 	done := make(chan struct{})
 	go func() { s.wg.Wait(); close(done) }()
 	defer s.kill()
@@ -150,14 +150,14 @@ func (s *Server) Stop(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	s.kill()
-	s.loops.lookAround()
+	s.loops.checkNotifications()
 	<-done
 	return ctx.Err()
 }
 
 // At most 1/unauthenticatedShare of MaxConns may be connections that have not yet sent anything as
 // an authorized client.
-const strangersShare = 16
+const unauthenticatedShare = 16
 
 const acceptBackoff = 50 * time.Millisecond
 

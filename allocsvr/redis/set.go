@@ -32,7 +32,7 @@ const syntaxError = "ERR syntax error"
 
 // setTo handles SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
 // Counters never expire, so expiry options are validated and ignored.
-func setTo(c *client, a [][]byte) verdict {
+func setTo(c *client, a [][]byte) commandStatus {
 	var how setting
 	for options := a[2:]; len(options) > 0; options = options[1:] {
 		switch strings.ToUpper(string(options[0])) {
@@ -68,12 +68,12 @@ func checkExpiry(option [][]byte) (refusal string) {
 }
 
 // setExpiring handles SETEX and PSETEX, whose arguments are key, time and value.
-func setExpiring(c *client, a [][]byte) verdict {
+func setExpiring(c *client, a [][]byte) commandStatus {
 	return setTo(c, [][]byte{a[0], a[2], []byte("EX"), a[1]})
 }
 
 // pairs sets counters from alternating keys and values.
-func (set setting) pairs(c *client, in scope, a [][]byte) verdict {
+func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	values := make([]terms.Seq, len(a)/2)
 	for i := range values {
 		to, ok := rediskey.Decimal(a[2*i+1])
@@ -156,7 +156,7 @@ func (set setting) applies(items []dispatch.Item, seedOnly error) (bool, error) 
 type lowersError struct{ counter terms.Seq }
 
 func (e lowersError) Error() string {
-	return fmt.Sprintf("the counter is at %d already: %s", e.counter, neverBack)
+	return fmt.Sprintf("the counter is at %d already: %s", e.counter, neverDecreased)
 }
 
 func (lowersError) SeqCode() seqpb.Code { return seqpb.Code_CODE_INVALID_ARGUMENT }

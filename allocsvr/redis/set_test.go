@@ -13,8 +13,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-func TestSetRaisesAndNeverLowers(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestSetAdvancesCounterAndNeverLowersIt(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		c := raw(t, s)
 		r := bufio.NewReader(c)
@@ -77,7 +77,7 @@ func TestSetRaisesAndNeverLowers(t *testing.T) {
 
 // When several clients seed a counter concurrently, exactly one succeeds, and no number is issued
 // twice.
-func TestOneOfManySeedsACounter(t *testing.T) {
+func TestExactlyOneConcurrentSetNXSucceeds(t *testing.T) {
 	s, _ := start(t, Config{})
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -104,7 +104,7 @@ func TestOneOfManySeedsACounter(t *testing.T) {
 	}
 }
 
-func TestSetInATransactionAndInAPipeline(t *testing.T) {
+func TestSetRunsInOrderInPipelineAndTransaction(t *testing.T) {
 	s, _ := start(t, Config{})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR a\r\nSET a 10\r\nINCR a\r\nMULTI\r\nSET a 20\r\nINCR a\r\nSETNX a 30\r\nEXEC\r\nQUIT\r\n")
@@ -116,8 +116,8 @@ func TestSetInATransactionAndInAPipeline(t *testing.T) {
 }
 
 // A web page can make a browser send Redis commands inside an HTTP request.
-func TestAWebRequestIsNoCommand(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestCommandsInsideHTTPRequestAreNotRun(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		for _, in := range []string{"POST / HTTP/1.1\r\nINCR 1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\nINCR 1\r\n", "post x\r\nINCR 1\r\n"} {
 			s, l := start(t, cfg)
 			c := raw(t, s)

@@ -18,7 +18,7 @@ import (
 )
 
 // Every issued number reaches its client, even if the client keeps sending during Stop.
-func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
+func TestStopLosesNoRepliesWhileClientsKeepSending(t *testing.T) {
 	s, l := start(t, Config{linger: 10 * time.Second})
 	var wg, answered sync.WaitGroup
 	told := make([]terms.Seq, 8)
@@ -66,13 +66,13 @@ func TestStopLosesNoReplyToWhoGoesOnSending(t *testing.T) {
 }
 
 // Closing a socket with unread input would reset the connection and lose the reply.
-func TestAPeerThatSentMoreBeforeTheStopReadsItsReply(t *testing.T) {
-	h := loopByHand(t, newCounters())
+func TestStopDeliversReplyDespiteUnreadInput(t *testing.T) {
+	h := newManualLoop(t, newCounters())
 	h.send([]byte("PING\r\nIN"))
 	h.l.step()
 	h.send([]byte("CR 1\r\n"))
 	h.c.s.refuse()
-	h.l.lookAround()
+	h.l.checkNotifications()
 	h.want("+PONG\r\n")
 	if n, err := unix.Read(h.peer, make([]byte, 10)); n != 0 || err != nil {
 		t.Errorf("read %d, %v; want the end", n, err)

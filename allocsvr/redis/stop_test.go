@@ -9,8 +9,8 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-func TestStopFinishesTheCommandUnderWay(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestStopFinishesInFlightCommand(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)
 		c := newClient(t, s, goredis.Options{})
 		idle := raw(t, s)
@@ -38,7 +38,7 @@ func TestStopFinishesTheCommandUnderWay(t *testing.T) {
 }
 
 func TestStopGivesUpWhenItsContextEnds(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)
 		c := newClient(t, s, goredis.Options{})
 		got := make(chan error, 1)

@@ -16,13 +16,13 @@ type stream struct {
 	client
 	nc net.Conn
 	// deadline is the time by which the peer must finish sending its current command.
-	by time.Time
+	deadline time.Time
 }
 
 // streamBytes is the initial size of a stream's read buffer, and its size while the stream is idle.
 const streamBytes = 4 << 10
 
-var turns = sync.Pool{New: func() any { return &turn{} }}
+var workspacePool = sync.Pool{New: func() any { return &workspace{} }}
 
 func (f *stream) run() {
 	defer f.guest.Leave()
@@ -30,7 +30,7 @@ func (f *stream) run() {
 	defer f.nc.Close()
 	defer context.AfterFunc(f.s.serving, func() { _ = f.nc.SetReadDeadline(time.Now()) })()
 	defer context.AfterFunc(f.s.ctx, func() { f.nc.Close() })()
-	if t, ok := f.nc.(*tls.Conn); ok && !f.shakeHands(t) {
+	if t, ok := f.nc.(*tls.Conn); ok && !f.handshake(t) {
 		return
 	}
 	in := make([]byte, 0, streamBytes)
@@ -40,7 +40,7 @@ func (f *stream) run() {
 		}
 		n, err := f.nc.Read(in[len(in):cap(in)])
 		if n > 0 {
-			if f.letIn() {
+			if f.authorized() {
 				f.guest.Active()
 			}
 			rest, on := f.answer(in[:len(in)+n])
@@ -51,14 +51,14 @@ func (f *stream) run() {
 				in = make([]byte, 0, streamBytes)
 			}
 			in = append(in[:0], rest...)
-			if !f.hold(cap(in)) {
-				_, _ = f.nc.Write([]byte("-ERR " + errNoRoom.Error() + "\r\n"))
-				f.leave()
+			if !f.chargeBuffers(cap(in)) {
+				_, _ = f.nc.Write([]byte("-ERR " + errBuffersFull.Error() + "\r\n"))
+				f.closeGracefully()
 				return
 			}
 		}
 		if f.s.serving.Err() != nil {
-			f.leave()
+			f.closeGracefully()
 			return
 		}
 		if err != nil {
@@ -69,7 +69,7 @@ func (f *stream) run() {
 
 // handshake performs the TLS handshake and identifies the peer. A client certificate replaces the
 // password.
-func (f *stream) shakeHands(t *tls.Conn) bool {
+func (f *stream) handshake(t *tls.Conn) bool {
 	ctx, cancel := context.WithTimeout(f.s.serving, f.s.cfg.MaxWait)
 	defer cancel()
 	if t.HandshakeContext(ctx) != nil {
@@ -84,15 +84,15 @@ func (f *stream) shakeHands(t *tls.Conn) bool {
 // answer runs the commands in the input and sends their replies. It returns any incomplete command,
 // and whether the connection stays open.
 func (f *stream) answer(in []byte) (rest []byte, on bool) {
-	f.t = turns.Get().(*turn)
+	f.t = workspacePool.Get().(*workspace)
 	defer func() {
 		f.t.clear()
-		turns.Put(f.t)
+		workspacePool.Put(f.t)
 		f.t = nil
 	}()
 	before := len(in)
 	for {
-		used, v := f.carryOut(in)
+		used, v := f.process(in)
 		in = in[used:]
 		if v == waiting {
 			f.await()
@@ -107,10 +107,10 @@ func (f *stream) answer(in []byte) (rest []byte, on bool) {
 		}
 		switch v {
 		case quit:
-			f.leave()
+			f.closeGracefully()
 			return nil, false
 		case done:
-			f.hurry(len(in) > 0, len(in) < before)
+			f.startDeadline(len(in) > 0, len(in) < before)
 			return in, true
 		}
 	}
@@ -118,22 +118,22 @@ func (f *stream) answer(in []byte) (rest []byte, on bool) {
 
 // startDeadline sets the read deadline to MaxWait after the first byte of a partial command, and
 // clears it if there is no partial command.
-func (f *stream) hurry(part, anew bool) {
-	was := f.by
+func (f *stream) startDeadline(part, anew bool) {
+	was := f.deadline
 	switch {
 	case !part:
-		f.by = time.Time{}
-	case anew || f.by.IsZero():
-		f.by = time.Now().Add(f.s.cfg.MaxWait)
+		f.deadline = time.Time{}
+	case anew || f.deadline.IsZero():
+		f.deadline = time.Now().Add(f.s.cfg.MaxWait)
 	}
-	if f.by != was {
-		_ = f.nc.SetReadDeadline(f.by)
+	if f.deadline != was {
+		_ = f.nc.SetReadDeadline(f.deadline)
 	}
 }
 
 // closeGracefully half-closes the connection after its last reply and discards remaining input,
 // like loop.closeGracefully.
-func (f *stream) leave() {
+func (f *stream) closeGracefully() {
 	f.release()
 	c, ok := f.nc.(interface{ CloseWrite() error })
 	if !ok || c.CloseWrite() != nil {

@@ -16,12 +16,12 @@ import (
 
 // inBothServingModes runs a test once with event loops, where available, and once with a goroutine
 // per connection.
-func onBothFronts(t *testing.T, test func(t *testing.T, cfg Config)) {
+func inBothServingModes(t *testing.T, test func(t *testing.T, cfg Config)) {
 	t.Run("loop", func(t *testing.T) { test(t, Config{}) })
 	t.Run("stream", func(t *testing.T) { test(t, Config{streams: true}) })
 }
 
-func TestConnectionsUnderTLSAreServed(t *testing.T) {
+func TestTLSConnectionsAreServed(t *testing.T) {
 	web := httptest.NewTLSServer(nil) // started only to obtain a test certificate
 	web.Close()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -29,7 +29,7 @@ func TestConnectionsUnderTLSAreServed(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newCounters()
-	s, err := Serve(tls.NewListener(ln, &tls.Config{Certificates: web.TLS.Certificates}), Config{Local: l, Forward: elsewhereForward{l}, Spaces: terms.DefaultSpaces})
+	s, err := Serve(tls.NewListener(ln, &tls.Config{Certificates: web.TLS.Certificates}), Config{Local: l, Forward: fakeForward{l}, Spaces: terms.DefaultSpaces})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -57,7 +57,7 @@ func examples(t *testing.T) (all []example) {
 	return all
 }
 
-func TestTheTableHasEveryCommand(t *testing.T) {
+func TestDocsListEveryCommand(t *testing.T) {
 	told := map[string]bool{}
 	for _, e := range examples(t) {
 		for _, name := range e.names {
@@ -74,8 +74,8 @@ func TestTheTableHasEveryCommand(t *testing.T) {
 	}
 }
 
-func TestTheTableIsTrueHere(t *testing.T) {
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+func TestDocumentedRepliesMatchThisServer(t *testing.T) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		for _, e := range examples(t) {
 			s, _ := start(t, cfg)
 			e.try(t, "tcp", s.Addr().String(), e.here)
@@ -83,7 +83,7 @@ func TestTheTableIsTrueHere(t *testing.T) {
 	})
 }
 
-func TestTheTableIsTrueOfRedis(t *testing.T) {
+func TestDocumentedRepliesMatchRealRedis(t *testing.T) {
 	at := redisServer(t)
 	for _, e := range examples(t) {
 		c, err := net.Dial("unix", at)

@@ -9,7 +9,7 @@ import (
 )
 
 // Each case checks the replies and the counter values after the transaction.
-func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
+func TestTransactionRunsCompletelyOrNotAtAll(t *testing.T) {
 	const queued = "+QUEUED\r\n"
 	for name, c := range map[string]struct {
 		in, want string
@@ -45,7 +45,7 @@ func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for at := 0; at <= len(c.in); at += 1 + len(c.in)/20 {
 				l := newCounters()
-				h := loopByHand(t, l)
+				h := newManualLoop(t, l)
 				if h.send([]byte(c.in[:at])); at > 0 {
 					h.l.step()
 				}
@@ -61,7 +61,7 @@ func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
 					}
 				}
 				l.mu.Unlock()
-				if h.c.tx.text != nil || h.c.tx.runs || h.c.tx.open {
+				if h.c.tx.text != nil || h.c.tx.running || h.c.tx.open {
 					t.Error("something is left of it")
 				}
 			}
@@ -69,9 +69,9 @@ func TestATransactionIsCarriedOutWhollyOrNotAtAll(t *testing.T) {
 	}
 }
 
-func TestATransactionThatIsTooLongDoesNothing(t *testing.T) {
+func TestOversizedTransactionIsAborted(t *testing.T) {
 	l := newCounters()
-	h := loopByHand(t, l)
+	h := newManualLoop(t, l)
 	h.send([]byte("MULTI\r\n"))
 	h.want("+OK\r\n")
 	command := []byte("INCR 1" + strings.Repeat(" ", 4000) + "\r\n")
@@ -92,10 +92,10 @@ func TestATransactionThatIsTooLongDoesNothing(t *testing.T) {
 
 // A transaction's replies are sent together, however many there are, so that it runs completely
 // even if the peer stops reading.
-func TestALargeTransactionIsCarriedOutInOneGo(t *testing.T) {
+func TestLargeTransactionReturnsAllReplies(t *testing.T) {
 	testenv.Slow(t)
 	l := newCounters()
-	h := loopByHand(t, l)
+	h := newManualLoop(t, l)
 	const n = 20_000
 	h.send([]byte("MULTI\r\n" + strings.Repeat("INCR 1\r\n", n) + "EXEC\r\n"))
 	want := "+OK\r\n" + strings.Repeat("+QUEUED\r\n", n) + fmt.Sprintf("*%d\r\n", n)

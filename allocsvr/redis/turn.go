@@ -9,7 +9,7 @@ import (
 // workspace holds the buffers and request state that a connection needs while its commands run. An
 // event loop shares one workspace among its connections. A connection keeps the workspace while it
 // waits for a blocking command.
-type turn struct {
+type workspace struct {
 	// w buffers the replies that have not been sent.
 	w    replies
 	args [][]byte
@@ -40,7 +40,7 @@ func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 }
 
 // endRequests ends the pipeline request once its replies are ready to be sent.
-func (t *turn) endRequests() {
+func (t *workspace) endRequests() {
 	if t.req != nil {
 		t.req.End(nil)
 		t.req, t.batching = nil, nil
@@ -48,7 +48,7 @@ func (t *turn) endRequests() {
 }
 
 // clear resets the workspace for another connection, and frees unusually large buffers.
-func (t *turn) clear() {
+func (t *workspace) clear() {
 	t.endRequests()
 	t.waits = nil
 	if cap(t.args) > 2*batchMax {
@@ -85,11 +85,11 @@ func (r *replies) null() { r.b = redcon.AppendNull(r.b) }
 
 // batch adds an increment by n, or a read, to the current batch. It first flushes a batch of a
 // different operation.
-func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) verdict {
+func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) commandStatus {
 	t := c.t
 	counter, err := c.counter(in, text)
 	if err != nil || t.batching != op {
-		if !c.settle() {
+		if !c.flushBatch() {
 			return redo
 		}
 		r := c.begin(op)
@@ -100,14 +100,14 @@ func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) 
 	}
 	c.addCounter(in, text, &counter).N = n
 	if len(t.req.Items) == batchMax {
-		return c.settled()
+		return c.flushStatus()
 	}
 	return done
 }
 
 // flushBatch runs the batched commands and writes their replies. It must be called before any other
 // reply is written. It returns false if some of the commands must wait.
-func (c *client) settle() bool {
+func (c *client) flushBatch() bool {
 	switch {
 	case c.t.batching == nil:
 	case c.t.req.TryRun():

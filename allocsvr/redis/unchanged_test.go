@@ -54,9 +54,9 @@ func chat(t *testing.T, addr string) map[string][]int64 {
 	return got
 }
 
-func TestAnUnchangedProgramGetsTheNumbersThatRedisGives(t *testing.T) {
+func TestUnmodifiedApplicationGetsSameNumbersAsFromRedis(t *testing.T) {
 	want := chat(t, redistest.Start(t).Addr)
-	onBothFronts(t, func(t *testing.T, cfg Config) {
+	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		if got := chat(t, s.Addr().String()); !reflect.DeepEqual(got, want) {
 			t.Errorf("got  %v\nwant %v", got, want)

@@ -23,7 +23,7 @@ func (t *Window) capacity() int {
 
 // sparePages returns the number of pages that the cache may add. It is negative if the cache
 // exceeds its capacity.
-func (t *Window) room() int {
+func (t *Window) sparePages() int {
 	capacity := t.capacity()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -41,7 +41,7 @@ func (t *Window) Trim(now uint64) {
 			s.sweep(now)
 		}
 	}
-	for excess := -t.room(); excess > 0 && t.evictPage(); {
+	for excess := -t.sparePages(); excess > 0 && t.evictPage(); {
 		excess--
 	}
 }

@@ -36,7 +36,7 @@ func (f *fixture) send(k terms.Key, n uint64) {
 	}
 }
 
-func TestDefaultCapacityCoversTheWindowAt8000RequestsASecond(t *testing.T) {
+func TestDefaultCapacityCoversRetentionAt8000RequestsPerSecond(t *testing.T) {
 	f := sizedFixture(t, arena.DefaultMaxBytes)
 	const partlyFilled = 1024 * 4 * pageEntries
 	if got, want := f.table.Stats().EntriesMax, 8000*int(DefaultWindow.Seconds())+partlyFilled; got < want {
@@ -47,7 +47,7 @@ func TestDefaultCapacityCoversTheWindowAt8000RequestsASecond(t *testing.T) {
 	}
 }
 
-func TestCacheYieldsToCountersAndReportsItsRetention(t *testing.T) {
+func TestCacheShrinksForCountersAndReportsRetention(t *testing.T) {
 	const n, now = 20_000, start + 20_000
 	f := sizedFixture(t, 2<<20) // an arena of 256 pages
 	f.send(uid(0), n)
@@ -108,12 +108,12 @@ func TestLargeCacheIsIndexedAfterTheResume(t *testing.T) {
 	const n = resumeEntries + 1000
 	f := newFixture(t, 0)
 	f.send(uid(0), n)
-	f.die()
+	f.restart()
 	if got := f.table.Stats().Entries; got != 0 {
 		t.Errorf("the resume waited for %d entries", got)
 	}
 	f.want(uid(0), reqID(0), 1, start+n, 1, true)
-	f.die()
+	f.restart()
 	f.table.Trim(start + n)
 	if got := f.table.Stats().Entries; got != n {
 		t.Errorf("%d entries, want %d", got, n)

@@ -18,10 +18,10 @@ const (
 	// transferTimeout is how long a handover waits for its caches to be delivered. A shorter
 	// timeout would not help, because a stalled new owner could not serve the sections either. With
 	// the default TTL, its lease expires within this time and the leader plans another owner.
-	patience = 2500 * time.Millisecond
+	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.
-	restFor = 3 * time.Second
+	peerCooldown = 3 * time.Second
 	// pauseMin is the initial retry backoff. It doubles with each retry.
 	pauseMin = 2 * time.Millisecond
 )
@@ -76,11 +76,11 @@ type Carrier struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu    sync.Mutex
-	plan  map[terms.Section]Target // latest plan passed to Plan
-	trips map[*trip]struct{}       // transfers in flight
-	conns map[peer]PeerConn
-	rests map[peer]time.Time // end of the cooldown of each peer that did not respond
+	mu        sync.Mutex
+	plan      map[terms.Section]Target // latest plan passed to Plan
+	transfers map[*transfer]struct{}   // transfers in flight
+	conns     map[peer]PeerConn
+	cooldowns map[peer]time.Time // end of the cooldown of each peer that did not respond
 }
 
 // peer identifies one session of a new owner.
@@ -90,17 +90,17 @@ type peer struct {
 }
 
 // transfer is a list of caches that are sent, in order, to one new owner.
-type trip struct {
+type transfer struct {
 	peer
 	items []Item
 	stop  context.CancelFunc
 	// unsendable counts the caches that could not be exported or encoded.
-	unfit int
+	unsendable int
 }
 
 // NewCarrier returns a Carrier, which the caller must close.
 func NewCarrier(cfg Config) *Carrier {
-	c := &Carrier{cfg: cfg, trips: map[*trip]struct{}{}, conns: map[peer]PeerConn{}, rests: map[peer]time.Time{}}
+	c := &Carrier{cfg: cfg, transfers: map[*transfer]struct{}{}, conns: map[peer]PeerConn{}, cooldowns: map[peer]time.Time{}}
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -121,7 +121,7 @@ func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.plan = plan
-	for t := range c.trips {
+	for t := range c.transfers {
 		for _, it := range t.items {
 			if c.planned(it) != it.Target {
 				t.stop()
@@ -141,14 +141,14 @@ func (c *Carrier) planned(it Item) Target {
 
 // Carry starts sending the caches of the given sections, which must be closed and have no calls in
 // flight.
-func (c *Carrier) Carry(items []Item) { c.setOut(items, time.Now().Add(patience)) }
+func (c *Carrier) Carry(items []Item) { c.startTransfers(items, time.Now().Add(transferTimeout)) }
 
 // startTransfers starts one transfer per new owner, with the given deadline. A section that returns
 // to this session needs no transfer (see Stage.Keep).
-func (c *Carrier) setOut(items []Item, by time.Time) {
+func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	trips := map[peer]*trip{}
+	trips := map[peer]*transfer{}
 	for _, it := range items {
 		if it.Target = c.planned(it); it.To == c.cfg.Session {
 			it.Then()
@@ -156,28 +156,28 @@ func (c *Carrier) setOut(items []Item, by time.Time) {
 		}
 		k := peer{it.To, it.Addr}
 		if trips[k] == nil {
-			trips[k] = &trip{peer: k}
+			trips[k] = &transfer{peer: k}
 		}
 		trips[k].items = append(trips[k].items, it)
 	}
 	for _, t := range trips {
 		ctx, stop := context.WithDeadline(c.ctx, by)
 		t.stop = stop
-		c.trips[t] = struct{}{}
+		c.transfers[t] = struct{}{}
 		c.wg.Go(func() {
 			defer stop()
-			left, err := c.travel(ctx, t)
-			c.arrived(t, left, err, by)
+			left, err := c.send(ctx, t)
+			c.finishTransfer(t, left, err, by)
 		})
 	}
 }
 
 // finishTransfer ends a transfer that did not deliver the items in left. Each is resent if its
 // planned owner has changed and time remains, and is otherwise released without its cache.
-func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
+func (c *Carrier) finishTransfer(t *transfer, left []Item, err error, by time.Time) {
 	var turned, lost []Item
 	c.mu.Lock()
-	delete(c.trips, t)
+	delete(c.transfers, t)
 	for _, it := range left {
 		if c.planned(it) != it.Target && time.Now().Before(by) {
 			turned = append(turned, it)
@@ -185,9 +185,9 @@ func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
 			lost = append(lost, it)
 		}
 	}
-	failed := err != nil && !errors.Is(err, errResting)
+	failed := err != nil && !errors.Is(err, errPeerInCooldown)
 	if failed && len(lost) > 0 {
-		c.rests[t.peer] = time.Now().Add(restFor)
+		c.cooldowns[t.peer] = time.Now().Add(peerCooldown)
 	}
 	if conn := c.conns[t.peer]; failed && conn != nil {
 		_ = conn.Close()
@@ -197,17 +197,17 @@ func (c *Carrier) arrived(t *trip, left []Item, err error, by time.Time) {
 	if c.ctx.Err() != nil {
 		return
 	}
-	c.cfg.Sent(len(t.items)-len(left)-t.unfit, len(lost)+t.unfit)
+	c.cfg.Sent(len(t.items)-len(left)-t.unsendable, len(lost)+t.unsendable)
 	if failed {
 		c.cfg.Logger.Warn("deduplication caches not transferred; the next owner starts with empty ones", zap.String("to", t.addr),
 			zap.Uint64("to_session", uint64(t.to)), zap.Int("given_up", len(lost)), zap.Int("go_elsewhere", len(turned)), zap.Error(err))
 	}
-	c.letGo(lost)
-	c.setOut(turned, by)
+	c.releaseItems(lost)
+	c.startTransfers(turned, by)
 }
 
 // releaseItems calls each item's Then, which releases its section, unless the Carrier is closed.
-func (c *Carrier) letGo(items []Item) {
+func (c *Carrier) releaseItems(items []Item) {
 	for i := range items {
 		if c.ctx.Err() == nil {
 			items[i].Then()
@@ -215,13 +215,13 @@ func (c *Carrier) letGo(items []Item) {
 	}
 }
 
-var errResting = errors.New("the next owner did not answer a moment ago")
+var errPeerInCooldown = errors.New("the next owner did not answer a moment ago")
 
 func (c *Carrier) conn(k peer) (PeerConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if time.Now().Before(c.rests[k]) {
-		return nil, errResting
+	if time.Now().Before(c.cooldowns[k]) {
+		return nil, errPeerInCooldown
 	}
 	if conn := c.conns[k]; conn != nil {
 		return conn, nil
@@ -235,7 +235,7 @@ func (c *Carrier) conn(k peer) (PeerConn, error) {
 
 // send transmits a transfer's caches, combining small ones into one message, and releases each
 // section once its whole cache is delivered. On error, left holds the undelivered items.
-func (c *Carrier) travel(ctx context.Context, t *trip) (left []Item, err error) {
+func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error) {
 	left = t.items
 	conn, err := c.conn(t.peer)
 	if err != nil {
@@ -251,14 +251,14 @@ func (c *Carrier) travel(ctx context.Context, t *trip) (left []Item, err error) 
 				return err
 			}
 		}
-		c.letGo(left[:whole])
+		c.releaseItems(left[:whole])
 		left, parts, whole, bytes = left[whole:], nil, 0, 0
 		return nil
 	}
 	for _, it := range t.items {
 		all := c.parts(t.peer, it)
 		if all == nil {
-			t.unfit++
+			t.unsendable++
 		}
 		for _, p := range all {
 			if bytes > 0 && bytes+len(p.Window) > messageBytes {

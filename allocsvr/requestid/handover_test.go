@@ -63,7 +63,7 @@ func (s *Stage) must(t *testing.T, q *seqpb.TakeWindowRequest, want seqpb.Refusa
 	}
 }
 
-func TestAWindowIsWholeOrNothing(t *testing.T) {
+func TestStagedCacheIsUsedOnlyIfComplete(t *testing.T) {
 	const three = 2*partEntries + 1
 	for name, c := range map[string]struct {
 		send []*seqpb.TakeWindowRequest
@@ -100,7 +100,7 @@ func TestAWindowIsWholeOrNothing(t *testing.T) {
 	}
 }
 
-func TestAWindowForALaterEpochOutlivesAnOpeningBefore(t *testing.T) {
+func TestStagedCacheSurvivesOpenAtEarlierEpoch(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.must(t, request(3, 1), seqpb.RefusalCode_REFUSAL_NONE)
 	if _, ok := s.Open(3, 4); ok {
@@ -111,7 +111,7 @@ func TestAWindowForALaterEpochOutlivesAnOpeningBefore(t *testing.T) {
 	}
 }
 
-func TestWhatIsKeptIsBoundedAndExpires(t *testing.T) {
+func TestStagedCachesAreBoundedAndExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewStage("c", 2, nil, 8)
 		s.limit = 3 * entryBytes * partEntries
@@ -136,7 +136,7 @@ func TestWhatIsKeptIsBoundedAndExpires(t *testing.T) {
 	})
 }
 
-func TestWhatASessionGaveUpMakesRoomForWhatComes(t *testing.T) {
+func TestStageEvictsOwnCopiesForIncomingCaches(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.limit = 3 * entryBytes * partEntries
 	s.Keep(7, 2, Export{Since: 900, Entries: records(2 * partEntries)})
@@ -152,7 +152,7 @@ func TestWhatASessionGaveUpMakesRoomForWhatComes(t *testing.T) {
 	}
 }
 
-func TestAStageRefusesWhatCannotBe(t *testing.T) {
+func TestStageRejectsInvalidRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(q *seqpb.TakeWindowRequest)
 		want   seqpb.RefusalCode
@@ -220,9 +220,9 @@ func FuzzTakeWindow(f *testing.F) {
 
 // network is a fake connection to one new owner, with injectable delays and errors.
 type network struct {
-	stage *Stage
-	fate  func(call int) error
-	slow  time.Duration
+	stage  *Stage
+	inject func(call int) error
+	slow   time.Duration
 
 	mu     sync.Mutex
 	calls  int
@@ -252,8 +252,8 @@ func (n *network) TakeWindow(ctx context.Context, q *seqpb.TakeWindowRequest) (*
 		return nil, ctx.Err()
 	case <-time.After(n.slow):
 	}
-	if n.fate != nil {
-		err := n.fate(call)
+	if n.inject != nil {
+		err := n.inject(call)
 		var refused *refusedError
 		if errors.As(err, &refused) {
 			return &seqpb.TakeWindowReply{Refusal: refused.r}, nil
@@ -320,7 +320,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 	<-done
 	took = time.Since(start)
 	synctest.Wait()
-	if o := n.open(); n.fate == nil && n.slow == 0 && o != 1 {
+	if o := n.open(); n.inject == nil && n.slow == 0 && o != 1 {
 		t.Errorf("%d connections are open", o)
 	}
 	c.Close()
@@ -330,7 +330,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 	return released, arrived, failed, took
 }
 
-func TestLargeWindowsAreSentInBoundedMessages(t *testing.T) {
+func TestLargeCachesAreSentInBoundedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{}
 		released, arrived, failed, _ := carry(t, n, partEntries+partEntries/2)
@@ -345,7 +345,7 @@ func TestLargeWindowsAreSentInBoundedMessages(t *testing.T) {
 	})
 }
 
-func TestSmallWindowsShareAMessage(t *testing.T) {
+func TestSmallCachesAreSentInOneMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{}
 		if _, arrived, _, _ := carry(t, n, 10); arrived != 4 || n.calls != 1 {
@@ -354,9 +354,9 @@ func TestSmallWindowsShareAMessage(t *testing.T) {
 	})
 }
 
-func TestAFailureLetsEverySectionGo(t *testing.T) {
+func TestFailedTransferStillReleasesAllSections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &network{fate: func(call int) error {
+		n := &network{inject: func(call int) error {
 			if call > 2 {
 				return errors.New("reset")
 			}
@@ -375,9 +375,9 @@ func TestAFailureLetsEverySectionGo(t *testing.T) {
 	})
 }
 
-func TestANextOwnerThatIsNotReadyYetIsAskedAgain(t *testing.T) {
+func TestCarrierRetriesWhileNewOwnerIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &network{fate: func(call int) error {
+		n := &network{inject: func(call int) error {
 			if call == 3 {
 				return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_BUSY}}
 			}
@@ -392,9 +392,9 @@ func TestANextOwnerThatIsNotReadyYetIsAskedAgain(t *testing.T) {
 	})
 }
 
-func TestAFinalRefusalIsNotRepeated(t *testing.T) {
+func TestCarrierDoesNotRetryPermanentRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &network{fate: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID}} }}
+		n := &network{inject: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID}} }}
 		if released, _, failed, took := carry(t, n, 10); len(released) != 4 || failed != 4 || took != 0 || n.calls != 1 {
 			t.Errorf("%d released, %d failed, after %v and %d calls", len(released), failed, took, n.calls)
 		}
@@ -402,11 +402,11 @@ func TestAFinalRefusalIsNotRepeated(t *testing.T) {
 }
 
 // A slow new owner, such as one that pauses for a second, still receives all caches.
-func TestASlowNextOwnerGetsAllWindows(t *testing.T) {
+func TestSlowNewOwnerReceivesAllCaches(t *testing.T) {
 	for name, c := range map[string]struct {
 		slow time.Duration
 		each int
-	}{"each message": {60 * time.Millisecond, partEntries + partEntries/2}, "one": {patience - time.Millisecond, 10}} {
+	}{"each message": {60 * time.Millisecond, partEntries + partEntries/2}, "one": {transferTimeout - time.Millisecond, 10}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := &network{slow: c.slow}
@@ -418,21 +418,21 @@ func TestASlowNextOwnerGetsAllWindows(t *testing.T) {
 	}
 }
 
-func TestManySlowMessagesTogetherHoldNothingUpForLong(t *testing.T) {
+func TestTransferTimeoutCoversAllMessagesTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &network{slow: patience * 3 / 10}
+		n := &network{slow: transferTimeout * 3 / 10}
 		released, arrived, failed, took := carry(t, n, partEntries+partEntries/2)
-		if len(released) != 4 || arrived+failed != 4 || arrived == 0 || failed == 0 || took > patience {
+		if len(released) != 4 || arrived+failed != 4 || arrived == 0 || failed == 0 || took > transferTimeout {
 			t.Errorf("%d released, %d arrived, %d failed, after %v", len(released), arrived, failed, took)
 		}
 	})
 }
 
-func TestSlownessHoldsNothingUpForLong(t *testing.T) {
+func TestTransferToUnresponsiveOwnerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{slow: time.Hour}
 		released, arrived, failed, took := carry(t, n, 10)
-		if len(released) != 4 || arrived != 0 || failed != 4 || took > patience+time.Millisecond {
+		if len(released) != 4 || arrived != 0 || failed != 4 || took > transferTimeout+time.Millisecond {
 			t.Errorf("%d released, %d arrived, %d failed, after %v", len(released), arrived, failed, took)
 		}
 	})

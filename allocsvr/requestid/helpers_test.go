@@ -73,7 +73,7 @@ func (f *fixture) open() {
 }
 
 // restart simulates a process crash and resumes the arena.
-func (f *fixture) die() {
+func (f *fixture) restart() {
 	f.t.Helper()
 	_ = f.a.Close(false)
 	f.open()
@@ -112,7 +112,7 @@ func alloc(t testing.TB, a *arena.Arena, table *Window, k terms.Key, id ID, n ui
 			<-o.Original
 			continue
 		}
-		first, err := carryOut(a, o.Token, k, n, now)
+		first, err := executeRequest(a, o.Token, k, n, now)
 		if err != nil {
 			o.Token.Abort()
 		}
@@ -120,7 +120,7 @@ func alloc(t testing.TB, a *arena.Arena, table *Window, k terms.Key, id ID, n ui
 	}
 }
 
-func carryOut(a *arena.Arena, token *Token, k terms.Key, n uint32, now uint64) (terms.Seq, error) {
+func executeRequest(a *arena.Arena, token *Token, k terms.Key, n uint32, now uint64) (terms.Seq, error) {
 	defer a.Guard().Enter().Exit()
 	c, err := a.Ensure(k)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // The process crashes while the cell is pending, just before or just after the record is stored.
 // The next process must store the record and advance the counter.
-func TestARequestInterruptedInItsStepIsFinished(t *testing.T) {
+func TestRestartCompletesInterruptedRequest(t *testing.T) {
 	for what, recorded := range map[string]bool{"before the record": false, "after the record": true} {
 		t.Run(what, func(t *testing.T) {
 			f := newFixture(t, 0)
@@ -37,7 +37,7 @@ func TestARequestInterruptedInItsStepIsFinished(t *testing.T) {
 				t.Fatal("survived:", err)
 			}()
 			for range 2 {
-				f.die()
+				f.restart()
 				f.want(k, reqID(2), 3, start+10, 3, true)
 				f.want(k, reqID(1), 2, start+10, 1, true)
 			}

@@ -51,7 +51,7 @@ func answerUntilKilled(path string) {
 		}
 		got := o.First
 		if o.Kind == Miss {
-			if got, err = carryOut(a, o.Token, k, 1, start+id); err != nil {
+			if got, err = executeRequest(a, o.Token, k, 1, start+id); err != nil {
 				die(err)
 			}
 		}

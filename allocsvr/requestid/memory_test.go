@@ -11,7 +11,7 @@ import (
 )
 
 // The measurement includes the pages, their directory entries, the index and other heap overhead.
-func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
+func TestRecordTakesAtMost48Bytes(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled {
 		t.Skip("the race detector has memory of its own")
@@ -50,7 +50,7 @@ func TestARecordTakesAtMostFortyEightBytes(t *testing.T) {
 
 // As in a real cluster, the cache is full and spans many sections and two spaces, each with a
 // partly filled page.
-func TestARecordTakesAtMostFortyEightBytesInAFullTableOfManySections(t *testing.T) {
+func TestRecordTakesAtMost48BytesInFullCacheWithManySections(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled || testing.Short() {
 		t.Skip("half a million records")
@@ -78,12 +78,12 @@ func TestARecordTakesAtMostFortyEightBytesInAFullTableOfManySections(t *testing.
 			t.Fatal(err)
 		}
 		// Write the record directly, because only the records' memory is measured.
-		r, err := o.Token.s.reserve(o.Token.life, k.Space, start+i/1000)
+		r, err := o.Token.s.reserve(o.Token.generation, k.Space, start+i/1000)
 		if err != nil {
 			t.Fatal(err)
 		}
 		r.write(o.Token.digest, 1, 1, start+i/1000)
-		o.Token.s.commit(o.Token.life, r, o.Token.digest, o.Token.pending)
+		o.Token.s.commit(o.Token.generation, r, o.Token.digest, o.Token.pending)
 		o.Token.end()
 	}
 	st := table.Stats()

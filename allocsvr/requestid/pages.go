@@ -44,7 +44,7 @@ func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 // If all pages of that space are busy, the space exceeds its limit until the next call.
 func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var got *arena.Page
-	for over := t.over(space); over > 0; over-- {
+	for over := t.excessPages(space); over > 0; over-- {
 		mem := t.stealOldest(s, space)
 		if mem == nil {
 			break
@@ -59,7 +59,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 		return got, nil
 	}
 	var full error
-	if t.room() > 0 {
+	if t.sparePages() > 0 {
 		mem, err := t.records.Take(s.no)
 		var fe *region.FullError
 		if err == nil || !errors.As(err, &fe) {
@@ -79,7 +79,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 }
 
 // excessPages returns by how many pages a space would exceed its own limit if it added a page.
-func (t *Window) over(space terms.SpaceID) int {
+func (t *Window) excessPages(space terms.SpaceID) int {
 	most, ok := t.limits.Load().pagesMax[space]
 	if !ok {
 		return 0
@@ -120,7 +120,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			if !s.mu.TryLock() {
 				continue
 			}
-			if t.records.Life(s.no) != s.life {
+			if t.records.Life(s.no) != s.generation {
 				s.load() // the arena already freed the section's pages, so stop counting them
 			}
 		}
@@ -184,7 +184,7 @@ func (s *section) drop(p *page) *arena.Page {
 	case p.space == 0:
 		s.since = max(s.since, since)
 	case since > s.since:
-		s.cut[p.space] = max(s.cut[p.space], since)
+		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
 	// The arena stores one Since for all spaces. During an import, do not lower the stored value,
 	// because the imported records are not complete yet.
@@ -194,7 +194,7 @@ func (s *section) drop(p *page) *arena.Page {
 	for i := range pageEntries {
 		w := entryAt(p.mem.Words, i)
 		if w[1].Load() != 0 {
-			s.index.remove(w[0].Load(), placeOf(p.ord, i), s.digestA)
+			s.index.remove(w[0].Load(), locationOf(p.ord, i), s.digestA)
 		}
 	}
 	// Shift the front of the list, because the page is near the front and the list may be long.

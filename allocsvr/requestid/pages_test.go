@@ -2,7 +2,7 @@ package requestid
 
 import "testing"
 
-func TestPagesThatAreGoneAreForgotten(t *testing.T) {
+func TestExpiredPagesAreRemovedFromPageCounts(t *testing.T) {
 	f := newFixture(t, 0)
 	now := uint64(start)
 	for i := range uint64(400 * pageEntries) {

@@ -154,30 +154,32 @@ type index struct {
 }
 
 // location identifies a record by its page ordinal and entry index.
-type place uint32
+type location uint32
 
 const (
-	placeShift = 7
+	locationShift = 7
 	// A slot's tag is the low bits of the digest. It saves most probes a cache miss on the record.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
 	// indexPagesMax is less than the number of pages that a slot can address, because concurrent
 	// writers can exceed the capacity.
-	indexPagesMax = 1 << (32 - tagBits - placeShift) * 3 / 4
+	indexPagesMax = 1 << (32 - tagBits - locationShift) * 3 / 4
 )
 
-func slotOf(a uint64, p place) uint32 { return uint32(p+1)<<tagBits | uint32(a&tagMask) }
+func slotOf(a uint64, p location) uint32 { return uint32(p+1)<<tagBits | uint32(a&tagMask) }
 
-func placeIn(slot uint32) place { return place(slot>>tagBits - 1) }
+func locationIn(slot uint32) location { return location(slot>>tagBits - 1) }
 
-func placeOf(ord, entry int) place { return place(ord<<placeShift | entry) }
+func locationOf(ord, entry int) location { return location(ord<<locationShift | entry) }
 
-func (p place) split() (ord, entry int) { return int(p >> placeShift), int(p & (1<<placeShift - 1)) }
+func (p location) split() (ord, entry int) {
+	return int(p >> locationShift), int(p & (1<<locationShift - 1))
+}
 
 func (x *index) home(a uint64) int { return int(a >> 32 * uint64(len(x.slots)) >> 32) }
 
 // find probes for the digest word a and returns the first location that the callback accepts.
-func (x *index) find(a uint64, is func(place) bool) (place, bool) {
+func (x *index) find(a uint64, is func(location) bool) (location, bool) {
 	if x.live == 0 {
 		return 0, false
 	}
@@ -186,7 +188,7 @@ func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 		if s == 0 {
 			return 0, false
 		}
-		if p := placeIn(s); s&tagMask == uint32(a&tagMask) && is(p) {
+		if p := locationIn(s); s&tagMask == uint32(a&tagMask) && is(p) {
 			return p, true
 		}
 		if i++; i == len(x.slots) {
@@ -196,7 +198,7 @@ func (x *index) find(a uint64, is func(place) bool) (place, bool) {
 }
 
 // put adds a location. The digest callback returns Digest.A of the record at any location.
-func (x *index) put(a uint64, p place, digest func(place) uint64) {
+func (x *index) put(a uint64, p location, digest func(location) uint64) {
 	if (x.live+1)*8 > len(x.slots)*7 {
 		x.resize(x.live+1, digest)
 	}
@@ -205,12 +207,12 @@ func (x *index) put(a uint64, p place, digest func(place) uint64) {
 }
 
 // resize rebuilds the table for n records. n must be at least the current record count.
-func (x *index) resize(n int, digest func(place) uint64) {
+func (x *index) resize(n int, digest func(location) uint64) {
 	old := x.slots
 	x.slots = make([]uint32, max(8, n*10/7))
 	for _, s := range old {
 		if s != 0 {
-			x.set(digest(placeIn(s)), s)
+			x.set(digest(locationIn(s)), s)
 		}
 	}
 }
@@ -226,7 +228,7 @@ func (x *index) set(a uint64, s uint32) {
 }
 
 // remove deletes a location from the index if it is present.
-func (x *index) remove(a uint64, p place, digest func(place) uint64) {
+func (x *index) remove(a uint64, p location, digest func(location) uint64) {
 	if x.live == 0 {
 		return
 	}
@@ -251,7 +253,7 @@ func (x *index) remove(a uint64, p place, digest func(place) uint64) {
 				return
 			}
 			// Entry j may move to the empty slot i unless its home slot lies between i and j.
-			h := x.home(digest(placeIn(x.slots[j])))
+			h := x.home(digest(locationIn(x.slots[j])))
 			if (j-h+n)%n >= (j-i+n)%n {
 				break
 			}

@@ -18,8 +18,8 @@ type section struct {
 	t  *Window
 	no terms.Section
 
-	mu   sync.Mutex
-	life uint64
+	mu         sync.Mutex
+	generation uint64
 	// since is the time, in Unix ms, from which all responses are recorded. It is 0 until it is
 	// first set.
 	since     uint64
@@ -32,9 +32,9 @@ type section struct {
 	writing map[terms.SpaceID]*page
 	// sinceBySpace overrides since for the spaces whose records are complete only from a later
 	// time.
-	cut     map[terms.SpaceID]uint64
-	index   index
-	pending map[Digest]*pending
+	sinceBySpace map[terms.SpaceID]uint64
+	index        index
+	pending      map[Digest]*pending
 }
 
 // reserved is an entry that is reserved for a record.
@@ -53,7 +53,7 @@ func (r reserved) write(d Digest, first terms.Seq, n uint32, at uint64) {
 
 // sinceFor returns the time from which all of a space's responses are recorded and unexpired.
 func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
-	since, window := max(s.since, s.cut[space]), s.t.window(space)
+	since, window := max(s.since, s.sinceBySpace[space]), s.t.window(space)
 	if now < window {
 		return since
 	}
@@ -63,13 +63,13 @@ func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
 // sinceForAll returns the time from which the responses of every space are recorded.
 func (s *section) sinceForAll() uint64 {
 	since := s.since
-	for _, cut := range s.cut {
+	for _, cut := range s.sinceBySpace {
 		since = max(since, cut)
 	}
 	return since
 }
 
-func (s *section) entry(at place) Entry {
+func (s *section) entry(at location) Entry {
 	ord, i := at.split()
 	p := s.ords[ord]
 	e, _, _ := readEntry(entryAt(p.mem.Words, i), p.base, p.salt)
@@ -77,13 +77,13 @@ func (s *section) entry(at place) Entry {
 	return e
 }
 
-func (s *section) digestA(at place) uint64 {
+func (s *section) digestA(at location) uint64 {
 	ord, i := at.split()
 	return entryAt(s.ords[ord].mem.Words, i)[0].Load()
 }
 
-func (s *section) find(d Digest) (place, bool) {
-	return s.index.find(d.A, func(at place) bool {
+func (s *section) find(d Digest) (location, bool) {
+	return s.index.find(d.A, func(at location) bool {
 		ord, i := at.split()
 		w := entryAt(s.ords[ord].mem.Words, i)
 		return w[0].Load() == d.A && w[1].Load()&lowBits48 == d.B
@@ -91,7 +91,7 @@ func (s *section) find(d Digest) (place, bool) {
 }
 
 // forget drops one record.
-func (s *section) forget(at place, d Digest) {
+func (s *section) forget(at location, d Digest) {
 	s.index.remove(d.A, at, s.digestA)
 	ord, i := at.split()
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
@@ -99,7 +99,7 @@ func (s *section) forget(at place, d Digest) {
 
 // refresh reloads the section if its generation has changed, and sets since to now if it is unset.
 func (s *section) refresh(now uint64) {
-	if s.t.records.Life(s.no) != s.life {
+	if s.t.records.Life(s.no) != s.generation {
 		s.load()
 	}
 	if s.since == 0 && now != 0 {
@@ -114,10 +114,10 @@ func (s *section) load() {
 	}
 	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
-	s.writing, s.cut = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
+	s.writing, s.sinceBySpace = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
 	s.pending = make(map[Digest]*pending) // requests of the previous generation end on their own
 	var found []*arena.Page
-	found, s.life = s.t.records.Pages(s.no)
+	found, s.generation = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
 	if err := s.read(found); err != nil {
 		s.t.log.Warn("deduplication cache discarded", zap.Uint32("section", uint32(s.no)), zap.Error(err))
@@ -164,7 +164,7 @@ func (s *section) read(found []*arena.Page) error {
 			}
 			p.next = i + 1
 			p.newest = max(p.newest, e.At)
-			s.index.put(e.A, placeOf(p.ord, i), s.digestA)
+			s.index.put(e.A, locationOf(p.ord, i), s.digestA)
 		}
 	}
 	slices.SortFunc(s.pages, byAge)
@@ -189,7 +189,7 @@ func (s *section) add(p *page) {
 func (s *section) reserve(life uint64, space terms.SpaceID, now uint64) (reserved, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life != life || s.t.records.Life(s.no) != life {
+	if s.generation != life || s.t.records.Life(s.no) != life {
 		return reserved{}, ErrMoved
 	}
 	return s.reserveLocked(space, now)
@@ -217,7 +217,7 @@ func (s *section) reserveLocked(space terms.SpaceID, now uint64) (reserved, erro
 func (s *section) unreserve(life uint64, r reserved) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life == life {
+	if s.generation == life {
 		r.p.reserved--
 		if r.entry == r.p.next-1 {
 			r.p.next--
@@ -229,11 +229,11 @@ func (s *section) unreserve(life uint64, r reserved) {
 func (s *section) commit(life uint64, r reserved, d Digest, pending *pending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life != life {
+	if s.generation != life {
 		return
 	}
 	r.p.reserved--
-	s.index.put(d.A, placeOf(r.p.ord, r.entry), s.digestA)
+	s.index.put(d.A, locationOf(r.p.ord, r.entry), s.digestA)
 	if s.pending[d] == pending {
 		delete(s.pending, d)
 	}
@@ -271,13 +271,13 @@ func (t *Window) resumed(sections uint32) {
 }
 
 // commitIntent stores the record of a request that a crash interrupted.
-func (t *Window) keep(in arena.Intent) error {
+func (t *Window) commitIntent(in arena.Intent) error {
 	s := t.section(in.Key.Section(t.count))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := Digest{in.Data[0], in.Data[1] & lowBits48}
 	at, afterHole := in.Data[2]&^(1<<63), in.Data[2]>>63 != 0
-	if t.records.Life(s.no) != s.life {
+	if t.records.Life(s.no) != s.generation {
 		s.load()
 	}
 	if _, ok := s.find(d); ok {
@@ -289,6 +289,6 @@ func (t *Window) keep(in arena.Intent) error {
 	}
 	r.write(d, in.First, countWord(uint32(in.N), afterHole), at)
 	r.p.reserved--
-	s.index.put(d.A, placeOf(r.p.ord, r.entry), s.digestA)
+	s.index.put(d.A, locationOf(r.p.ord, r.entry), s.digestA)
 	return nil
 }

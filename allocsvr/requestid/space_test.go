@@ -6,16 +6,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func few(u uint64) terms.Key { return terms.Key{Space: 4, Hi: u} }
+func limitedSpaceKey(u uint64) terms.Key { return terms.Key{Space: 4, Hi: u} }
 
 // A space at its own limit evicts its oldest records and advances its Since. Other spaces keep
 // their records.
-func TestASpaceAtItsOwnBoundForgetsItsOwnOldest(t *testing.T) {
+func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	f.want(uid(0), reqID(1), 1, start, 1, false)
 	const n = 20 * pageEntries
 	for i := range uint64(n) {
-		f.want(few(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
+		f.want(limitedSpaceKey(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
 	}
 	now := uint64(start + n)
 	if st := f.table.Stats(); st.Entries > 2*pageEntries+1 || st.Entries <= pageEntries || st.Forgotten != uint64(n+1-st.Entries) {
@@ -29,24 +29,24 @@ func TestASpaceAtItsOwnBoundForgetsItsOwnOldest(t *testing.T) {
 		t.Errorf("since +%d, want what two pages hold of the last %d", since-start, n)
 	}
 	f.want(uid(0), reqID(1), 1, now, 1, true)
-	f.want(few(0), reqID(n-1), 1, now, n, true)
-	f.want(few(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
-	f.want(few(0), reqID(0), 1, now, n+1, false)
+	f.want(limitedSpaceKey(0), reqID(n-1), 1, now, n, true)
+	f.want(limitedSpaceKey(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
+	f.want(limitedSpaceKey(0), reqID(0), 1, now, n+1, false)
 
 	// After a restart, the records are still present and Since has not moved backward.
-	f.die()
+	f.restart()
 	f.want(uid(0), reqID(1), 1, now, 1, true)
-	f.want(few(0), reqID(n-1), 1, now, n, true)
+	f.want(limitedSpaceKey(0), reqID(n-1), 1, now, n, true)
 	if got := f.table.Since(0, 4, now); got < since {
 		t.Errorf("since +%d after the process died, was +%d", got-start, since-start)
 	}
 }
 
 // A space's limit is shared, so its sections evict each other's pages.
-func TestASpaceHasItsBoundOverAllSections(t *testing.T) {
+func TestSpaceLimitAppliesAcrossAllSections(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	for i := range uint64(4000) {
-		if _, _, err := f.alloc(few(i%testSections*256), reqID(i), 1, start+i); err != nil {
+		if _, _, err := f.alloc(limitedSpaceKey(i%testSections*256), reqID(i), 1, start+i); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -61,13 +61,13 @@ func TestASpaceHasItsBoundOverAllSections(t *testing.T) {
 }
 
 // Older versions wrote pages without a space ID. Their records must match keys of any space.
-func TestPagesOfAnOlderVersionAreRemembered(t *testing.T) {
+func TestPagesWithoutSpaceIDAreStillRead(t *testing.T) {
 	f := newFixture(t, 0)
 	s, err := f.table.lock(0, start)
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := []terms.Key{uid(0), few(0)}
+	old := []terms.Key{uid(0), limitedSpaceKey(0)}
 	for i, k := range old {
 		r, err := s.reserveLocked(0, start)
 		if err != nil {
@@ -77,12 +77,12 @@ func TestPagesOfAnOlderVersionAreRemembered(t *testing.T) {
 		r.p.reserved--
 	}
 	s.mu.Unlock()
-	f.die()
+	f.restart()
 	for i, k := range old {
 		f.want(k, reqID(9), 1, start+1, terms.Seq(i+5), true)
 		f.want(k, reqID(10), 1, start+1, 1, false)
 	}
-	f.die()
+	f.restart()
 	for i, k := range old {
 		f.want(k, reqID(9), 1, start+1, terms.Seq(i+5), true)
 		f.want(k, reqID(10), 1, start+1, 1, true)
@@ -90,10 +90,10 @@ func TestPagesOfAnOlderVersionAreRemembered(t *testing.T) {
 }
 
 // Exported records keep their space, so that per-space limits also apply at the new owner.
-func TestTheNextOwnerKnowsTheSpaces(t *testing.T) {
+func TestImportedRecordsCountTowardSpaceLimit(t *testing.T) {
 	f, g := newFixture(t, 0), newFixture(t, 40*pageEntries)
 	for i := range uint64(pageEntries * 3 / 2) {
-		f.want(few(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
+		f.want(limitedSpaceKey(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
 	}
 	f.want(uid(0), reqID(1), 1, start, 1, false)
 	now := uint64(start + 1000)
@@ -108,7 +108,7 @@ func TestTheNextOwnerKnowsTheSpaces(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range uint64(4 * pageEntries) {
-		if _, _, err := g.alloc(few(0), reqID(10_000+i), 1, now+i); err != nil {
+		if _, _, err := g.alloc(limitedSpaceKey(0), reqID(10_000+i), 1, now+i); err != nil {
 			t.Fatal(err)
 		}
 	}

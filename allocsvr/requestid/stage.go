@@ -37,19 +37,19 @@ type Stage struct {
 	// opened holds the highest epoch at which each section was opened. Caches for that epoch or
 	// earlier ones are ignored.
 	opened []terms.Epoch
-	kept   map[terms.Section]*window
+	kept   map[terms.Section]*stagedCache
 	bytes  int
 }
 
 // stagedCache holds the chunks of one section's cache that have arrived so far.
-type window struct {
-	epoch terms.Epoch
-	from  uint64 // the old owner's session, or 0 for this session's own copy (see Keep)
-	taken uint64
-	parts []*Export // nil for a chunk that has not arrived
-	came  int
-	bytes int
-	until time.Time
+type stagedCache struct {
+	epoch    terms.Epoch
+	from     uint64 // the old owner's session, or 0 for this session's own copy (see Keep)
+	taken    uint64
+	parts    []*Export // nil for a chunk that has not arrived
+	received int
+	bytes    int
+	until    time.Time
 }
 
 // NewStage returns a Stage for the given session and its secret, in a Set with the given number of
@@ -57,7 +57,7 @@ type window struct {
 func NewStage(clusterID string, session terms.SessionID, pass []byte, sections uint32) *Stage {
 	return &Stage{
 		clusterID: clusterID, session: session, pass: pass, limit: stageMax,
-		opened: make([]terms.Epoch, sections), kept: map[terms.Section]*window{},
+		opened: make([]terms.Epoch, sections), kept: map[terms.Section]*stagedCache{},
 	}
 }
 
@@ -125,7 +125,7 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 		w = nil
 	}
 	if w == nil {
-		w = &window{epoch: epoch, from: from, taken: p.TakenMs, parts: make([]*Export, p.Parts)}
+		w = &stagedCache{epoch: epoch, from: from, taken: p.TakenMs, parts: make([]*Export, p.Parts)}
 		s.kept[no] = w
 	}
 	w.until = time.Now().Add(keepFor)
@@ -133,7 +133,7 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 		return
 	}
 	w.parts[p.Part] = &e
-	w.came++
+	w.received++
 	w.bytes += e.bytes()
 	s.bytes += e.bytes()
 }
@@ -148,7 +148,7 @@ func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	if s.kept[no] != nil || epoch <= s.opened[no] || s.bytes+e.bytes() > s.limit {
 		return
 	}
-	s.kept[no] = &window{epoch: epoch, parts: []*Export{&e}, came: 1, bytes: e.bytes(), until: time.Now().Add(keepFor)}
+	s.kept[no] = &stagedCache{epoch: epoch, parts: []*Export{&e}, received: 1, bytes: e.bytes(), until: time.Now().Add(keepFor)}
 	s.bytes += e.bytes()
 }
 
@@ -169,7 +169,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		return Export{}, false // keep the cache for its later epoch
 	}
 	s.dropLocked(no)
-	if w.epoch != e || w.came != len(w.parts) {
+	if w.epoch != e || w.received != len(w.parts) {
 		return Export{}, false
 	}
 	all := *w.parts[0]

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestARetryGetsTheSameNumbers(t *testing.T) {
+func TestRetryGetsSameNumbers(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	f.want(uid(1), reqID(2), 5, start, 2, false)
@@ -25,7 +25,7 @@ func TestARetryGetsTheSameNumbers(t *testing.T) {
 	f.want(uid(1), reqID(3), 1, start, 7, false)
 }
 
-func TestAfterTheWindowARequestIsNew(t *testing.T) {
+func TestExpiredRequestIDGetsNewNumbers(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	f.want(uid(1), reqID(1), 1, start+20*minute+1, 2, false)
@@ -36,7 +36,7 @@ func TestAfterTheWindowARequestIsNew(t *testing.T) {
 	f.want(short, reqID(1), 1, start+minute+1, 2, false)
 }
 
-func TestAClockThatGoesBackForgetsNothing(t *testing.T) {
+func TestRecordsSurviveClockGoingBackward(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	f.want(uid(1), reqID(2), 1, start-60*minute, 2, false)
@@ -44,7 +44,7 @@ func TestAClockThatGoesBackForgetsNothing(t *testing.T) {
 	f.want(uid(1), reqID(2), 1, start, 2, true)
 }
 
-func TestAnotherCountIsRefused(t *testing.T) {
+func TestRetryWithDifferentCountIsRejected(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 3, start, 1, false)
 	var m *MismatchError
@@ -60,7 +60,7 @@ func TestAnotherCountIsRefused(t *testing.T) {
 	f.want(uid(1), reqID(2), 4, start, 5, false)
 }
 
-func TestARetryWaitsForItsOriginal(t *testing.T) {
+func TestRetryWaitsForInFlightOriginal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 0)
 		o, err := f.table.Begin(1, uid(256), reqID(1), 2, start)
@@ -84,7 +84,7 @@ func TestARetryWaitsForItsOriginal(t *testing.T) {
 			t.Fatal("the original has ended")
 		case <-time.After(time.Second):
 		}
-		if first, err := carryOut(f.a, o.Token, uid(256), 2, start); first != 1 || err != nil {
+		if first, err := executeRequest(f.a, o.Token, uid(256), 2, start); first != 1 || err != nil {
 			t.Fatal(first, err)
 		}
 		o.Token.Abort() // Abort after success is a no-op
@@ -92,7 +92,7 @@ func TestARetryWaitsForItsOriginal(t *testing.T) {
 	})
 }
 
-func TestWhenTheOriginalGivesUpARetryTakesOver(t *testing.T) {
+func TestOneRetryExecutesWhenOriginalAborts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, 0)
 		o, _ := f.table.Begin(1, uid(256), reqID(1), 2, start)
@@ -121,13 +121,13 @@ func TestWhenTheOriginalGivesUpARetryTakesOver(t *testing.T) {
 	})
 }
 
-func TestANewProcessRemembers(t *testing.T) {
+func TestRequestIDsSurviveRestart(t *testing.T) {
 	f := newFixture(t, 0)
 	for i := range uint64(1000) {
 		f.want(uid(i%7*256), reqID(i), 1, start+i, terms.Seq(i/7+1), false)
 	}
 	for range 2 {
-		f.die()
+		f.restart()
 		for i := range uint64(1000) {
 			f.want(uid(i%7*256), reqID(i), 1, start+1000, terms.Seq(i/7+1), true)
 		}
@@ -140,7 +140,7 @@ func TestANewProcessRemembers(t *testing.T) {
 	}
 }
 
-func TestANewEpochStartsEmptyAndSaysSo(t *testing.T) {
+func TestNewEpochClearsCacheAndAdvancesSince(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	o, _ := f.table.Begin(0, uid(2), reqID(1), 1, start)
@@ -149,7 +149,7 @@ func TestANewEpochStartsEmptyAndSaysSo(t *testing.T) {
 	if err := f.a.OpenSection(0, 2); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := carryOut(f.a, o.Token, uid(2), 1, start); !errors.Is(err, ErrMoved) {
+	if _, err := executeRequest(f.a, o.Token, uid(2), 1, start); !errors.Is(err, ErrMoved) {
 		t.Fatal(err)
 	}
 	o.Token.Abort()
@@ -169,7 +169,7 @@ func TestANewEpochStartsEmptyAndSaysSo(t *testing.T) {
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 }
 
-func TestSinceIsTheWindowOrWhatWasForgotten(t *testing.T) {
+func TestSinceIsLaterOfFirstUseAndRetentionStart(t *testing.T) {
 	f := newFixture(t, 0)
 	for _, tc := range []struct {
 		space       terms.SpaceID
@@ -187,7 +187,7 @@ func TestSinceIsTheWindowOrWhatWasForgotten(t *testing.T) {
 	}
 }
 
-func TestAFullTableDropsTheOldestAndPromisesNoMore(t *testing.T) {
+func TestFullCacheEvictsOldestRecordsAndAdvancesSince(t *testing.T) {
 	f := newFixture(t, 8*pageEntries)
 	const n = 40 * pageEntries
 	for i := range uint64(n) {
@@ -221,11 +221,11 @@ func TestAFullTableDropsTheOldestAndPromisesNoMore(t *testing.T) {
 			t.Fatalf("round %d: %d kept, %d counted", round, kept, f.table.Stats().Entries)
 		}
 		kept = 0
-		f.die() // repeat the check after a restart
+		f.restart() // repeat the check after a restart
 	}
 }
 
-func TestRecordsThatExpiredMakeRoomFirst(t *testing.T) {
+func TestExpiredRecordsAreEvictedFirst(t *testing.T) {
 	f := newFixture(t, 4*pageEntries)
 	for i := range uint64(20 * pageEntries) {
 		f.want(uid(0), reqID(i), 1, start+i*minute/4, terms.Seq(i+1), false)
@@ -239,7 +239,7 @@ func TestRecordsThatExpiredMakeRoomFirst(t *testing.T) {
 	}
 }
 
-func TestNoRoomAtAllIsAnError(t *testing.T) {
+func TestReserveFailsWhenNoPageCanBeEvicted(t *testing.T) {
 	f := newFixture(t, 1)
 	var tokens []*Token
 	var err error
@@ -250,7 +250,7 @@ func TestNoRoomAtAllIsAnError(t *testing.T) {
 		}
 		tokens = append(tokens, o.Token)
 		// An uncommitted reservation prevents its page from being evicted.
-		if _, err = o.Token.s.reserve(o.Token.life, 1, start); err != nil {
+		if _, err = o.Token.s.reserve(o.Token.generation, 1, start); err != nil {
 			break
 		}
 	}
@@ -260,7 +260,7 @@ func TestNoRoomAtAllIsAnError(t *testing.T) {
 	}
 }
 
-func TestAPlaceNotUsedIsUsedByTheNext(t *testing.T) {
+func TestFailedTakeDoesNotLeakCacheEntries(t *testing.T) {
 	f := newFixture(t, 0)
 	o, _ := f.table.Begin(0, uid(0), reqID(1), 1, start)
 	defer o.Token.Abort()
@@ -279,7 +279,7 @@ func TestAPlaceNotUsedIsUsedByTheNext(t *testing.T) {
 	}
 }
 
-func TestFlippedRecordsAreForgottenLoudly(t *testing.T) {
+func TestCorruptRecordDiscardsSectionCacheAndAdvancesSince(t *testing.T) {
 	for what, spoil := range map[string]func(p *arena.Page){
 		"a number":   func(p *arena.Page) { w := &entryAt(p.Words, 1)[2]; w.Store(w.Load() + 1) },
 		"a digest":   func(p *arena.Page) { w := &entryAt(p.Words, 1)[0]; w.Store(w.Load() ^ 1<<63) },
@@ -294,19 +294,19 @@ func TestFlippedRecordsAreForgottenLoudly(t *testing.T) {
 			f.want(uid(256), reqID(2), 1, start, 1, false)
 			pages, _ := f.a.Records.Pages(0)
 			spoil(pages[0])
-			f.die()
+			f.restart()
 			if since := f.table.Since(0, 1, start+minute); since != start+minute {
 				t.Fatal("since", since)
 			}
 			f.want(uid(0), reqID(2), 1, start+minute, 3, false)
 			f.want(uid(256), reqID(2), 1, start+minute, 1, true) // other sections keep their records
-			f.die()
+			f.restart()
 			f.want(uid(0), reqID(2), 1, start+minute, 3, true)
 		})
 	}
 }
 
-func TestEverySingleBitMovesTheCheckOfARecord(t *testing.T) {
+func TestRecordChecksumDetectsEverySingleBitFlip(t *testing.T) {
 	for _, tc := range []struct {
 		mul  uint64
 		bits int
@@ -321,7 +321,7 @@ func TestEverySingleBitMovesTheCheckOfARecord(t *testing.T) {
 
 // The cache is compared with a map while the process restarts, sections are handed over and time
 // passes.
-func TestTheTableAnswersLikeAMap(t *testing.T) {
+func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 	type request struct {
 		k  terms.Key
 		id uint64
@@ -382,7 +382,7 @@ func TestTheTableAnswersLikeAMap(t *testing.T) {
 					now += rapid.Uint64Range(0, minute/4).Draw(t, "step")
 				}
 			},
-			"die": func(*rapid.T) { f.die() },
+			"die": func(*rapid.T) { f.restart() },
 			"move away and back": func(t *rapid.T) {
 				no := terms.Section(rapid.IntRange(0, testSections-1).Draw(t, "section"))
 				f.a.CloseSection(no)
@@ -422,7 +422,7 @@ func TestTheTableAnswersLikeAMap(t *testing.T) {
 
 // Several callers send the same requests concurrently. Each request must execute once and have one
 // result.
-func TestRacingRetriesShareOneAnswer(t *testing.T) {
+func TestConcurrentRetriesGetSameNumbers(t *testing.T) {
 	f := newFixture(t, 0)
 	const requests, keys, callers = 400, 3, 6
 	var mu sync.Mutex

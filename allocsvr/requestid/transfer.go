@@ -128,7 +128,7 @@ func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 		}
 		place.write(r.Digest, r.First, r.countWord(), r.At)
 		place.p.reserved--
-		s.index.put(r.A, placeOf(place.p.ord, place.entry), s.digestA)
+		s.index.put(r.A, locationOf(place.p.ord, place.entry), s.digestA)
 	}
 	t.records.NoteSince(no, s.sinceForAll())
 	return nil

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestTheNextOwnerRemembers(t *testing.T) {
+func TestNewOwnerDeduplicatesImportedRequestIDs(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 0)
 	for i := range uint64(500) {
 		from.want(uid(0), reqID(i), 1, start+i*minute/10, terms.Seq(i+1), false)
@@ -40,11 +40,11 @@ func TestTheNextOwnerRemembers(t *testing.T) {
 			o.Token.Abort()
 		}
 	}
-	to.die()
+	to.restart()
 	to.want(uid(0), reqID(499), 1, now, 500, true)
 }
 
-func TestAnImportAfterTheFirstRequestPromisesNothing(t *testing.T) {
+func TestImportAfterFirstRequestDoesNotLowerSince(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 0)
 	from.want(uid(0), reqID(1), 1, start, 1, false)
 	e, _ := from.table.Export(0, start+minute)
@@ -58,7 +58,7 @@ func TestAnImportAfterTheFirstRequestPromisesNothing(t *testing.T) {
 	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true) // the imported record still deduplicates
 }
 
-func TestAnImportIntoAFullTableIsHonest(t *testing.T) {
+func TestImportIntoFullCacheAdvancesSincePastEvictedRecords(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 2*pageEntries)
 	for i := range uint64(5 * pageEntries) {
 		from.want(uid(0), reqID(i), 1, start+i, terms.Seq(i+1), false)
@@ -69,7 +69,7 @@ func TestAnImportIntoAFullTableIsHonest(t *testing.T) {
 		t.Fatal(err)
 	}
 	since := to.table.Since(0, 1, now)
-	to.die()
+	to.restart()
 	if again := to.table.Since(0, 1, now); again != since {
 		t.Fatalf("since +%d, after a death +%d", since-start, again-start)
 	}
@@ -87,7 +87,7 @@ func TestAnImportIntoAFullTableIsHonest(t *testing.T) {
 	}
 }
 
-func TestBadExportsAreRefused(t *testing.T) {
+func TestDecodeExportRejectsInvalidInput(t *testing.T) {
 	good := Export{Since: start, Entries: []Entry{{Digest: Digest{1, 2}, First: 3, Count: 4, At: start, AfterHole: true}}}.Append(nil)
 	for what, b := range map[string][]byte{
 		"nothing": nil, "short": good[:10], "cut": good[:len(good)-1],

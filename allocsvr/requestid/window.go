@@ -95,7 +95,7 @@ func NewWindow(o Options) *Window {
 		pages:       make(map[terms.SpaceID]int),
 	}
 	t.SetSpaces(nil)
-	t.records.OnAdopt(t.resumed, t.keep)
+	t.records.OnAdopt(t.resumed, t.commitIntent)
 	return t
 }
 
@@ -198,7 +198,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 	s.begun = true
 	return Outcome{
 		Kind:  Miss,
-		Token: &Token{s: s, life: s.life, key: key, digest: d, n: n, pending: p},
+		Token: &Token{s: s, generation: s.generation, key: key, digest: d, n: n, pending: p},
 		Since: since,
 	}, nil
 }
@@ -266,13 +266,13 @@ const pageBytes = 240
 // Token makes its holder responsible for executing a new request. The holder must call Take or
 // ExtendTake until one succeeds, or call Abort. Only one goroutine may use a Token at a time.
 type Token struct {
-	s       *section
-	life    uint64
-	key     terms.Key
-	digest  Digest
-	n       uint32
-	pending *pending
-	ended   bool
+	s          *section
+	generation uint64
+	key        terms.Key
+	digest     Digest
+	n          uint32
+	pending    *pending
+	ended      bool
 }
 
 // Take is like arena.Cell.Take, but also records the numbers atomically. TakeOK ends the token, and
@@ -301,7 +301,7 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	if k.ended {
 		return ErrMoved
 	}
-	r, err := k.s.reserve(k.life, k.key.Space, now)
+	r, err := k.s.reserve(k.generation, k.key.Space, now)
 	if err != nil {
 		return err
 	}
@@ -312,10 +312,10 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 		Commit: func(first terms.Seq) { r.write(k.digest, first, countWord(k.n, afterHole), now) },
 	})
 	if first == 0 {
-		k.s.unreserve(k.life, r)
+		k.s.unreserve(k.generation, r)
 		return nil
 	}
-	k.s.commit(k.life, r, k.digest, k.pending)
+	k.s.commit(k.generation, r, k.digest, k.pending)
 	k.end()
 	return nil
 }

@@ -50,7 +50,7 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 // AdvanceExact is Advance for a key of an exact space, and works on any node. If the result is not
 // Settled, the key is reserved, migrating, or no longer in an exact space.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
-	return &Advance{to: to, ifNone: ifNone, exact: true, back: &handBack{sec: t.Of(k), key: k, done: make(chan struct{})}}
+	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }
 
 // Submit queues operations that callers are waiting for. It queues either all of them or none.

@@ -62,22 +62,22 @@ import (
 // freezeRanges takes each freeze through all the steps that are possible now.
 func (k *manager) freezeRanges(ctx context.Context) {
 	for _, f := range k.freezes.list {
-		if !f.listed || f.phase != freezeShut || !f.returned() {
+		if !f.listed || f.phase != freezeBlocked || !f.returned() {
 			continue
 		}
 		log := k.log.With(zap.Uint64("move", uint64(f.move)), zap.Uint32("part", uint32(f.part)))
 		var items []storelink.Item
-		if f.phase == freezeShut {
+		if f.phase == freezeBlocked {
 			if k.t.cfg.Arena.Guard().Wait(ctx) != nil {
 				return
 			}
 			f.found, items = k.closeRange(f)
-			f.looked()
+			f.applyScan()
 		}
 		switch f.phase {
-		case freezeVacating:
+		case freezeReleasing:
 			log.Debug("frozen range released", zap.Stringer("range", f.rng))
-			items = append(items, &vacateItem{k, f})
+			items = append(items, &rangeReleaseItem{k, f})
 		case freezeStuck:
 			log.Error("frozen range is not released, since the store group's records contradict the arena", zap.Int("keys", f.found.doubted))
 		}
@@ -89,7 +89,7 @@ func (k *manager) freezeRanges(ctx context.Context) {
 
 // closeRange closes the keys of a frozen range and returns their release operations. Every caller
 // that saw the range open must have left the guard.
-func (k *manager) closeRange(f *freeze) (l look, items []storelink.Item) {
+func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 	if k.t.cfg.Bugs.ServeFrozen {
 		return l, nil
 	}
@@ -133,13 +133,13 @@ func (k *manager) closeRange(f *freeze) (l look, items []storelink.Item) {
 
 // rangeReleaseItem is the operation that reports to the stores that this session holds no key of a
 // frozen range.
-type vacateItem struct {
+type rangeReleaseItem struct {
 	k *manager
 	f *freeze
 }
 
 // Fill implements storelink.Item.
-func (it *vacateItem) Fill(op *state.Op) bool {
+func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	if it.k.t.lost.Load() {
 		return false
 	}
@@ -150,13 +150,13 @@ func (it *vacateItem) Fill(op *state.Op) bool {
 // Done implements storelink.Item. A rejection normally means that the chunk's freeze has already
 // ended. If the store found an inconsistent key, or the operation was not sent, the range is
 // scanned again.
-func (it *vacateItem) Done(res state.OpResult, err error) {
-	then := it.f.vacated
+func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
+	then := it.f.markReleased
 	switch {
 	case errors.Is(err, storelink.ErrClosed):
 		return
 	case err != nil, res.Refusal == state.RefusedCur:
-		then = it.f.again
+		then = it.f.rescan
 	case res.Refusal != state.OK && res.Refusal != state.RefusedOldPart:
 		it.k.log.Error("range release refused", zap.Uint64("move", uint64(it.f.move)), zap.Uint32("part", uint32(it.f.part)), zap.Stringer("refusal", res.Refusal))
 	}
@@ -171,12 +171,12 @@ type freezePhase uint8
 
 const (
 	// freezeBlocked means that calls are blocked, and keys are still being closed or released.
-	freezeShut freezePhase = iota
+	freezeBlocked freezePhase = iota
 	// freezeReleasing means that the range release has been submitted to the stores.
-	freezeVacating
+	freezeReleasing
 	// freezeReleased means that the stores have acknowledged the range release or no longer need
 	// it.
-	freezeVacated
+	freezeReleased
 	// freezeStuck means that a store record contradicts the arena. The range is never released, so
 	// the freeze times out, which is safe and visible to operators.
 	freezeStuck
@@ -190,13 +190,13 @@ type freeze struct {
 	phase freezePhase
 	// listed is true if the latest directive includes this chunk.
 	listed bool
-	found  look // result of the last scan
+	found  rangeScan // result of the last scan
 }
 
 // reconcile updates the freezes to match the leader's directive, and reports whether the set of
 // blocked ranges changed. A freeze that is no longer listed ends once its range release is not in
 // flight.
-func (b *freezes) directed(want []*seqpb.FrozenRange) (changed bool) {
+func (b *freezes) reconcile(want []*seqpb.FrozenRange) (changed bool) {
 	for _, f := range b.list {
 		f.listed = false
 	}
@@ -215,7 +215,7 @@ func (b *freezes) directed(want []*seqpb.FrozenRange) (changed bool) {
 		})
 		changed = true
 	}
-	return b.settle() || changed
+	return b.prune() || changed
 }
 
 func (b *freezes) find(m sets.MoveID, p sets.Part) *freeze {
@@ -227,10 +227,10 @@ func (b *freezes) find(m sets.MoveID, p sets.Part) *freeze {
 }
 
 // prune removes finished freezes and reports whether there were any.
-func (b *freezes) settle() bool {
+func (b *freezes) prune() bool {
 	n := len(b.list)
 	b.list = slices.DeleteFunc(b.list, func(f *freeze) bool {
-		return !f.listed && f.phase != freezeVacating
+		return !f.listed && f.phase != freezeReleasing
 	})
 	return len(b.list) != n
 }
@@ -247,18 +247,18 @@ func (b *freezes) shut() []sets.Range {
 // rangeScan is the result of scanning a frozen range. closed lists the key releases in flight,
 // including those started earlier. elsewhere counts the keys in sections being released, and
 // doubted the keys that a store record contradicts.
-type look struct {
-	closed             []*handBack
+type rangeScan struct {
+	closed             []*keyRelease
 	elsewhere, doubted int
 }
 
 // applyScan sets the freeze's phase from the latest scan.
-func (f *freeze) looked() {
+func (f *freeze) applyScan() {
 	switch {
 	case f.found.doubted > 0:
 		f.phase = freezeStuck
 	case len(f.found.closed) == 0 && f.found.elsewhere == 0:
-		f.phase = freezeVacating
+		f.phase = freezeReleasing
 	}
 }
 
@@ -276,21 +276,21 @@ func (f *freeze) returned() bool {
 		}
 	}
 	if well {
-		f.phase = freezeVacating
+		f.phase = freezeReleasing
 	}
 	return true
 }
 
 // markReleased records the stores' reply to the range release.
-func (f *freeze) vacated() {
-	if f.phase == freezeVacating {
-		f.phase = freezeVacated
+func (f *freeze) markReleased() {
+	if f.phase == freezeReleasing {
+		f.phase = freezeReleased
 	}
 }
 
 // rescan restarts the freeze after the range release was not sent or was rejected.
-func (f *freeze) again() {
-	if f.phase == freezeVacating {
-		f.phase, f.found = freezeShut, look{}
+func (f *freeze) rescan() {
+	if f.phase == freezeReleasing {
+		f.phase, f.found = freezeBlocked, rangeScan{}
 	}
 }

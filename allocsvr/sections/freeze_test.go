@@ -12,24 +12,24 @@ func frozenPB(move uint64, part uint32, lo, last uint64) *seqpb.FrozenRange {
 	return &seqpb.FrozenRange{Move: move, Part: part, Range: &seqpb.Range{Space: 1, Lo: lo, Last: last}}
 }
 
-func TestAFreezeVacatesOnlyWhenNothingIsHeld(t *testing.T) {
+func TestFrozenRangeIsReleasedOnlyAfterAllItsKeys(t *testing.T) {
 	var b freezes
-	if !b.directed([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) || b.directed([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) {
+	if !b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) || b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) {
 		t.Fatal("the first directive changes what is shut, its repetition does not")
 	}
 	f := b.find(1, 1)
-	back := func(freed bool) *handBack { return &handBack{done: make(chan struct{}), freed: freed} }
+	back := func(freed bool) *keyRelease { return &keyRelease{done: make(chan struct{}), freed: freed} }
 	for _, c := range []struct {
-		found look
+		found rangeScan
 		after freezePhase // expected phase after the key releases finish
 	}{
-		{look{elsewhere: 1}, freezeShut},
-		{look{closed: []*handBack{back(true), back(false)}}, freezeShut},
-		{look{closed: []*handBack{back(true)}, elsewhere: 1}, freezeShut},
-		{look{closed: []*handBack{back(true), back(true)}}, freezeVacating},
+		{rangeScan{elsewhere: 1}, freezeBlocked},
+		{rangeScan{closed: []*keyRelease{back(true), back(false)}}, freezeBlocked},
+		{rangeScan{closed: []*keyRelease{back(true)}, elsewhere: 1}, freezeBlocked},
+		{rangeScan{closed: []*keyRelease{back(true), back(true)}}, freezeReleasing},
 	} {
-		f.phase, f.found = freezeShut, c.found
-		if f.looked(); f.phase != freezeShut {
+		f.phase, f.found = freezeBlocked, c.found
+		if f.applyScan(); f.phase != freezeBlocked {
 			t.Fatalf("%+v is not waited for", c.found)
 		}
 		for _, ev := range c.found.closed {
@@ -42,52 +42,52 @@ func TestAFreezeVacatesOnlyWhenNothingIsHeld(t *testing.T) {
 			t.Fatalf("%+v: phase %d after the hand-backs, want %d", c.found, f.phase, c.after)
 		}
 	}
-	f.phase, f.found = freezeShut, look{}
-	if f.looked(); f.phase != freezeVacating {
+	f.phase, f.found = freezeBlocked, rangeScan{}
+	if f.applyScan(); f.phase != freezeReleasing {
 		t.Fatal("nothing found: vacate")
 	}
-	b.directed(nil)
+	b.reconcile(nil)
 	if len(b.shut()) != 1 {
 		t.Fatal("open again while the vacation is under way")
 	}
-	f.vacated()
-	if !b.directed(nil) || len(b.shut()) != 0 {
+	f.markReleased()
+	if !b.reconcile(nil) || len(b.shut()) != 0 {
 		t.Fatal("not over")
 	}
 }
 
-func TestADoubtedKeyKeepsTheRangeFromBeingVacated(t *testing.T) {
+func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
 	var b freezes
-	b.directed([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
+	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
 	f := b.find(1, 1)
-	f.found = look{closed: []*handBack{{}}, doubted: 1}
-	if f.looked(); f.phase != freezeStuck {
+	f.found = rangeScan{closed: []*keyRelease{{}}, doubted: 1}
+	if f.applyScan(); f.phase != freezeStuck {
 		t.Fatalf("%+v", f)
 	}
-	if !b.directed(nil) {
+	if !b.reconcile(nil) {
 		t.Fatal("does not end with the freeze")
 	}
 }
 
 // Each migration chunk has its own freeze, and the range stays blocked from one chunk to the next.
-func TestThePartsOfAMoveAreFreezesOfTheirOwn(t *testing.T) {
+func TestEachMigrationChunkHasItsOwnFreeze(t *testing.T) {
 	var b freezes
-	b.directed([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
-	b.find(1, 1).looked()
-	b.directed([]*seqpb.FrozenRange{frozenPB(1, 2, 0, 255), frozenPB(2, 1, 256, 511), {Move: 3}})
+	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
+	b.find(1, 1).applyScan()
+	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 2, 0, 255), frozenPB(2, 1, 256, 511), {Move: 3}})
 	if got := b.shut(); len(b.list) != 3 || len(got) != 1 || got[0] != (sets.Range{Space: 1, Last: 511}) {
 		t.Fatalf("%v", got)
 	}
-	if b.find(1, 1).phase != freezeVacating || b.find(1, 2).phase != freezeShut {
+	if b.find(1, 1).phase != freezeReleasing || b.find(1, 2).phase != freezeBlocked {
 		t.Fatal("the old part goes on, or the new one does not begin")
 	}
-	b.find(1, 1).vacated()
-	if b.settle(); len(b.list) != 2 {
+	b.find(1, 1).markReleased()
+	if b.prune(); len(b.list) != 2 {
 		t.Fatal("the old part does not end")
 	}
 }
 
-func TestASectionOfARangeIsNotLeftOut(t *testing.T) {
+func TestEachSectionVisitsEverySectionOfRange(t *testing.T) {
 	for _, c := range []struct {
 		r    sets.Range
 		want int

@@ -32,14 +32,14 @@ import (
 // first release was applied.
 //
 // The release of a section includes its closed keys, and supersedes their pending key releases.
-type handBack struct {
+type keyRelease struct {
 	sec   *Section
 	key   terms.Key
 	epoch terms.Epoch
 	cur   terms.Seq
 	sent  bool // used only by Bugs.ForgetBeforeAck
 	// forAdvance is true if the release is part of an Advance rather than an eviction.
-	raised bool
+	forAdvance bool
 	// done is closed when the key may be reserved again. freed is set before that if the release
 	// succeeded.
 	done  chan struct{}
@@ -79,8 +79,8 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 
 // closeKey starts the release of one key. The caller must hold sec.mu and the guard, and the
 // section must be serving. The caller must also call Guard.Wait before submitting the release.
-func (sec *Section) closeKey(k terms.Key, c arena.Cell) *handBack {
-	ev := &handBack{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
+func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
+	ev := &keyRelease{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
 	bugs := &sec.t.cfg.Bugs
 	if bugs.HandBackBeforeClose {
 		ev.cur, _, _ = c.Load()
@@ -112,7 +112,7 @@ func (sec *Section) forgetKey(k terms.Key) {
 
 // Fill implements storelink.Item. It drops the release if the section is no longer serving in the
 // same epoch.
-func (ev *handBack) Fill(op *state.Op) bool {
+func (ev *keyRelease) Fill(op *state.Op) bool {
 	ev.sec.mu.Lock()
 	defer ev.sec.mu.Unlock()
 	if !ev.sec.servingAt(ev.epoch) || ev.sent && ev.sec.t.cfg.Bugs.ForgetBeforeAck {
@@ -124,7 +124,7 @@ func (ev *handBack) Fill(op *state.Op) bool {
 }
 
 // Done implements storelink.Item.
-func (ev *handBack) Done(res state.OpResult, err error) {
+func (ev *keyRelease) Done(res state.OpResult, err error) {
 	sec, t := ev.sec, ev.sec.t
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -151,15 +151,15 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 		// belongs to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
-		if !ev.raised {
+		if !ev.forAdvance {
 			t.cfg.Count.Evicted.Add(1)
 		}
 	case state.RefusedNotOwner, state.RefusedEpoch:
-		sec.notOurs()
+		sec.ownershipLost()
 	default:
 		t.log.Error("key release refused; the key stays closed", zap.Stringer("key", ev.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(ev.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
-		sec.doubt(ev.key)
+		sec.markInconsistent(ev.key)
 	}
 }
 
@@ -168,7 +168,7 @@ func (ev *handBack) Done(res state.OpResult, err error) {
 // from its exact last number. A cold key takes the same path, so that it cannot be reserved in the
 // meantime. Afterwards the key is cold, and its next allocation reports the gap.
 type Advance struct {
-	back   *handBack
+	back   *keyRelease
 	to     terms.Seq
 	ifNone bool
 	// exact is true for a key of an exact space. The advance then needs no ownership, and back only
@@ -231,11 +231,11 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 			return a, Wait{}, nil
 		default:
 			a.back = sec.closeKey(k, cell)
-			a.back.raised = true
+			a.back.forAdvance = true
 			return a, Wait{}, nil
 		}
 	}
-	a.back = &handBack{sec: sec, key: k, epoch: sec.epoch, raised: true, done: make(chan struct{})}
+	a.back = &keyRelease{sec: sec, key: k, epoch: sec.epoch, forAdvance: true, done: make(chan struct{})}
 	sec.returning[k] = a.back
 	t.cfg.Count.Returning.Add(1)
 	return a, Wait{}, nil

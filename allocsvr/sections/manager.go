@@ -24,7 +24,7 @@ type manager struct {
 	done chan struct{}
 	wake chan struct{} // capacity 1
 
-	carried atomic.Uint64 // version of the last directive applied
+	appliedVersion atomic.Uint64 // version of the last directive applied
 
 	mu        sync.Mutex
 	directive *seqpb.Directive // the latest directive
@@ -35,7 +35,7 @@ type manager struct {
 	releases map[terms.Section]*release
 	// endedEpoch holds each section's last released or dropped epoch, so that an older directive
 	// cannot reopen the section.
-	over map[terms.Section]terms.Epoch
+	endedEpoch map[terms.Section]terms.Epoch
 	// doubts counts each section's consecutive releases that the stores rejected as inconsistent.
 	// Such a section stays in releases until retry fires.
 	doubts map[terms.Section]int
@@ -71,7 +71,7 @@ func newManager(t *Table) *manager {
 	k := &manager{
 		t: t, stop: stop, log: t.log.With(zap.Uint64("session", uint64(t.cfg.Session))),
 		done: make(chan struct{}), wake: make(chan struct{}, 1),
-		releases: map[terms.Section]*release{}, over: map[terms.Section]terms.Epoch{}, doubts: map[terms.Section]int{},
+		releases: map[terms.Section]*release{}, endedEpoch: map[terms.Section]terms.Epoch{}, doubts: map[terms.Section]int{},
 	}
 	if t.cfg.DialPeer != nil {
 		k.carrier = k.newCarrier()
@@ -114,7 +114,7 @@ func (k *manager) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-k.retry.C:
-			k.retryDoubtful()
+			k.retryInconsistent()
 		case <-k.rest.C:
 			k.resting = false
 		case <-k.wake:
@@ -127,23 +127,23 @@ func (k *manager) run(ctx context.Context) {
 			continue
 		}
 		for _, e := range events {
-			k.happened(ctx, e)
+			k.handleEvent(ctx, e)
 		}
 		if d != nil {
-			k.carryOut(ctx, d)
-			k.carried.Store(d.Version)
+			k.applyDirective(ctx, d)
+			k.appliedVersion.Store(d.Version)
 			k.t.told.Store(true)
 		}
-		k.warmer.called(k.t.releaseExact(held))
+		k.warmer.enqueueKeys(k.t.releaseExact(held))
 		k.t.cfg.Changed()
 	}
 }
 
 // applyDirective brings the sections in line with the directive, as far as is possible without
 // waiting for the stores.
-func (k *manager) carryOut(ctx context.Context, d *seqpb.Directive) {
+func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	// Block frozen ranges first, so that they are not served when their sections open.
-	if k.freezes.directed(d.Frozen) && !k.t.cfg.Bugs.ServeFrozen {
+	if k.freezes.reconcile(d.Frozen) && !k.t.cfg.Bugs.ServeFrozen {
 		k.t.freeze(k.freezes.shut())
 	}
 	owned := make(map[terms.Section]terms.Epoch, len(d.Section))
@@ -173,7 +173,7 @@ func (k *manager) carryOut(ctx context.Context, d *seqpb.Directive) {
 	for i := range k.t.sections {
 		no := k.t.sections[i].no
 		e, ok := owned[no]
-		if !ok || e <= k.over[no] {
+		if !ok || e <= k.endedEpoch[no] {
 			continue
 		}
 		if k.open(ctx, no, e); k.wantsRelease(no, e, revoked[no]) {
@@ -234,7 +234,7 @@ func (sec *Section) start(e terms.Epoch) bool {
 	sec.phase, sec.epoch = Serving, e
 	sec.raises = map[terms.Key]*Raise{}
 	sec.holes = map[terms.Key]Hole{}
-	sec.returning = map[terms.Key]*handBack{}
+	sec.returning = map[terms.Key]*keyRelease{}
 	sec.doubted = nil
 	sec.open.Store(true)
 	return true
@@ -251,7 +251,7 @@ func (sec *Section) shut() {
 }
 
 // markAbsent records that this node no longer owns the section.
-func (sec *Section) gone() {
+func (sec *Section) markAbsent() {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	sec.open.Store(false)
@@ -261,7 +261,7 @@ func (sec *Section) gone() {
 
 // ownershipLost stops serving a section after the stores rejected this node as its owner, without
 // waiting for the leader's directive. The caller must hold sec.mu.
-func (sec *Section) notOurs() {
+func (sec *Section) ownershipLost() {
 	sec.t.log.Warn("section is not ours any more", zap.Uint32("section", uint32(sec.no)), zap.Uint64("epoch", uint64(sec.epoch)))
 	sec.open.Store(false)
 	sec.phase = Closing
@@ -270,7 +270,7 @@ func (sec *Section) notOurs() {
 
 // markInconsistent keeps a key closed because a store record contradicts the arena. The caller must
 // hold sec.mu.
-func (sec *Section) doubt(k terms.Key) {
+func (sec *Section) markInconsistent(k terms.Key) {
 	if sec.doubted == nil {
 		sec.doubted = map[terms.Key]bool{}
 	}
@@ -311,15 +311,15 @@ func (k *manager) dropAll(ctx context.Context, secs []terms.Section) {
 
 // forget removes a section from memory and from the arena. All callers must have left the guard.
 func (k *manager) forget(no terms.Section, e terms.Epoch) {
-	k.over[no] = max(k.over[no], e)
+	k.endedEpoch[no] = max(k.endedEpoch[no], e)
 	delete(k.releases, no)
 	delete(k.doubts, no)
 	k.t.cfg.Arena.CloseSection(no)
 	k.t.cfg.Arena.FreeSection(no)
-	k.t.sections[no].gone()
+	k.t.sections[no].markAbsent()
 }
 
-func (k *manager) happened(ctx context.Context, e event) {
+func (k *manager) handleEvent(ctx context.Context, e event) {
 	if e.then != nil {
 		e.then()
 		return

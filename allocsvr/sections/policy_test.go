@@ -41,7 +41,7 @@ func TestAdaptiveStepsStayWithinTheirBounds(t *testing.T) {
 	})
 }
 
-func TestAStepComesToLastTheTarget(t *testing.T) {
+func TestAdaptiveStepConvergesToTargetDuration(t *testing.T) {
 	for _, perSecond := range []float64{1, 50, 5000, 100_000} {
 		p := newSpaceSteps("", Steps{Adaptive: true, Min: 10, Max: 1_000_000, Target: 10 * time.Second})
 		k, now, cur := terms.Key{Space: 1, Hi: 7}, time.Now(), terms.Seq(0)
@@ -60,7 +60,7 @@ func TestAStepComesToLastTheTarget(t *testing.T) {
 	}
 }
 
-func TestAKeyThatFallsSilentComesDownToTheLeastStep(t *testing.T) {
+func TestAdaptiveStepShrinksToMinimumForQuietKey(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute}
 	p := newSpaceSteps("", s)
 	k, now, cur := terms.Key{Space: 1, Hi: 7}, time.Now(), terms.Seq(1)
@@ -98,7 +98,7 @@ func TestColdKeysDoNotDisplaceAHotOne(t *testing.T) {
 	}
 }
 
-func TestARaiseIsAskedForOnceAtHalfAndAgainWhenItDidNotCome(t *testing.T) {
+func TestPrefetchTriggersAtHalfStepAndEachFurtherHalving(t *testing.T) {
 	for _, c := range []struct {
 		steps Steps
 		step  terms.Seq
@@ -132,7 +132,7 @@ func TestARaiseIsAskedForOnceAtHalfAndAgainWhenItDidNotCome(t *testing.T) {
 	}
 }
 
-func TestWrongStepsAreRefused(t *testing.T) {
+func TestInvalidStepsAreRejected(t *testing.T) {
 	for _, s := range []Steps{
 		{}, Fixed(terms.MaxSeq + 1),
 		{Adaptive: true, Max: 10, Target: time.Minute},

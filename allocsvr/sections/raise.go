@@ -55,7 +55,7 @@ type Raise struct {
 
 // reserve requests at least need numbers for a waiting caller. The caller must hold sec.mu, and the
 // section must be serving.
-func (sec *Section) raise(k terms.Key, need, spare terms.Seq) (Wait, *status.Failure) {
+func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.Failure) {
 	e := sec.raises[k]
 	if e == nil {
 		e = &Raise{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
@@ -68,7 +68,7 @@ func (sec *Section) raise(k terms.Key, need, spare terms.Seq) (Wait, *status.Fai
 			e.urgent, e.queued = true, true
 			sec.t.cfg.Count.Raises.Add(1)
 		case !e.queued: // If it is already queued as a prefetch, wait for that instead of failing.
-			sec.raised(e)
+			sec.removeReservation(e)
 			return Wait{}, submitFailure(err)
 		}
 	}
@@ -83,7 +83,7 @@ func (sec *Section) prefetch(k terms.Key) {
 	switch r := sec.raises[k]; {
 	case !sec.serving():
 	case r == nil:
-		sec.raiseAhead(k, terms.MaxSeq) // If the queue is full, the next halving retries.
+		sec.startPrefetch(k, terms.MaxSeq) // If the queue is full, the next halving retries.
 	case r.carrier == nil:
 		sec.t.cfg.Queue.Hurry()
 	}
@@ -92,7 +92,7 @@ func (sec *Section) prefetch(k terms.Key) {
 // startPrefetch queues a reservation that no caller is waiting for, of the key's step but no more
 // than most. It returns nil if none can be started now. The caller must hold sec.mu, and the
 // section must be serving.
-func (sec *Section) raiseAhead(k terms.Key, most terms.Seq) *Raise {
+func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Raise {
 	if sec.raises[k] != nil || sec.returning[k] != nil {
 		return nil
 	}
@@ -110,7 +110,7 @@ const smallMap = 8
 
 // removeReservation removes a finished reservation. When a map that grew during a burst becomes
 // empty, it is replaced to free its memory. The caller must hold sec.mu.
-func (sec *Section) raised(r *Raise) {
+func (sec *Section) removeReservation(r *Raise) {
 	sec.raisesGrew = sec.raisesGrew || len(sec.raises) > smallMap
 	if delete(sec.raises, r.key); len(sec.raises) == 0 && sec.raisesGrew {
 		sec.raises, sec.raisesGrew = map[terms.Key]*Raise{}, false
@@ -162,7 +162,7 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	}
 	e.settled = true
 	if e.sec.raises[e.key] == e {
-		e.sec.raised(e)
+		e.sec.removeReservation(e)
 	}
 	defer close(e.done)
 	switch {
@@ -214,7 +214,7 @@ func (e *Raise) apply(res state.OpResult) {
 	log := e.sec.t.log.With(zap.Uint32("section", uint32(e.sec.no)), zap.Uint64("epoch", uint64(e.epoch)))
 	switch res.Refusal {
 	case state.RefusedNotOwner, state.RefusedEpoch:
-		e.sec.notOurs()
+		e.sec.ownershipLost()
 	case state.RefusedRange, state.RefusedFrozen, state.RefusedKind:
 		// The key is migrating or its space has become exact. This node will be notified shortly.
 		e.moving = true
@@ -233,7 +233,7 @@ func (e *Raise) apply(res state.OpResult) {
 		if cell, ok := e.sec.t.cfg.Arena.Find(e.key); ok {
 			cell.Close()
 		}
-		e.sec.doubt(e.key)
+		e.sec.markInconsistent(e.key)
 		e.fail = ErrUntrusted
 	default:
 		log.Error("range reservation refused", zap.Stringer("key", e.key), zap.Stringer("refusal", res.Refusal))

@@ -64,7 +64,7 @@ type release struct {
 	// hurried is true if the section's request IDs are discarded; see tooLateFor.
 	hurried bool
 	// inconsistent is set if the stores rejected a key's release as inconsistent.
-	doubt atomic.Bool
+	inconsistent atomic.Bool
 	// abandoned is used only by Bugs.ReopenClosing.
 	abandoned atomic.Bool
 }
@@ -115,7 +115,7 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 			k.log.Warn("deduplication cache not transferred: stop_timeout is running out", zap.Uint32("section", uint32(no)))
 			rel.hurried = true
 		}
-		if to := next[no]; !rel.hurried && k.goesAlong(rel, to) {
+		if to := next[no]; !rel.hurried && k.needsTransfer(rel, to) {
 			rel.warm = rel.ops > 1
 			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() {
 				// Submit fails only if the queue is closed, which means that the node is shutting
@@ -134,7 +134,7 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 // tooLateFor reports whether a stopping node is behind schedule and must leave a section's
 // large deduplication cache behind. Missing the timeout would lose it too, and leave gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
-	by := k.t.by.Load()
+	by := k.t.releaseDeadline.Load()
 	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
@@ -181,15 +181,15 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	}
 	k.outstanding -= rel.ops
 	log := k.log.With(zap.Uint32("section", uint32(rel.sec)), zap.Uint64("epoch", uint64(rel.epoch)))
-	if rel.doubt.Load() {
-		k.doubted(ctx, rel.sec, log)
+	if rel.inconsistent.Load() {
+		k.handleInconsistent(ctx, rel.sec, log)
 		return
 	}
 	if k.t.cfg.Bugs.HandBackBeforeClose {
 		k.t.sections[rel.sec].shut()
 	}
 	if rel.warm && k.outstanding == 0 {
-		k.takeRest()
+		k.startPause()
 	}
 	log.Debug("section released", zap.Int("keys", rel.ops-1))
 	k.t.cfg.Count.Released.Add(1)
@@ -210,10 +210,10 @@ func (k *manager) keep(rel *release) {
 }
 
 // startPause delays the next group. The pause is shorter if the releases have a deadline.
-func (k *manager) takeRest() {
+func (k *manager) startPause() {
 	took := time.Since(k.closed)
 	rest := min(restShare*took, restMax)
-	if by := k.t.by.Load(); by != nil {
+	if by := k.t.releaseDeadline.Load(); by != nil {
 		rest = min(rest, time.Until(*by)/time.Duration(k.left+1)-took)
 	}
 	if rest > 0 {
@@ -225,8 +225,8 @@ func (k *manager) takeRest() {
 const (
 	// inconsistentTries is how many consecutive times a release may be rejected as inconsistent
 	// before the session is abandoned.
-	doubtTries = 3
-	doubtPause = time.Second
+	inconsistentTries = 3
+	inconsistentPause = time.Second
 )
 
 // handleInconsistent handles a release that failed because a store record contradicts the arena.
@@ -235,23 +235,23 @@ const (
 // conflict was transient. If it keeps failing, the session is abandoned, because an arena that is
 // wrong about one key cannot be trusted with the others. Each key then gets a recorded gap, as
 // after a machine loss.
-func (k *manager) doubted(ctx context.Context, no terms.Section, log *zap.Logger) {
+func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log *zap.Logger) {
 	k.doubts[no]++
-	if k.doubts[no] < doubtTries {
+	if k.doubts[no] < inconsistentTries {
 		log.Error("section stays closed, since the store group's records contradict the arena; its release is tried again", zap.Int("tries", k.doubts[no]))
-		k.retry.Reset(doubtPause)
+		k.retry.Reset(inconsistentPause)
 		return
 	}
 	log.Error("session abandoned because the store group's records contradict the arena; its sections fail over to other nodes")
 	if !k.t.cfg.Abandon(fmt.Sprintf("section %d cannot be released: the store group's records contradict the arena", no)) {
-		k.retry.Reset(doubtPause)
+		k.retry.Reset(inconsistentPause)
 	}
 }
 
 // retryInconsistent clears the failed releases, so that the next reconciliation starts them again.
-func (k *manager) retryDoubtful() {
+func (k *manager) retryInconsistent() {
 	for no := range k.doubts {
-		if rel := k.releases[no]; rel != nil && rel.doubt.Load() {
+		if rel := k.releases[no]; rel != nil && rel.inconsistent.Load() {
 			delete(k.releases, no)
 		}
 	}
@@ -294,7 +294,7 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	default:
 		it.rel.t.log.Error("key release refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(it.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
-		it.rel.doubt.Store(true)
+		it.rel.inconsistent.Store(true)
 	}
 }
 
@@ -304,7 +304,7 @@ type releaseItem release
 // Fill implements storelink.Item.
 func (it *releaseItem) Fill(op *state.Op) bool {
 	rel := (*release)(it)
-	if !rel.current() || rel.doubt.Load() {
+	if !rel.current() || rel.inconsistent.Load() {
 		return false
 	}
 	*op = state.Op{Kind: state.OpRelease, Epoch: rel.epoch, Section: rel.sec}
@@ -322,7 +322,7 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 		// The two rejections are harmless; see returnItem.Done.
 	default:
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
-		rel.doubt.Store(true)
+		rel.inconsistent.Store(true)
 	}
 	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
 }
@@ -353,7 +353,7 @@ func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 // needsTransfer reports whether the release must wait until the section's deduplication cache or
 // key list has reached the next owner. The cache no longer changes, because the section is closed
 // and its callers have left.
-func (k *manager) goesAlong(rel *release, to requestid.Target) bool {
+func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
 	bugs := &k.t.cfg.Bugs
 	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&
 		(rel.ops > 1 || k.t.cfg.Window.Used(rel.sec))

@@ -48,7 +48,7 @@ type Section struct {
 	// are not in the arena, so the hot path cannot serve them.
 	holes map[terms.Key]Hole
 	// returning holds the closed keys whose release is not yet acknowledged; see keyRelease.
-	returning map[terms.Key]*handBack
+	returning map[terms.Key]*keyRelease
 	// doubted holds the keys that stay closed because a store record contradicts the arena.
 	doubted map[terms.Key]bool
 
@@ -206,7 +206,7 @@ func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	case sec.serving() && ours.Has(k):
 		return sec.epoch, Wait{}, nil
 	}
-	fail, stay := sec.elsewhere(k)
+	fail, stay := sec.redirect(k)
 	if !stay {
 		return 0, Wait{}, fail
 	}
@@ -216,7 +216,7 @@ func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 // redirect returns the NOT_OWNER failure for a key that this node does not serve, naming the owner
 // if it is known. stay is true if the section is being handed over to or from this node and no
 // other owner is known, so that the caller should wait briefly. The caller must hold sec.mu.
-func (sec *Section) elsewhere(k terms.Key) (fail *status.Failure, stay bool) {
+func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 	t := sec.t
 	// Load the route table once, so that the answer comes from a single version.
 	routes := t.cfg.Routes.Load()
@@ -276,7 +276,7 @@ var (
 const movingPause = 10 * time.Millisecond
 
 // ready is a closed channel, for keys that can be checked again immediately.
-var now = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
+var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // Acquire starts whatever operation the key needs to get n numbers, and returns what to wait for.
 // last is the reservation that the caller last waited for, if any. The order of the checks matters.
@@ -319,7 +319,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	switch {
 	case closed && bound == 0:
 		sec.forgetKey(k) // No number was issued from this cell.
-		return Wait{End: now}, nil
+		return Wait{End: ready}, nil
 	case closed:
 		// A previous process closed the key and may not have released it.
 		ev := sec.closeKey(k, cell)
@@ -330,7 +330,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case bound != 0 && terms.MaxSeq-cur < n:
 		return Wait{}, ErrExhausted
 	case bound != 0 && bound-cur >= n:
-		return Wait{End: now}, nil // A reservation has just completed.
+		return Wait{End: ready}, nil // A reservation has just completed.
 	}
 	// Reserve the call's full count, even if it exceeds a step. If other callers took numbers while
 	// the last reservation was in flight, add twice what they took, so that a stream of small calls
@@ -341,7 +341,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 			spare = min(2*(spare+n-(bound-cur)), t.Spaces().of(k).Largest())
 		}
 	}
-	return sec.raise(k, min(n+spare, terms.MaxSeq), spare)
+	return sec.reserve(k, min(n+spare, terms.MaxSeq), spare)
 }
 
 // TakeFirst takes the first n numbers after a gap, and only then exposes the key to the hot path,

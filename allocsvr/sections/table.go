@@ -101,8 +101,8 @@ type Table struct {
 	// authoritative, even if empty.
 	told atomic.Bool
 	// releaseDeadline is when all sections must have been released, or nil if there is no deadline.
-	by     atomic.Pointer[time.Time]
-	closed atomic.Pointer[status.Failure]
+	releaseDeadline atomic.Pointer[time.Time]
+	closed          atomic.Pointer[status.Failure]
 }
 
 // New returns the Table for a new or resumed session. The caller must Close it.
@@ -113,12 +113,12 @@ func New(cfg Config) *Table {
 		gained: make([]uint64, cfg.Sections),
 	}
 	t.spaces.Store(&Spaces{})
-	t.know(cfg.Spaces)
+	t.updateSpaces(cfg.Spaces)
 	for i := range t.sections {
 		t.sections[i].t, t.sections[i].no = t, terms.Section(i)
 	}
 	if routes := cfg.Routes.Load(); routes.Known() && routes.ClusterID == cfg.ClusterID {
-		t.learn(routes, true)
+		t.applyRoutes(routes, true)
 	}
 	t.manager = newManager(t)
 	return t
@@ -128,7 +128,7 @@ func New(cfg Config) *Table {
 func (t *Table) Lose() {
 	t.lost.Store(true)
 	for i := range t.sections {
-		t.sections[i].gone()
+		t.sections[i].markAbsent()
 	}
 }
 
@@ -146,7 +146,7 @@ func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 
 // updateSpaces applies added or switched spaces. It registers them with the arena first, so that
 // the arena is ready before any of their keys is accepted.
-func (t *Table) know(all []terms.Space) {
+func (t *Table) updateSpaces(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
 		t.spaces.Store(old.with(all, t.cfg.Steps))
@@ -185,7 +185,7 @@ func (t *Table) Directed(d *seqpb.Directive) {
 }
 
 // Hurry shortens the pauses between section releases so that all finish by the given time.
-func (t *Table) Hurry(by time.Time) { t.by.Store(&by) }
+func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
 // Held accepts keys that the leader found still reserved. Keys of exact spaces are released. The
 // others belonged to a failed owner, and are prefetched once the directive that assigns their
@@ -200,7 +200,7 @@ func (t *Table) Held(keys []terms.Key) {
 
 // CarriedOut returns the version of the last directive applied. Releases that it started may still
 // be waiting for the stores.
-func (t *Table) CarriedOut() uint64 { return t.manager.carried.Load() }
+func (t *Table) CarriedOut() uint64 { return t.manager.appliedVersion.Load() }
 
 // Told reports whether a directive has been applied, so that the node knows which sections it owns.
 func (t *Table) Told() bool { return t.told.Load() }
@@ -211,14 +211,14 @@ func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 // RoutedWith is Routed with the spaces of the leader's message, which may have none. After a
 // rollback of the stores, the route table can hold spaces and switches that the leader has lost.
 func (t *Table) RoutedWith(spaces []terms.Space) {
-	t.know(spaces)
-	t.learn(t.cfg.Routes.Load(), false)
+	t.updateSpaces(spaces)
+	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
 // applyRoutes recomputes the served ranges from the routes. Before keys that migrated into the Set
 // are served, it restarts the deduplication retention period of their sections. It skips this if
 // first is true, because the previous process already knew at least these routes.
-func (t *Table) learn(routes *router.Table, first bool) {
+func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
 	next, now := rangesOf(routes, t.cfg.Set, t.frozen), uint64(time.Now().UnixMilli())

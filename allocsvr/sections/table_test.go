@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestAStormOfColdKeysLeavesNoMemoryBehind(t *testing.T) {
+func TestReservationMapsAreFreedAfterBurstOfColdKeys(t *testing.T) {
 	live := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
@@ -28,7 +28,7 @@ func TestAStormOfColdKeysLeavesNoMemoryBehind(t *testing.T) {
 			sec.raises[storm[k].key] = storm[k]
 		}
 		for _, e := range storm {
-			sec.raised(e)
+			sec.removeReservation(e)
 		}
 	}
 	// Each retained map would use about 16 kB.

@@ -69,7 +69,7 @@ func (w *warmer) arrived(a arrival) {
 
 // enqueueKeys queues keys for prefetching in the given order, skipping those whose section is not
 // serving.
-func (w *warmer) called(keys []terms.Key) {
+func (w *warmer) enqueueKeys(keys []terms.Key) {
 	for len(keys) > 0 {
 		sec, n := w.t.Of(keys[0]), 1
 		for n < len(keys) && w.t.Of(keys[n]) == sec {
@@ -117,7 +117,7 @@ func (w *warmer) batch() (raises []*Raise, more bool) {
 			continue // Keep the remaining arena space for keys that callers request.
 		}
 		for _, k := range a.keys {
-			if r := w.raise(a, k); r != nil {
+			if r := w.reserve(a, k); r != nil {
 				raises = append(raises, r)
 			}
 		}
@@ -144,9 +144,9 @@ func (w *warmer) next(n int) (arrival, bool) {
 	return a, true
 }
 
-// raise prefetches a key that no caller has requested yet. It returns nil if no reservation is
+// reserve prefetches a key that no caller has requested yet. It returns nil if no reservation is
 // needed or possible.
-func (w *warmer) raise(a arrival, k terms.Key) *Raise {
+func (w *warmer) reserve(a arrival, k terms.Key) *Raise {
 	t := w.t
 	if !t.Spaces().Have(k) || t.Of(k) != a.sec {
 		return nil
@@ -169,5 +169,5 @@ func (w *warmer) raise(a arrival, k terms.Key) *Raise {
 		cell.Extend(0, warmStep)
 		return nil
 	}
-	return a.sec.raiseAhead(k, warmStep)
+	return a.sec.startPrefetch(k, warmStep)
 }

@@ -124,34 +124,34 @@ var errNoOutcome = errors.New("the leader did not answer the batch in time")
 // no reply arrives in time, and then fails all batches in flight.
 type batchStream struct {
 	commitstream.Stream
-	unary    bool
-	patience time.Duration
-	ctx      context.Context
-	end      context.CancelCauseFunc
+	unary   bool
+	timeout time.Duration
+	ctx     context.Context
+	end     context.CancelCauseFunc
 
 	mu sync.Mutex
 	// pending holds the unanswered batches. The goroutine that removes an entry must report its
 	// outcome.
 	pending map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error)
 	// replyTimer runs while batches are pending, and is reset by each reply.
-	silence *time.Timer
+	replyTimer *time.Timer
 }
 
 func (s *Session) openStream(l *link) *batchStream {
-	st := &batchStream{unary: !s.streams(l), patience: l.patience, pending: map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error){}}
+	st := &batchStream{unary: !s.streams(l), timeout: l.timeout, pending: map[*seqpb.ExecuteRequest]func(*seqpb.ExecuteReply, error){}}
 	st.ctx, st.end = context.WithCancelCause(l.ctx)
 	if st.unary {
 		st.Stream = commitstream.Direct{Executor: unaryCalls{st.ctx, l.conn}}
 	} else {
 		st.Stream = l.conn.(commitstream.Dialer).CommitStream()
 	}
-	st.silence = time.AfterFunc(st.patience, func() { st.end(errNoOutcome) })
+	st.replyTimer = time.AfterFunc(st.timeout, func() { st.end(errNoOutcome) })
 	context.AfterFunc(st.ctx, func() {
 		_ = st.Close()
 		st.mu.Lock()
 		pending := st.pending
 		st.pending = nil
-		st.silence.Stop()
+		st.replyTimer.Stop()
 		st.mu.Unlock()
 		for _, done := range pending {
 			done(nil, context.Cause(st.ctx))
@@ -168,7 +168,7 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 		return
 	}
 	if st.pending[q] = done; len(st.pending) == 1 {
-		st.silence.Reset(st.patience)
+		st.replyTimer.Reset(st.timeout)
 	}
 	st.mu.Unlock()
 	st.StartExecute(q, func(rep *seqpb.ExecuteReply, err error) {
@@ -179,9 +179,9 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 		st.mu.Lock()
 		done := st.pending[q]
 		if delete(st.pending, q); len(st.pending) == 0 {
-			st.silence.Stop()
+			st.replyTimer.Stop()
 		} else {
-			st.silence.Reset(st.patience)
+			st.replyTimer.Reset(st.timeout)
 		}
 		st.mu.Unlock()
 		if done != nil {

@@ -20,19 +20,19 @@ import (
 const (
 	// bootstrapPollEvery is the interval between polls of the stores' bootstrap IDs.
 	// bootstrapPollRetry applies instead after a store did not reply.
-	foundingsEvery, foundingsAgain = 5 * time.Second, time.Second
+	bootstrapPollEvery, bootstrapPollRetry = 5 * time.Second, time.Second
 	// bootstrapPollTimeout limits the wait for a store's reply. An unresponsive store delays
 	// startup by this long.
-	foundingsPatience = 300 * time.Millisecond
+	bootstrapPollTimeout = 300 * time.Millisecond
 )
 
 // bootstrapIDs maps each reported bootstrap ID to the addresses of the stores that reported it.
-type foundings map[string][]string
+type bootstrapIDs map[string][]string
 
 // nameOf returns the bootstrap ID, or the cluster ID for a Set that has none.
 func nameOf(clusterID, founding string) string { return cmp.Or(founding, clusterID) }
 
-func (f foundings) String() string {
+func (f bootstrapIDs) String() string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		out = append(out, fmt.Sprintf("%s at %s", name, strings.Join(f[name], ", ")))
@@ -41,18 +41,18 @@ func (f foundings) String() string {
 }
 
 // watchBootstrapIDs polls the stores' bootstrap IDs until ctx ends.
-func (s *Session) watchFoundings(ctx context.Context) {
+func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	for ctx.Err() == nil {
-		f, all := s.askFoundings(ctx)
+		f, all := s.pollBootstrapIDs(ctx)
 		s.post(ctx, event{foundings: f})
-		wait := foundingsAgain
+		wait := bootstrapPollRetry
 		if all {
-			wait = foundingsEvery
+			wait = bootstrapPollEvery
 		}
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
-		case <-s.doubt:
+		case <-s.recheckBootstrap:
 			t.Reset(backOffMin)
 			select {
 			case <-t.C:
@@ -65,21 +65,21 @@ func (s *Session) watchFoundings(ctx context.Context) {
 }
 
 // pollBootstrapIDs queries all stores concurrently. all is true if every store replied.
-func (s *Session) askFoundings(ctx context.Context) (f foundings, all bool) {
-	ctx, cancel := context.WithTimeout(ctx, foundingsPatience)
+func (s *Session) pollBootstrapIDs(ctx context.Context) (f bootstrapIDs, all bool) {
+	ctx, cancel := context.WithTimeout(ctx, bootstrapPollTimeout)
 	defer cancel()
 	type answer struct{ addr, name string }
 	answers := make(chan answer, len(s.cfg.Stores))
 	for _, addr := range s.cfg.Stores {
 		s.wg.Go(func() {
 			name := ""
-			if rep, err := s.askFounding(ctx, addr); err == nil {
+			if rep, err := s.queryBootstrapID(ctx, addr); err == nil {
 				name = nameOf(rep.ClusterId, rep.Founding)
 			}
 			answers <- answer{addr, name}
 		})
 	}
-	f, all = foundings{}, true
+	f, all = bootstrapIDs{}, true
 	for range s.cfg.Stores {
 		if a := <-answers; a.name != "" {
 			f[a.name] = append(f[a.name], a.addr)
@@ -95,7 +95,7 @@ func (s *Session) askFoundings(ctx context.Context) (f foundings, all bool) {
 	return f, all
 }
 
-func (s *Session) askFounding(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
+func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
 	conn, err := s.cfg.Dial(addr)
 	if err != nil {
 		return nil, err
@@ -108,17 +108,17 @@ func (s *Session) askFounding(ctx context.Context, addr string) (*seqpb.Founding
 // a leader only after this check passes. A process without a bootstrap ID requires all replies to
 // agree. For any other process, a majority of stores with its own ID is also enough, so that one
 // misconfigured store does not stop the Set.
-func (m *machine) asked(now time.Duration, f foundings) []action {
+func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil
 	switch one := len(f) == 1; {
-	case m.phase == over:
+	case m.phase == finished:
 		return nil
 	case len(f) == 0:
 		// No store replied, so the previous result stands.
 	case own == "" && one, own != "" && (one && f[own] != nil || 2*len(f[own]) > len(m.stores)):
 		if m.barred {
-			m.barred, m.phase = false, unasked
+			m.barred, m.phase = false, checkingBootstrap
 		}
 	case one:
 		return []action{outlived{foundings: f}}
@@ -130,7 +130,7 @@ func (m *machine) asked(now time.Duration, f foundings) []action {
 	if contested != nil {
 		out = append(out, refused{err: contested})
 	}
-	if m.phase == unasked {
+	if m.phase == checkingBootstrap {
 		out = append(out, m.try(now)...)
 	}
 	return out

@@ -6,31 +6,31 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestNobodyRegistersWhereStoresAreOfSeveralFoundings(t *testing.T) {
-	p := newPlay(t, Identity{})
-	p.expect(p.asked("one", "two", ""), "refused, disconnect")
+func TestNoRegistrationWhileBootstrapIDsDiffer(t *testing.T) {
+	p := newHarness(t, Identity{})
+	p.expect(p.handleBootstrapIDs("one", "two", ""), "refused, disconnect")
 	at, _ := p.m.wake()
 	p.expect(p.tick(at-p.now), "") // The machine keeps backing off.
-	p.expect(p.asked("one", "two", "two"), "refused, disconnect")
-	p.expect(p.asked("one", "one", ""), "connect s1")
-	p.expect(p.asked("one", "one", "one"), "")
+	p.expect(p.handleBootstrapIDs("one", "two", "two"), "refused, disconnect")
+	p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")
+	p.expect(p.handleBootstrapIDs("one", "one", "one"), "")
 }
 
-func TestAServingProcessStopsUnlessMostStoresAreOfItsFounding(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestServingStopsOnBootstrapIDConflictWithoutMajority(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
 	for _, fine := range [][]string{{"one", "", ""}, {"one", "two", "one"}, {"", "", ""}} {
-		p.expect(p.asked(fine...), "")
+		p.expect(p.handleBootstrapIDs(fine...), "")
 	}
 	if !p.valid() {
 		t.Fatal("the lease ended")
 	}
-	p.expect(p.asked("one", "two", ""), "refused, disconnect")
+	p.expect(p.handleBootstrapIDs("one", "two", ""), "refused, disconnect")
 	if p.valid() {
 		t.Error("it serves on")
 	}
-	p.expect(p.asked("one", "", "one"), "connect s2")
+	p.expect(p.handleBootstrapIDs("one", "", "one"), "connect s2")
 	p.expect(p.opened(), "hello 7/1")
 	p.welcome(7, 2)
 	p.ack(2)
@@ -39,18 +39,18 @@ func TestAServingProcessStopsUnlessMostStoresAreOfItsFounding(t *testing.T) {
 	}
 }
 
-func TestASessionOfAFoundingThatIsGoneIsForgottenOrStopsTheProcess(t *testing.T) {
+func TestSessionFromEarlierBootstrapIsDiscardedOrBlocksServing(t *testing.T) {
 	wrong := seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING
-	p := newPlay(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
-	p.expect(p.asked("gone", "gone", "gone"), "connect s1")
+	p := newHarness(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
+	p.expect(p.handleBootstrapIDs("gone", "gone", "gone"), "connect s1")
 	p.expect(p.opened(), "hello 7/3")
 	// One store's rejection triggers a poll of all stores.
 	p.expect(p.refuse(wrong, ""), "disconnect, connect s2, doubtful")
-	p.expect(p.asked("one", "gone", "gone"), "refused")
-	p.expect(p.asked("one", "gone", "gone"), "")
-	p.expect(p.asked("one", "one", "one"), "outlived")
+	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "refused")
+	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "")
+	p.expect(p.handleBootstrapIDs("one", "one", "one"), "outlived")
 	p.expect(p.m.bar(p.now, "it has keys"), "refused, disconnect")
-	p.expect(p.asked("one", "one", "one"), "outlived")
+	p.expect(p.handleBootstrapIDs("one", "one", "one"), "outlived")
 	p.expect(p.m.forget(p.now, "it has none"), "lost, disconnect, connect s3")
 	p.expect(p.opened(), "hello 0/0")
 	p.expect(p.welcome(1, 1), "leased, welcomed, beat 1")

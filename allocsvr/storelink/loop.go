@@ -36,7 +36,7 @@ type event struct {
 	// abandon is the reason for abandoning the session.
 	abandon string
 	// foundings is non-nil, though possibly empty, in an event that reports bootstrap IDs.
-	foundings foundings
+	foundings bootstrapIDs
 }
 
 // outMax limits the messages waiting to be sent on a stream. If the limit is reached, the stream is
@@ -57,7 +57,7 @@ func (s *Session) run(ctx context.Context) {
 	m.number = s.cfg.Memory.Progress().Heartbeat
 	l := loop{s: s, m: m, ctx: ctx, quietUntil: map[string]time.Duration{}}
 	defer l.finish()
-	s.wg.Go(func() { s.watchFoundings(ctx) })
+	s.wg.Go(func() { s.watchBootstrapIDs(ctx) })
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -76,7 +76,7 @@ func (s *Session) run(ctx context.Context) {
 		case e := <-s.events:
 			acts = l.take(e)
 		}
-		l.carryOut(acts)
+		l.execute(acts)
 	}
 }
 
@@ -100,7 +100,7 @@ func (l *loop) take(e event) []action {
 	case e.abandon != "":
 		return l.m.abandon(now, e.abandon)
 	case e.foundings != nil:
-		return l.m.asked(now, e.foundings)
+		return l.m.handleBootstrapIDs(now, e.foundings)
 	case e.broken != nil:
 		if l.cur != nil && l.cur.gen == e.gen && (l.cur.conn != nil || now >= l.quietUntil[l.cur.addr]) {
 			l.quietUntil[l.cur.addr] = now + unreachableLogEvery
@@ -121,7 +121,7 @@ func (l *loop) take(e event) []action {
 	return l.m.down(now, e.gen, e.down)
 }
 
-func (l *loop) carryOut(acts []action) {
+func (l *loop) execute(acts []action) {
 	for _, a := range acts {
 		switch a := a.(type) {
 		case connect:
@@ -170,20 +170,20 @@ func (l *loop) carryOut(acts []action) {
 		case refused:
 			l.s.cfg.Handler.Refused(a.err)
 		case doubtful:
-			notify.Ring(l.s.doubt)
+			notify.Ring(l.s.recheckBootstrap)
 		case outlived:
 			l.outlived(a.foundings)
 		}
 	}
 }
 
-func (l *loop) outlived(f foundings) {
+func (l *loop) outlived(f bootstrapIDs) {
 	now, was := l.s.cfg.Clock.Now(), nameOf(l.m.id.ClusterID, l.m.id.Founding)
 	if err := l.s.cfg.Handler.Outlived(f.String()); err != nil {
-		l.carryOut(l.m.bar(now, err.Error()))
+		l.execute(l.m.bar(now, err.Error()))
 		return
 	}
-	l.carryOut(l.m.forget(now, fmt.Sprintf("the set was bootstrapped again: its stores have bootstrap ID %v, the session had %s", f, was)))
+	l.execute(l.m.forget(now, fmt.Sprintf("the set was bootstrapped again: its stores have bootstrap ID %v, the session had %s", f, was)))
 }
 
 func (l *loop) connect(a connect) {
@@ -209,7 +209,7 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	select {
 	case l.cur.out <- up:
 	default:
-		l.carryOut(l.m.broken(l.s.cfg.Clock.Now(), gen))
+		l.execute(l.m.broken(l.s.cfg.Clock.Now(), gen))
 	}
 }
 
@@ -221,7 +221,7 @@ func (l *loop) welcomed(a welcomed) bool {
 	w := a.welcome
 	if err := l.s.cfg.Handler.Welcomed(w); err != nil {
 		l.s.log.Error("cannot attach the session", zap.Uint64("session", w.Session), zap.Error(err))
-		l.carryOut(l.m.broken(l.s.cfg.Clock.Now(), a.gen))
+		l.execute(l.m.broken(l.s.cfg.Clock.Now(), a.gen))
 		return false
 	}
 	l.s.log.Info("session attached", zap.Uint64("session", w.Session), zap.Uint32("incarnation", w.Incarnation),
@@ -232,7 +232,7 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
-	l.s.setLink(&link{id: l.m.id, addr: a.addr, store: w.StoreId, conn: l.cur.conn, gen: a.gen, patience: l.m.ttl, ctx: l.cur.ctx})
+	l.s.setLink(&link{id: l.m.id, addr: a.addr, store: w.StoreId, conn: l.cur.conn, gen: a.gen, timeout: l.m.ttl, ctx: l.cur.ctx})
 	return true
 }
 
@@ -248,7 +248,7 @@ func (l *loop) routed(a routed) bool {
 		l.cur.routed = true
 	case l.cur.routed:
 		l.s.log.Warn("restarting the session stream to fetch all routes", zap.String("store", l.cur.addr), zap.Error(err))
-		l.carryOut(l.m.broken(l.s.cfg.Clock.Now(), l.cur.gen))
+		l.execute(l.m.broken(l.s.cfg.Clock.Now(), l.cur.gen))
 		return false
 	default:
 		l.s.log.Error("routes rejected", zap.String("store", l.cur.addr), zap.Error(err))
@@ -258,7 +258,7 @@ func (l *loop) routed(a routed) bool {
 
 func (l *loop) finish() {
 	l.m.revoke()
-	l.carryOut(l.m.close())
+	l.execute(l.m.close())
 	l.s.wg.Wait()
 }
 

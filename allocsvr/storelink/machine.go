@@ -73,7 +73,7 @@ type (
 	// bootstrap ID mismatch.
 	doubtful struct{}
 	// outlived reports that all responding stores have a different bootstrap ID than the session.
-	outlived struct{ foundings foundings }
+	outlived struct{ foundings bootstrapIDs }
 )
 
 // RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
@@ -95,12 +95,12 @@ func (e *RefusedError) Error() string {
 type phase uint8
 
 const (
-	unasked  phase = iota // waiting for the stores' bootstrap IDs
-	resting               // backing off before the next attempt
-	opening               // a stream is being opened
-	greeting              // Hello sent, waiting for the reply
-	attached              // Welcome received
-	over                  // ended or closed
+	checkingBootstrap phase = iota // waiting for the stores' bootstrap IDs
+	backingOff                     // backing off before the next attempt
+	opening                        // a stream is being opened
+	handshaking                    // Hello sent, waiting for the reply
+	attached                       // Welcome received
+	finished                       // ended or closed
 )
 
 // backOffMin is the first pause after all stores have been tried without success. The pause doubles
@@ -166,12 +166,12 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 // wake returns the latest time at which tick must be called next.
 func (m *machine) wake() (at time.Duration, ok bool) {
 	switch m.phase {
-	case resting, opening, greeting:
+	case backingOff, opening, handshaking:
 		return m.until, true
 	case attached:
 		at = m.nextBeat
 		if len(m.unacked) > 0 {
-			at = min(at, m.unacked[0]+m.patience())
+			at = min(at, m.unacked[0]+m.replyTimeout())
 		}
 		return at, true
 	}
@@ -179,17 +179,17 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 }
 
 // replyTimeout is how long to wait for a store's reply before trying another store.
-func (m *machine) patience() time.Duration { return m.ttl / 4 }
+func (m *machine) replyTimeout() time.Duration { return m.ttl / 4 }
 
 // tick handles the timeouts and heartbeats that are due.
 func (m *machine) tick(now time.Duration) []action {
 	switch {
-	case m.phase == resting && now >= m.until:
+	case m.phase == backingOff && now >= m.until:
 		return m.try(now)
-	case (m.phase == opening || m.phase == greeting) && now >= m.until:
+	case (m.phase == opening || m.phase == handshaking) && now >= m.until:
 		m.timeouts++
 		return m.leaveStream(now)
-	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.patience():
+	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.replyTimeout():
 		return m.leaveStream(now)
 	case m.phase == attached && now >= m.nextBeat:
 		return []action{m.heartbeat(now)}
@@ -201,8 +201,8 @@ func (m *machine) tick(now time.Duration) []action {
 func (m *machine) try(now time.Duration) []action {
 	if m.barred || m.tries > len(m.stores) {
 		m.tries = 0
-		m.phase = resting
-		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.patience()))
+		m.phase = backingOff
+		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.replyTimeout()))
 		m.rests++
 		return nil
 	}
@@ -218,7 +218,7 @@ func (m *machine) try(now time.Duration) []action {
 	m.phase = opening
 	// A leader on a slow disk takes long to commit a resume, and rapid retries would only lengthen
 	// its queue. The timeout therefore doubles each time.
-	m.until = now + m.patience()<<min(m.timeouts, 4)
+	m.until = now + m.replyTimeout()<<min(m.timeouts, 4)
 	return []action{connect{gen: m.gen, addr: addr}}
 }
 
@@ -233,7 +233,7 @@ func (m *machine) opened(gen uint64) []action {
 	if gen != m.gen || m.phase != opening {
 		return nil
 	}
-	m.phase = greeting
+	m.phase = handshaking
 	p, id := &m.peer, m.id
 	return []action{send{gen: gen, up: &seqpb.SessionUp{Hello: &seqpb.Hello{
 		Protocol:          Protocol,
@@ -255,7 +255,7 @@ func (m *machine) opened(gen uint64) []action {
 
 // broken handles a stream that ended, failed to open or became unusable.
 func (m *machine) broken(now time.Duration, gen uint64) []action {
-	if gen != m.gen || m.phase != opening && m.phase != greeting && m.phase != attached {
+	if gen != m.gen || m.phase != opening && m.phase != handshaking && m.phase != attached {
 		return nil
 	}
 	return m.leaveStream(now)
@@ -276,7 +276,7 @@ func (m *machine) leave(reason string) []action {
 // abandon drops the session without notifying the leader. Its lease expires and its sections fail
 // over as after a machine loss. A new session follows unless the node was leaving.
 func (m *machine) abandon(now time.Duration, reason string) []action {
-	if m.id.Session == 0 || m.phase == over {
+	if m.id.Session == 0 || m.phase == finished {
 		return nil
 	}
 	out := m.lose(reason)
@@ -292,16 +292,16 @@ func (m *machine) sendLeaving() action {
 
 // close disconnects without notifying the leader.
 func (m *machine) close() []action {
-	if m.phase == over {
+	if m.phase == finished {
 		return nil
 	}
-	m.phase = over
+	m.phase = finished
 	return []action{disconnect{gen: m.gen}}
 }
 
 // down handles a message from a store.
 func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []action {
-	if gen != m.gen || m.phase != greeting && m.phase != attached {
+	if gen != m.gen || m.phase != handshaking && m.phase != attached {
 		return nil
 	}
 	if d.Refusal != nil && d.Refusal.Code != seqpb.RefusalCode_REFUSAL_NONE {
@@ -340,14 +340,14 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 // end finishes the session permanently. No new session follows.
 func (m *machine) end() []action {
 	gen := m.gen
-	m.phase = over
+	m.phase = finished
 	m.id = Identity{ClusterID: m.id.ClusterID, Founding: m.id.Founding}
 	m.revoke()
 	return []action{ended{}, disconnect{gen: gen}}
 }
 
 func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
-	if m.phase != greeting || w.Session == 0 || w.Incarnation == 0 || w.Sections == 0 || w.TtlMs == 0 || w.MarginMs >= w.TtlMs {
+	if m.phase != handshaking || w.Session == 0 || w.Incarnation == 0 || w.Sections == 0 || w.TtlMs == 0 || w.MarginMs >= w.TtlMs {
 		return m.leaveStream(now)
 	}
 	var out []action

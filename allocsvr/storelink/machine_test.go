@@ -11,20 +11,20 @@ import (
 )
 
 // harness drives a machine with a manual clock.
-type play struct {
+type harness struct {
 	t   *testing.T
 	m   *machine
 	now time.Duration
 }
 
-func newPlay(t *testing.T, id Identity, stores ...string) *play {
+func newHarness(t *testing.T, id Identity, stores ...string) *harness {
 	if len(stores) == 0 {
 		stores = []string{"s1", "s2", "s3"}
 	}
-	return &play{t: t, m: newMachine(Peer{Node: "a1", Cluster: "c"}, stores, id, lease.Bugs{}, nil), now: time.Hour}
+	return &harness{t: t, m: newMachine(Peer{Node: "a1", Cluster: "c"}, stores, id, lease.Bugs{}, nil), now: time.Hour}
 }
 
-func (p *play) expect(acts []action, want string) {
+func (p *harness) expect(acts []action, want string) {
 	p.t.Helper()
 	var got []string
 	var left uint64
@@ -57,53 +57,53 @@ func (p *play) expect(acts []action, want string) {
 }
 
 // start has all stores report the bootstrap ID that the harness's Welcomes use.
-func (p *play) start() []action { return p.asked("one", "one", "one") }
+func (p *harness) start() []action { return p.handleBootstrapIDs("one", "one", "one") }
 
-// asked has each store report the given bootstrap ID. An empty ID means no reply.
-func (p *play) asked(names ...string) []action {
-	f := foundings{}
+// handleBootstrapIDs has each store report the given bootstrap ID. An empty ID means no reply.
+func (p *harness) handleBootstrapIDs(names ...string) []action {
+	f := bootstrapIDs{}
 	for i, name := range names {
 		if name != "" {
 			f[name] = append(f[name], p.m.stores[i%len(p.m.stores)])
 		}
 	}
-	return p.m.asked(p.now, f)
+	return p.m.handleBootstrapIDs(p.now, f)
 }
 
-func (p *play) opened() []action              { return p.m.opened(p.m.gen) }
-func (p *play) broken() []action              { return p.m.broken(p.now, p.m.gen) }
-func (p *play) tick(d time.Duration) []action { p.now += d; return p.m.tick(p.now) }
-func (p *play) down(d *seqpb.SessionDown) []action {
+func (p *harness) opened() []action              { return p.m.opened(p.m.gen) }
+func (p *harness) broken() []action              { return p.m.broken(p.now, p.m.gen) }
+func (p *harness) tick(d time.Duration) []action { p.now += d; return p.m.tick(p.now) }
+func (p *harness) down(d *seqpb.SessionDown) []action {
 	return p.m.down(p.now, p.m.gen, d)
 }
 
-func (p *play) welcome(session uint64, inc uint32) []action {
+func (p *harness) welcome(session uint64, inc uint32) []action {
 	return p.down(&seqpb.SessionDown{Welcome: &seqpb.Welcome{
 		ClusterId: "id", Founding: "one", Session: session, Incarnation: inc, Sections: 8, TtlMs: 2000, MarginMs: 200, HeartbeatMs: 400,
 	}})
 }
 
-func (p *play) ack(n uint64) { p.down(&seqpb.SessionDown{Ack: &seqpb.HeartbeatAck{Number: n}}) }
+func (p *harness) ack(n uint64) { p.down(&seqpb.SessionDown{Ack: &seqpb.HeartbeatAck{Number: n}}) }
 
-func (p *play) refuse(c seqpb.RefusalCode, leader string) []action {
+func (p *harness) refuse(c seqpb.RefusalCode, leader string) []action {
 	return p.down(&seqpb.SessionDown{Refusal: &seqpb.Refusal{Code: c, Message: "because", Leader: leader}})
 }
 
-func (p *play) attach(session uint64, inc uint32) {
+func (p *harness) attach(session uint64, inc uint32) {
 	p.start()
 	p.opened()
 	p.welcome(session, inc)
 }
 
-func (p *play) valid() bool { return p.m.lease.Valid(p.now) }
+func (p *harness) valid() bool { return p.m.lease.Valid(p.now) }
 
 const (
 	notLeader = seqpb.RefusalCode_REFUSAL_NOT_LEADER
 	expired   = seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED
 )
 
-func TestItRegistersWithTheLeaderItIsPointedTo(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestSessionFollowsLeaderHint(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.expect(p.start(), "connect s1")
 	p.expect(p.opened(), "hello 0/0")
 	p.expect(p.refuse(notLeader, "s3"), "disconnect, connect s3")
@@ -111,8 +111,8 @@ func TestItRegistersWithTheLeaderItIsPointedTo(t *testing.T) {
 	p.expect(p.welcome(7, 1), "leased, welcomed, beat 1")
 }
 
-func TestTheLeaseRunsFromTheSendingOfTheAcknowledgedHeartbeat(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestLeaseRunsFromHeartbeatSendTime(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	if p.valid() {
 		t.Error("a welcome is no lease")
@@ -130,8 +130,8 @@ func TestTheLeaseRunsFromTheSendingOfTheAcknowledgedHeartbeat(t *testing.T) {
 	}
 }
 
-func TestASilentLeaderIsLeftBeforeTheLeaseEnds(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestSessionLeavesUnresponsiveLeaderBeforeLeaseExpires(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
 	p.expect(p.tick(400*time.Millisecond), "beat 2")
@@ -151,8 +151,8 @@ func TestASilentLeaderIsLeftBeforeTheLeaseEnds(t *testing.T) {
 	}
 }
 
-func TestALateMessageOfALeftStreamIsNotLookedAt(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestMessagesFromAbandonedStreamAreIgnored(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	old := p.m.gen
 	p.broken()
@@ -169,8 +169,8 @@ func TestALateMessageOfALeftStreamIsNotLookedAt(t *testing.T) {
 	}
 }
 
-func TestItRestsOnlyAfterEveryStoreWasTried(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestSessionBacksOffOnlyAfterTryingEveryStore(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	for _, s := range []string{"s2", "s3", "s1", "s2"} {
 		p.expect(p.broken(), "disconnect, connect "+s)
@@ -183,7 +183,7 @@ func TestItRestsOnlyAfterEveryStoreWasTried(t *testing.T) {
 	p.expect(p.tick(backOffMin), "connect s3")
 	// The backoff grows, but stays short enough to keep the lease.
 	for range 200 {
-		if p.m.phase == resting {
+		if p.m.phase == backingOff {
 			at, _ := p.m.wake()
 			if at-p.now > 500*time.Millisecond {
 				t.Fatalf("rests %v", at-p.now)
@@ -195,10 +195,10 @@ func TestItRestsOnlyAfterEveryStoreWasTried(t *testing.T) {
 	}
 }
 
-func TestLeadersThatPointAtEachOtherDoNotSpinForever(t *testing.T) {
-	p := newPlay(t, Identity{}, "s1", "s2")
+func TestCircularLeaderHintsEndInBackoff(t *testing.T) {
+	p := newHarness(t, Identity{}, "s1", "s2")
 	p.start()
-	for i := 0; p.m.phase != resting; i++ {
+	for i := 0; p.m.phase != backingOff; i++ {
 		if i > 10 {
 			t.Fatal("still following hints")
 		}
@@ -211,12 +211,12 @@ func TestLeadersThatPointAtEachOtherDoNotSpinForever(t *testing.T) {
 	}
 }
 
-func TestPatienceWithTheHelloGrows(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestHelloTimeoutDoubles(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.start()
 	var waits []time.Duration
 	for range 6 {
-		if p.m.phase == resting {
+		if p.m.phase == backingOff {
 			at, _ := p.m.wake()
 			p.tick(at - p.now)
 		}
@@ -230,8 +230,8 @@ func TestPatienceWithTheHelloGrows(t *testing.T) {
 	}
 }
 
-func TestAnExpiredSessionIsDroppedAndANewOneRegistered(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestExpiredSessionIsReplacedByNewOne(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
 	p.expect(p.refuse(expired, ""), "lost, disconnect, connect s1")
@@ -242,15 +242,15 @@ func TestAnExpiredSessionIsDroppedAndANewOneRegistered(t *testing.T) {
 	p.expect(p.welcome(8, 1), "welcomed, beat 2")
 }
 
-func TestAResumeThatIsNotGrantedDropsTheOldSessionFirst(t *testing.T) {
-	p := newPlay(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
+func TestDeniedResumeDropsOldSessionFirst(t *testing.T) {
+	p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
 	p.start()
 	p.expect(p.opened(), "hello 7/3")
 	p.expect(p.welcome(8, 1), "lost, leased, welcomed, beat 1")
 }
 
-func TestLeavingIsRepeatedToEachLeaderUntilGoodbye(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestLeaveRequestIsResentUntilConfirmed(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.m.leave("stop"), "leaving")
 	p.expect(p.m.leave("stop"), "")
@@ -263,21 +263,21 @@ func TestLeavingIsRepeatedToEachLeaderUntilGoodbye(t *testing.T) {
 	}
 }
 
-func TestLeavingWithAnExpiredSessionIsTheEnd(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestSessionThatExpiresWhileLeavingIsNotReplaced(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.m.leave("stop")
 	p.expect(p.refuse(expired, ""), "lost, ended, disconnect")
 }
 
-func TestAGoodbyeNobodyAskedForIsIgnored(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestUnsolicitedGoodbyeIsIgnored(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}}), "")
 }
 
-func TestAnOlderDirectiveIsIgnored(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestOlderDirectiveIsIgnored(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 5}}), "directed")
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 4}}), "")
@@ -288,23 +288,23 @@ func TestAnOlderDirectiveIsIgnored(t *testing.T) {
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 1}}), "directed")
 }
 
-func TestAnotherClusterIsReportedAndTriedAgain(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestWrongClusterIsReportedAndNextStoreTried(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.start()
 	p.opened()
 	p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, ""), "refused, disconnect, connect s2")
 }
 
-func TestAMalformedWelcomeIsNoWelcome(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestMalformedWelcomeIsRejected(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.start()
 	p.opened()
 	p.expect(p.down(&seqpb.SessionDown{Welcome: &seqpb.Welcome{Session: 7, Incarnation: 1, Sections: 8, TtlMs: 100, MarginMs: 100}}),
 		"disconnect, connect s2")
 }
 
-func TestALeaseThatHoldsAgainIsToldOncePerStream(t *testing.T) {
-	p := newPlay(t, Identity{})
+func TestLeaseRenewalIsReportedOncePerStream(t *testing.T) {
+	p := newHarness(t, Identity{})
 	p.attach(5, 1)
 	ack := func(n uint64) []action { return p.down(&seqpb.SessionDown{Ack: &seqpb.HeartbeatAck{Number: n}}) }
 	p.expect(ack(9), "") // This heartbeat was never sent.

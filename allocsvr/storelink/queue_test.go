@@ -89,7 +89,7 @@ func submit(t *testing.T, q *Queue, l Lane, items ...Item) {
 	}
 }
 
-func TestAColdCallerGoesAtOnceAndTheRestFormsTheNextBatch(t *testing.T) {
+func TestUrgentItemIsSentImmediatelyAndLaterItemsAreBatched(t *testing.T) {
 	s := &store{takes: 10 * time.Millisecond}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
 		start := time.Now()
@@ -121,7 +121,7 @@ func TestAColdCallerGoesAtOnceAndTheRestFormsTheNextBatch(t *testing.T) {
 	})
 }
 
-func TestPrefetchesWaitForCompany(t *testing.T) {
+func TestPrefetchesAreBatchedByDelayOrCount(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{PrefetchKeys: 100}, func(q *Queue) {
 		start := time.Now()
@@ -144,7 +144,7 @@ func TestPrefetchesWaitForCompany(t *testing.T) {
 	})
 }
 
-func TestAPrefetchInAHurryWaitsForNobody(t *testing.T) {
+func TestHurrySendsQueuedPrefetchesImmediately(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
 		q.Hurry() // This has no effect on items submitted later.
@@ -163,7 +163,7 @@ func TestAPrefetchInAHurryWaitsForNobody(t *testing.T) {
 	})
 }
 
-func TestAnUnknownOutcomeIsAskedAgainWithWhatIsWantedThen(t *testing.T) {
+func TestRetryRebuildsOperationsFromCurrentState(t *testing.T) {
 	s := &store{takes: time.Millisecond, fails: 2}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
 		a, b := &item{step: 1}, &item{step: 2}
@@ -189,7 +189,7 @@ func TestAnUnknownOutcomeIsAskedAgainWithWhatIsWantedThen(t *testing.T) {
 	})
 }
 
-func TestAFullQueueRefusesCallersButNotHandBacks(t *testing.T) {
+func TestFullQueueRejectsUrgentItemsButAcceptsReleases(t *testing.T) {
 	s := &store{takes: time.Hour}
 	inBubble(t, s, QueueConfig{QueueMax: 2}, func(q *Queue) {
 		submit(t, q, Urgent, &item{})
@@ -231,7 +231,7 @@ func TestNoLaneStarves(t *testing.T) {
 	})
 }
 
-func TestHandBacksKeepTheirOrder(t *testing.T) {
+func TestReleasesKeepTheirOrderAcrossRetries(t *testing.T) {
 	s := &store{takes: time.Millisecond, fails: 3}
 	inBubble(t, s, QueueConfig{BatchOps: 8}, func(q *Queue) {
 		for i := range 100 {
@@ -251,7 +251,7 @@ func TestHandBacksKeepTheirOrder(t *testing.T) {
 	})
 }
 
-func TestCloseSettlesEverything(t *testing.T) {
+func TestCloseFailsAllPendingItems(t *testing.T) {
 	s := &store{takes: time.Hour}
 	var flying, queued, more item
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
@@ -269,7 +269,7 @@ func TestCloseSettlesEverything(t *testing.T) {
 	})
 }
 
-func TestTheTimeOfBatchesHasTheirRetriesAndFollowsWhatTheyTakeNow(t *testing.T) {
+func TestBatchLatencyIsMovingAverageIncludingRetries(t *testing.T) {
 	s := &store{takes: 10 * time.Millisecond, fails: 1}
 	inBubble(t, s, QueueConfig{RetryMin: 60 * time.Millisecond}, func(q *Queue) {
 		one := func(want time.Duration) {

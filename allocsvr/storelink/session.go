@@ -119,10 +119,10 @@ type Session struct {
 
 	events chan event
 	// recheckBootstrap has capacity 1 and triggers an early poll of the stores' bootstrap IDs.
-	doubt  chan struct{}
-	cancel context.CancelFunc
-	done   chan struct{}
-	wg     sync.WaitGroup // stream goroutines
+	recheckBootstrap chan struct{}
+	cancel           context.CancelFunc
+	done             chan struct{}
+	wg               sync.WaitGroup // stream goroutines
 }
 
 // link is the connection to the current leader, with the identity from its Welcome.
@@ -134,7 +134,7 @@ type link struct {
 	conn  StoreConn
 	gen   uint64
 	// timeout limits each call, because a reply can be lost while the stream stays healthy.
-	patience time.Duration
+	timeout time.Duration
 	// ctx is canceled when the stream is abandoned, which ends every call on the link.
 	ctx context.Context
 
@@ -148,12 +148,12 @@ func NewSession(cfg Config) *Session {
 		cfg.Logger = zap.NewNop()
 	}
 	return &Session{
-		cfg:     cfg,
-		log:     cfg.Logger,
-		changed: make(chan struct{}),
-		events:  make(chan event, 16),
-		doubt:   make(chan struct{}, 1),
-		done:    make(chan struct{}),
+		cfg:              cfg,
+		log:              cfg.Logger,
+		changed:          make(chan struct{}),
+		events:           make(chan event, 16),
+		recheckBootstrap: make(chan struct{}, 1),
+		done:             make(chan struct{}),
 	}
 }
 
@@ -268,7 +268,7 @@ func (s *Session) await(ctx context.Context) (*link, error) {
 
 // call derives a context that ends with the link or after the link's timeout.
 func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, l.patience)
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
 }

@@ -31,7 +31,7 @@ func (s *Store) PutBack(c *Data) {
 func (s *Store) Refound(founding string) {
 	s.restart(func() {
 		s.state, s.index = state.New(state.NewMapKeys()), 0
-		s.found(founding)
+		s.bootstrap(founding)
 	})
 }
 
@@ -72,14 +72,14 @@ func (s *Store) Closed() string {
 func (s *Store) Found(addr, founding string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.strangers[addr] = founding
+	s.bootstrapOverrides[addr] = founding
 }
 
 func (l *leader) founding(addr string) *seqpb.FoundingReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rep := &seqpb.FoundingReply{ClusterId: ClusterID, Set: "s1", Founding: l.state.Meta.Genesis.Founding}
-	if f := l.strangers[addr]; f != "" {
+	if f := l.bootstrapOverrides[addr]; f != "" {
 		rep.Founding = f
 	}
 	return rep

@@ -50,7 +50,7 @@ type leader struct {
 	// beats holds the number of each session's last heartbeat.
 	beats map[terms.SessionID]uint64
 	// bootstrapOverrides maps store addresses to the different bootstrap IDs that they report.
-	strangers map[string]string
+	bootstrapOverrides map[string]string
 }
 
 // ClusterID is the cluster ID of every Store.
@@ -73,16 +73,16 @@ func New(cfg Config) *Store {
 	s := &Store{leader{
 		cfg: cfg, clock: clock.Go(), state: state.New(cfg.Keys),
 		heard: map[terms.SessionID]time.Duration{}, streams: map[terms.SessionID]*clientStream{},
-		revoking: map[terms.Section]terms.SessionID{}, beats: map[terms.SessionID]uint64{}, strangers: map[string]string{},
+		revoking: map[terms.Section]terms.SessionID{}, beats: map[terms.SessionID]uint64{}, bootstrapOverrides: map[string]string{},
 	}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.found("first")
+	s.bootstrap("first")
 	s.wg.Go(s.expireLoop)
 	return s
 }
 
 // bootstrap initializes the state of a new Set with the given bootstrap ID.
-func (l *leader) found(founding string) {
+func (l *leader) bootstrap(founding string) {
 	l.state.Bugs = l.cfg.Bugs
 	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", Founding: founding, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
 }

@@ -11,7 +11,7 @@ import (
 
 // callerErrors are the errors caused by an invalid or canceled call. They do not count as
 // unavailability.
-var blameless = map[string]bool{"invalid_argument": true, "exhausted": true, "unauthorized": true, "canceled": true}
+var callerErrors = map[string]bool{"invalid_argument": true, "exhausted": true, "unauthorized": true, "canceled": true}
 
 // wait is the interval from a call until the next success on the same key by any client.
 type wait struct {
@@ -27,7 +27,7 @@ func (c *checker) checkAvailable(k *keyOps) {
 	waits := c.waits(k)
 	for fi := range c.h.Faults {
 		f := &c.h.Faults[fi]
-		until := c.effects(f)
+		until := c.effectsEnd(f)
 		i, _ := slices.BinarySearchFunc(waits, f.Start, func(w wait, t int64) int { return cmp.Compare(w.success, t) })
 		worst := wait{op: -1}
 		for ; i < len(waits) && waits[i].call <= until; i++ {
@@ -46,7 +46,7 @@ func (c *checker) checkAvailable(k *keyOps) {
 
 // effectsEnd returns the time until which calls are attributed to a fault: Options.Settle after the
 // fault ended, or the start of the next fault if that is earlier.
-func (c *checker) effects(f *history.Fault) int64 {
+func (c *checker) effectsEnd(f *history.Fault) int64 {
 	until := f.End + int64(c.o.Settle)
 	for _, g := range c.h.Faults {
 		if g.Start > f.End {
@@ -73,7 +73,7 @@ func (c *checker) waits(k *keyOps) []wait {
 	var calls, successes []int
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]
-		if blameless[o.Err] {
+		if callerErrors[o.Err] {
 			continue
 		}
 		calls = append(calls, i)
@@ -106,7 +106,7 @@ func (c *checker) waits(k *keyOps) []wait {
 func (c *checker) checkPlanned(k *keyOps, f *history.Fault, until int64) {
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]
-		if o.Outcome == history.OK || blameless[o.Err] || o.Call > until || (o.Return != 0 && o.Return < f.Start) {
+		if o.Outcome == history.OK || callerErrors[o.Err] || o.Call > until || (o.Return != 0 && o.Return < f.Start) {
 			continue
 		}
 		excused := slices.ContainsFunc(c.h.Faults, func(g history.Fault) bool {

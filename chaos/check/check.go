@@ -107,7 +107,7 @@ func (c *checker) checkKey(k *keyOps) {
 	l := c.line(k)
 	c.checkDuplicates(l)
 	c.checkOrder(l)
-	c.checkHoles(l)
+	c.checkGaps(l)
 	c.checkLoss(l)
 	c.checkExact(k)
 	c.checkAvailable(k)
@@ -115,10 +115,10 @@ func (c *checker) checkKey(k *keyOps) {
 
 // lossesBetween counts how many times faults may have destroyed the memory of the key's owner
 // between from and to.
-func (c *checker) lossesBetween(l *line, from, to int64) int {
+func (c *checker) lossesBetween(l *numberLine, from, to int64) int {
 	n := 0
 	for i := range c.h.Faults {
-		if f := &c.h.Faults[i]; c.mayHaveCost(l, f, from, to) {
+		if f := &c.h.Faults[i]; c.mayAffect(l, f, from, to) {
 			n += f.Losses
 		}
 	}
@@ -127,6 +127,6 @@ func (c *checker) lossesBetween(l *line, from, to int64) int {
 
 // mayAffect reports whether a fault may have hit the key's owner, and whether the fault or its
 // effects overlap the interval between from and to.
-func (c *checker) mayHaveCost(l *line, f *history.Fault, from, to int64) bool {
+func (c *checker) mayAffect(l *numberLine, f *history.Fault, from, to int64) bool {
 	return (len(f.Keys) == 0 || slices.Contains(f.Keys, l.key)) && f.Start < to && f.End+int64(c.o.Settle) >= from
 }

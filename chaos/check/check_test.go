@@ -255,7 +255,7 @@ func TestBadHistoriesAreRejectedByTheRightGuarantee(t *testing.T) {
 
 // The search for a combination of counts that fills the missing range exactly must stop at its
 // bound.
-func TestSearchForLostCallsIsBounded(t *testing.T) {
+func TestSubsetSumSearchForUnknownOutcomesIsBounded(t *testing.T) {
 	var text strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&text, "%d-? alloc n=%d\n", i+1, 100+2*i)
@@ -304,7 +304,7 @@ func TestUnavailabilityIsMeasuredPerFaultAndLimited(t *testing.T) {
 	}
 }
 
-func TestReportCountsWhatTheContractAsksFor(t *testing.T) {
+func TestReportJSONContainsExpectedCounts(t *testing.T) {
 	h := script(t, "1-2 alloc 1\nfault machine-loss 3-4 losses=1\n5-6 alloc 101 hole=2..100\n7-8 alloc 101\n9-? alloc n=1")
 	h.Seed, h.Skipped = 99, []string{"netem"}
 	r := Check(h, Options{Keep: 1})
@@ -327,7 +327,7 @@ func TestReportCountsWhatTheContractAsksFor(t *testing.T) {
 	}
 }
 
-func TestMillionOperationsInSeconds(t *testing.T) {
+func TestCheckHandlesMillionOperationsInSeconds(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("long")

@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-func TestExactSpacesHaveNoExcuseForMissingNumbers(t *testing.T) {
+func TestCheckRejectsMissingNumbersInExactSpaces(t *testing.T) {
 	const key = "chat/a"
 	got := func(id byte, first int64) history.Op {
 		return history.Op{Kind: history.Alloc, N: 1, Request: history.RequestID{id}, Outcome: history.OK, First: first, Count: 1}

@@ -9,7 +9,7 @@ import (
 )
 
 // missingRange is a run of numbers that no client received and no gap declares.
-type piece struct {
+type missingRange struct {
 	from, to int64
 	// before is the index of the next higher item, which reveals that the numbers are missing.
 	before int
@@ -18,7 +18,7 @@ type piece struct {
 }
 
 // checkGaps accounts for every number below the highest one observed (G3).
-func (c *checker) checkHoles(l *line) {
+func (c *checker) checkGaps(l *numberLine) {
 	c.checkAnnounced(l)
 	pieces := c.missing(l)
 	if len(pieces) == 0 {
@@ -51,8 +51,8 @@ func (c *checker) checkHoles(l *line) {
 
 // checkAnnounced reports allocations that directly follow a gap without declaring it, unless a
 // client is known to have received the gap's last number.
-func (c *checker) checkAnnounced(l *line) {
-	if len(l.holes) == 0 {
+func (c *checker) checkAnnounced(l *numberLine) {
+	if len(l.gaps) == 0 {
 		return
 	}
 	high := int64(0) // the highest number known to be received
@@ -61,7 +61,7 @@ func (c *checker) checkAnnounced(l *line) {
 		if it.read {
 			continue
 		}
-		if h, ok := l.holeEnding(it.lo - 1); ok && !it.hasHole && high < h.to && !c.declaredLater(l, h, high, it) {
+		if h, ok := l.gapEndingAt(it.lo - 1); ok && !it.hasGap && high < h.to && !c.declaredLater(l, h, high, it) {
 			c.fail(Unannounced, 1, l.key, fmt.Sprintf("%d..%d is a gap, but %d was returned without reporting it", h.from, h.to, it.lo), it.op)
 		}
 		high = max(high, it.hi)
@@ -72,35 +72,35 @@ func (c *checker) checkAnnounced(l *line) {
 // happens if the stores were later restored to an earlier state, in which they treat the numbers up
 // to the item as lost. Calls with unknown outcomes must account for the unreceived numbers above
 // high.
-func (c *checker) declaredLater(l *line, h hole, high int64, it *item) bool {
+func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
 		newFiller(l.unknown).add(h.to-max(high, h.from-1), it.ret)
 }
 
-func (l *line) holeEnding(at int64) (hole, bool) {
-	i, ok := slices.BinarySearchFunc(l.holes, at, func(h hole, n int64) int { return cmp.Compare(h.to, n) })
+func (l *numberLine) gapEndingAt(at int64) (declaredGap, bool) {
+	i, ok := slices.BinarySearchFunc(l.gaps, at, func(h declaredGap, n int64) int { return cmp.Compare(h.to, n) })
 	if !ok {
-		return hole{}, false
+		return declaredGap{}, false
 	}
-	return l.holes[i], true
+	return l.gaps[i], true
 }
 
 // missing returns, in ascending order, the ranges that lie between items and outside all gaps.
-func (c *checker) missing(l *line) []piece {
+func (c *checker) missing(l *numberLine) []missingRange {
 	lastAlloc := -1
 	for i := range l.items {
 		if !l.items[i].read {
 			lastAlloc = i
 		}
 	}
-	var out []piece
+	var out []missingRange
 	high := int64(0)
 	for i := range l.items {
 		it := &l.items[i]
 		if it.below() > high {
-			for _, g := range c.outsideHoles(l, high+1, it) {
-				out = append(out, piece{g.from, g.to, i, i > lastAlloc})
+			for _, g := range c.outsideGaps(l, high+1, it) {
+				out = append(out, missingRange{g.from, g.to, i, i > lastAlloc})
 			}
 		}
 		high = max(high, it.hi)
@@ -112,24 +112,24 @@ func (c *checker) missing(l *line) []piece {
 // above the item does not count: allocation resumes only after a gap's end, so numbers missing
 // below a known number inside the gap must have another cause. The exception is a gap that spans
 // several losses, which explains its whole range.
-func (c *checker) outsideHoles(l *line, from int64, it *item) []hole {
-	var out []hole
+func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
+	var out []declaredGap
 	to := it.below()
-	i, _ := slices.BinarySearchFunc(l.holes, from, func(h hole, n int64) int { return cmp.Compare(h.to, n) })
-	for ; i < len(l.holes); i++ {
-		h := l.holes[i]
-		if h.to > to && !c.ofSeveral(l, h, it) {
+	i, _ := slices.BinarySearchFunc(l.gaps, from, func(h declaredGap, n int64) int { return cmp.Compare(h.to, n) })
+	for ; i < len(l.gaps); i++ {
+		h := l.gaps[i]
+		if h.to > to && !c.spansSeveralLosses(l, h, it) {
 			continue
 		}
 		if h.from > from {
-			out = append(out, hole{from: from, to: min(h.from-1, to)})
+			out = append(out, declaredGap{from: from, to: min(h.from-1, to)})
 		}
 		if h.to >= to {
 			return out
 		}
 		from = max(from, h.to+1)
 	}
-	return append(out, hole{from: from, to: to})
+	return append(out, declaredGap{from: from, to: to})
 }
 
 // spansSeveralLosses reports whether a gap that contains the item may result from more than one
@@ -137,14 +137,14 @@ func (c *checker) outsideHoles(l *line, from int64, it *item) []hole {
 // shows where the first one ended. Such an item is a read, or an allocation that follows one whose
 // reply declared the first gap but was lost. The gap declared after the second loss then covers
 // both.
-func (c *checker) ofSeveral(l *line, h hole, it *item) bool {
+func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
-		(it.read || !it.hasHole && l.unheardBefore(it)) &&
+		(it.read || !it.hasGap && l.unknownBefore(it)) &&
 			c.lossesBetween(l, 0, it.ret) > 0 && c.lossesBetween(l, it.call, h.declared) > 0 && c.lossesBetween(l, 0, h.declared) > 1
 }
 
 // unknownBefore reports whether an allocation with an unknown outcome may have preceded the item.
-func (l *line) unheardBefore(it *item) bool {
+func (l *numberLine) unknownBefore(it *item) bool {
 	return len(l.unknown) > 0 && l.unknown[0].call < it.ret
 }
 

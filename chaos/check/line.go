@@ -10,7 +10,7 @@ import (
 )
 
 // numberLine holds the results for one key, ordered by number.
-type line struct {
+type numberLine struct {
 	key string
 	// items are the successful allocations and reads, ordered by number. An allocation precedes the
 	// reads of its last number.
@@ -21,7 +21,7 @@ type line struct {
 	// unknown lists the operations that may have consumed numbers without returning them.
 	unknown []unknown
 	// gaps are the distinct declared gaps, sorted by last number.
-	holes []hole
+	gaps []declaredGap
 	// allocs are the indexes of all allocation calls, regardless of outcome.
 	allocs []int
 }
@@ -32,7 +32,7 @@ type item struct {
 	lo, hi    int64
 	call, ret int64
 	op        int
-	hasHole   bool
+	hasGap    bool
 }
 
 // below returns the highest number that must be accounted for before the item.
@@ -50,7 +50,7 @@ type unknown struct {
 }
 
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
-type hole struct {
+type declaredGap struct {
 	from, to int64
 	// declared is when a reply first declared the gap, or forever if it appears only in
 	// History.Ledger.
@@ -64,8 +64,8 @@ type hole struct {
 
 // line builds a key's numberLine. It reports malformed replies and merges the operations that share
 // a request ID.
-func (c *checker) line(k *keyOps) *line {
-	l := &line{key: k.key}
+func (c *checker) line(k *keyOps) *numberLine {
+	l := &numberLine{key: k.key}
 	var requests map[history.RequestID][]int
 	// refused holds the time of each request ID's first failed call. A delayed copy of that call
 	// may take effect later, as the ID's only allocation.
@@ -104,12 +104,12 @@ func (c *checker) line(k *keyOps) *line {
 			requests[o.Request] = append(requests[o.Request], i)
 		case o.Outcome == history.OK:
 			c.r.Allocated += int(o.Count)
-			l.items = append(l.items, item{lo: o.First, hi: o.Last(), call: o.Call, ret: o.Return, op: i, hasHole: o.HoleTo != 0})
+			l.items = append(l.items, item{lo: o.First, hi: o.Last(), call: o.Call, ret: o.Return, op: i, hasGap: o.HoleTo != 0})
 		default:
 			l.unknown = append(l.unknown, unknown{int64(o.N), o.Call})
 		}
 		if o.Outcome == history.OK && o.HoleTo != 0 {
-			l.holes = append(l.holes, hole{from: o.HoleFrom, to: o.HoleTo, declared: o.Return, op: i})
+			l.gaps = append(l.gaps, declaredGap{from: o.HoleFrom, to: o.HoleTo, declared: o.Return, op: i})
 		}
 	}
 	for id, ops := range requests {
@@ -120,9 +120,9 @@ func (c *checker) line(k *keyOps) *line {
 		c.joinRequest(l, ops, asked)
 	}
 	for _, g := range k.gaps {
-		l.holes = append(l.holes, hole{from: g.From, to: g.To, declared: forever, lossless: g.Cause == history.CauseAdvance, op: -1})
+		l.gaps = append(l.gaps, declaredGap{from: g.From, to: g.To, declared: forever, lossless: g.Cause == history.CauseAdvance, op: -1})
 	}
-	l.holes = distinct(l.holes)
+	l.gaps = distinct(l.gaps)
 	slices.SortFunc(l.items, func(a, b item) int {
 		return cmp.Or(cmp.Compare(a.hi, b.hi), readsLast(a, b), cmp.Compare(a.lo, b.lo), cmp.Compare(a.call, b.call))
 	})
@@ -171,11 +171,11 @@ func malformed(o *history.Op) string {
 }
 
 // distinct merges duplicate declarations of a gap, and sorts the gaps by last number.
-func distinct(hs []hole) []hole {
-	slices.SortFunc(hs, func(a, b hole) int {
+func distinct(hs []declaredGap) []declaredGap {
+	slices.SortFunc(hs, func(a, b declaredGap) int {
 		return cmp.Or(cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from), cmp.Compare(a.declared, b.declared))
 	})
-	var out []hole
+	var out []declaredGap
 	for _, h := range hs {
 		if n := len(out); n > 0 && h.from == out[n-1].from && h.to == out[n-1].to {
 			out[n-1].lossless = out[n-1].lossless || h.lossless

@@ -12,10 +12,10 @@ import (
 //     a reservation or had given up waiting;
 //   - the counts of calls with unknown outcomes;
 //   - the restore margins.
-func (c *checker) lossAllowed(l *line, declared int64) int64 {
+func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	allowed := int64(0)
 	for i := range c.h.Faults {
-		if f := &c.h.Faults[i]; c.mayHaveCost(l, f, 0, declared) {
+		if f := &c.h.Faults[i]; c.mayAffect(l, f, 0, declared) {
 			allowed += f.Raised + int64(f.Losses)*(c.o.Step+c.largestWaiting(l, f, declared))
 		}
 	}
@@ -29,7 +29,7 @@ func (c *checker) lossAllowed(l *line, declared int64) int64 {
 
 // largestWaiting returns the largest count among the calls that may have been waiting for a
 // reservation when the fault hit the owner, or that had already failed.
-func (c *checker) largestWaiting(l *line, f *history.Fault, declared int64) int64 {
+func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {
 		switch o := &c.h.Ops[i]; o.Outcome {
@@ -48,11 +48,11 @@ func (c *checker) largestWaiting(l *line, f *history.Fault, declared int64) int6
 
 // checkLoss counts the numbers in declared gaps that no client received, and compares the total
 // with lossAllowed. A planned operation allows no loss.
-func (c *checker) checkLoss(l *line) {
+func (c *checker) checkLoss(l *numberLine) {
 	total := int64(0)
 	done := int64(0) // the highest number already counted
 	i := 0
-	for _, h := range l.holes {
+	for _, h := range l.gaps {
 		c.r.DeclaredGaps++
 		from := max(h.from, done+1)
 		if h.lossless || from > h.to {

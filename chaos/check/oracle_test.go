@@ -20,7 +20,7 @@ type oracle struct {
 	h    history.History
 	ids  int
 	// reportsSince makes replies to requests with an ID include WindowSince.
-	says bool
+	reportsSince bool
 	// finished holds the keys that have had their final allocation.
 	finished map[string]bool
 }
@@ -53,7 +53,7 @@ func (o *oracle) tick() int64 { o.now += 10 * millisecond; return o.now }
 
 // generate draws a history that a correct service can produce.
 func generate(t *rapid.T, p oracleParams) *history.History {
-	o := &oracle{t: t, step: 20, says: rapid.Bool().Draw(t, "says since"), keys: map[string]*oracleKey{}, finished: map[string]bool{}}
+	o := &oracle{t: t, step: 20, reportsSince: rapid.Bool().Draw(t, "says since"), keys: map[string]*oracleKey{}, finished: map[string]bool{}}
 	o.h.Step = o.step
 	for started := 0; started < p.ops || len(o.open) > 0; {
 		switch what := rapid.IntRange(0, 11).Draw(t, "what"); {
@@ -169,7 +169,7 @@ func (o *oracle) apply() {
 		return
 	}
 	since := int64(0)
-	if o.says && !op.Request.IsZero() {
+	if o.reportsSince && !op.Request.IsZero() {
 		since = k.since
 	}
 	if a, ok := k.window[op.Request]; ok && !op.Request.IsZero() {
@@ -208,7 +208,7 @@ func (o *oracle) answer() {
 		op := &o.h.Ops[x.op]
 		op.Return, op.Outcome, op.Err = o.tick(), history.Failed, "busy"
 		if op.Kind == history.Alloc {
-			o.raiseFor(op)
+			o.reserveFor(op)
 		}
 		o.close(x)
 	}
@@ -216,7 +216,7 @@ func (o *oracle) answer() {
 
 // reserveFor may reserve a range for a waiting operation that then consumes nothing. The bound
 // grows by the requested count plus up to one step.
-func (o *oracle) raiseFor(op *history.Op) {
+func (o *oracle) reserveFor(op *history.Op) {
 	k := o.key(op.Key)
 	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
 		return
@@ -245,7 +245,7 @@ func (o *oracle) machineLoss(p oracleParams) {
 	o.h.Faults = append(o.h.Faults, history.Fault{Name: "machine-loss", Start: o.tick(), End: o.tick(), Losses: 1})
 	for _, x := range o.open {
 		if op := &o.h.Ops[x.op]; !x.applied && op.Kind == history.Alloc {
-			o.raiseFor(op)
+			o.reserveFor(op)
 		}
 	}
 	for name, k := range o.keys {

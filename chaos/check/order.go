@@ -3,7 +3,7 @@ package check
 import "fmt"
 
 // checkDuplicates reports numbers that two allocations received (G1).
-func (c *checker) checkDuplicates(l *line) {
+func (c *checker) checkDuplicates(l *numberLine) {
 	// Items are sorted by last number, so an item may overlap any later one. Iterate downward and
 	// compare each item with the smallest first number seen so far.
 	lowest := -1
@@ -27,7 +27,7 @@ func (c *checker) checkDuplicates(l *line) {
 // checkOrder reports pairs of operations whose numbers contradict real-time order (G2). The order
 // by number is total except for reads of the same number, so it suffices to check that no operation
 // was called after one with a higher number had returned.
-func (c *checker) checkOrder(l *line) {
+func (c *checker) checkOrder(l *numberLine) {
 	later := -1 // the higher item that returned first
 	lowest := int64(forever)
 	var lowestOp int
@@ -64,7 +64,7 @@ func (c *checker) checkOrder(l *line) {
 }
 
 // earlier returns the index of the item that returned first. An index of -1 means no item.
-func earlier(l *line, i, j int) int {
+func earlier(l *numberLine, i, j int) int {
 	if i < 0 || (j >= 0 && l.items[j].ret < l.items[i].ret) {
 		return j
 	}
@@ -72,7 +72,7 @@ func earlier(l *line, i, j int) int {
 }
 
 // inOrder reports items[i] if it was called after items[above] had returned.
-func (c *checker) inOrder(l *line, i, above int) {
+func (c *checker) inOrder(l *numberLine, i, above int) {
 	if above < 0 || l.items[above].ret >= l.items[i].call {
 		return
 	}

@@ -19,7 +19,7 @@ type counter struct {
 }
 
 // model expresses this package's specification as a Porcupine state machine.
-func model(holes []hole) porcupine.Model {
+func model(holes []declaredGap) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return counter{known: true} },
 		Step: func(state, input, output any) (bool, any) {
@@ -59,11 +59,11 @@ func model(holes []hole) porcupine.Model {
 }
 
 func porcupineAccepts(h *history.History) bool {
-	var holes []hole
+	var holes []declaredGap
 	var ops []porcupine.Operation
 	for i, o := range h.Ops {
 		if o.HoleTo != 0 {
-			holes = append(holes, hole{from: o.HoleFrom, to: o.HoleTo})
+			holes = append(holes, declaredGap{from: o.HoleFrom, to: o.HoleTo})
 		}
 		ret := o.Return
 		switch {
@@ -108,7 +108,7 @@ func TestAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 	}
 }
 
-func TestAgreesWithPorcupineOnHistoriesWithHoles(t *testing.T) {
+func TestAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
@@ -151,7 +151,7 @@ func change(t *rapid.T, h *history.History) {
 	}
 }
 
-func TestPorcupineAgreesOnTheHandMadeHistories(t *testing.T) {
+func TestAgreesWithPorcupineOnScriptedHistories(t *testing.T) {
 	for _, text := range []string{
 		"1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 4",
 		"1-? alloc n=3\n1-? alloc n=5\n2-3 alloc 9",

@@ -37,7 +37,7 @@ type mutation struct {
 	want   []Kind
 }
 
-func TestEachSingleBreachIsCaught(t *testing.T) {
+func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 	for _, m := range []mutation{
 		{
 			name: "a number given twice", params: everything,

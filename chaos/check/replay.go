@@ -12,7 +12,7 @@ import (
 // that took effect between the first call and the first reply. Two different results are allowed
 // only if the deduplication cache may have lost the ID in between (see mayHaveForgotten). asked is
 // the time of the ID's first failed call, or forever if there was none.
-func (c *checker) joinRequest(l *line, ops []int, asked int64) {
+func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
 	var answered []int
@@ -35,7 +35,7 @@ func (c *checker) joinRequest(l *line, ops []int, asked int64) {
 		o := &c.h.Ops[i]
 		switch {
 		case o.WindowSince == 0:
-		case saysForgotten(o, call):
+		case cacheStartsAfter(o, call):
 			lost++
 		default:
 			remembered = max(remembered, o.Call)
@@ -59,7 +59,7 @@ func (c *checker) joinRequest(l *line, ops []int, asked int64) {
 		j := i
 		for ; j < len(answered) && c.h.Ops[answered[j]].First == o.First; j++ {
 			p := &c.h.Ops[answered[j]]
-			it.hasHole = it.hasHole || p.HoleTo != 0
+			it.hasGap = it.hasGap || p.HoleTo != 0
 			if !p.Replayed {
 				originals++
 			}
@@ -94,15 +94,15 @@ const millisecond = 1_000_000
 // If the reply has a WindowSince, that alone decides, and no fault excuses a second result.
 // Otherwise any loss between the call and the reply is an excuse, because clients do not know which
 // node owned the key.
-func (c *checker) mayHaveForgotten(l *line, answer *history.Op, call int64) bool {
+func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0
 	}
-	return saysForgotten(answer, call)
+	return cacheStartsAfter(answer, call)
 }
 
 // cacheStartsAfter reports whether the reply's deduplication cache may not reach back to the given
 // call time.
-func saysForgotten(answer *history.Op, call int64) bool {
+func cacheStartsAfter(answer *history.Op, call int64) bool {
 	return answer.WindowSince != 0 && answer.WindowSince+millisecond > call
 }

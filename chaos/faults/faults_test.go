@@ -15,34 +15,36 @@ import (
 )
 
 // fakeCluster is a Cluster that records the calls made to it.
-type puppet struct {
+type fakeCluster struct {
 	did     []string
 	startup time.Duration
 	broken  error
 }
 
-func (p *puppet) note(what, node string) error {
+func (p *fakeCluster) note(what, node string) error {
 	p.did = append(p.did, what+" "+node)
 	return nil
 }
 
-func (p *puppet) Sets() []string { return []string{"s1", "s2", "s3"} }
-func (p *puppet) LeaderOf(_ context.Context, set string) (string, error) {
+func (p *fakeCluster) Sets() []string { return []string{"s1", "s2", "s3"} }
+func (p *fakeCluster) LeaderOf(_ context.Context, set string) (string, error) {
 	return set + "-2", nil
 }
-func (p *puppet) Move(_ context.Context, from, to string) error { return p.note("move", from+" "+to) }
-func (p *puppet) Allocs() []string                              { return []string{"a1", "a2"} }
-func (p *puppet) Stores() []string                              { return []string{"s1", "s2", "s3"} }
-func (p *puppet) Leader(context.Context) (string, error)        { return "s2", nil }
-func (p *puppet) Kill(n string) error                           { return p.note("kill", n) }
-func (p *puppet) Stop(_ context.Context, n string) error        { return p.note("stop", n) }
-func (p *puppet) LoseMemory(n string) error                     { return p.note("lose", n) }
-func (p *puppet) Pause(n string) error                          { return p.note("pause", n) }
-func (p *puppet) Continue(n string) error                       { return p.note("continue", n) }
-func (p *puppet) Drain(_ context.Context, n string) error       { return p.note("drain", n) }
-func (p *puppet) Undrain(_ context.Context, n string) error     { return p.note("undrain", n) }
-func (p *puppet) LeaseTTL() time.Duration                       { return time.Second }
-func (p *puppet) Start(ctx context.Context, n string) error {
+func (p *fakeCluster) Move(_ context.Context, from, to string) error {
+	return p.note("move", from+" "+to)
+}
+func (p *fakeCluster) Allocs() []string                          { return []string{"a1", "a2"} }
+func (p *fakeCluster) Stores() []string                          { return []string{"s1", "s2", "s3"} }
+func (p *fakeCluster) Leader(context.Context) (string, error)    { return "s2", nil }
+func (p *fakeCluster) Kill(n string) error                       { return p.note("kill", n) }
+func (p *fakeCluster) Stop(_ context.Context, n string) error    { return p.note("stop", n) }
+func (p *fakeCluster) LoseMemory(n string) error                 { return p.note("lose", n) }
+func (p *fakeCluster) Pause(n string) error                      { return p.note("pause", n) }
+func (p *fakeCluster) Continue(n string) error                   { return p.note("continue", n) }
+func (p *fakeCluster) Drain(_ context.Context, n string) error   { return p.note("drain", n) }
+func (p *fakeCluster) Undrain(_ context.Context, n string) error { return p.note("undrain", n) }
+func (p *fakeCluster) LeaseTTL() time.Duration                   { return time.Second }
+func (p *fakeCluster) Start(ctx context.Context, n string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -51,7 +53,7 @@ func (p *puppet) Start(ctx context.Context, n string) error {
 	return p.broken
 }
 
-func play(t *testing.T, p *puppet, cfg Config, long time.Duration) (h *history.History, err error) {
+func play(t *testing.T, p *fakeCluster, cfg Config, long time.Duration) (h *history.History, err error) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), long)
@@ -71,9 +73,9 @@ func all(t *testing.T) []string {
 	return can
 }
 
-func TestEachFaultIsLiftedAndRecorded(t *testing.T) {
+func TestEachFaultIsEndedAndRecorded(t *testing.T) {
 	can := all(t)
-	p := &puppet{startup: 100 * time.Millisecond}
+	p := &fakeCluster{startup: 100 * time.Millisecond}
 	h, err := play(t, p, Config{Names: can, Count: len(can), Seed: 3}, time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -109,8 +111,8 @@ func TestEachFaultIsLiftedAndRecorded(t *testing.T) {
 	}
 }
 
-func TestEndOfTheRunLeavesNothingBroken(t *testing.T) {
-	p := &puppet{}
+func TestRunEndsActiveFaultBeforeReturning(t *testing.T) {
+	p := &fakeCluster{}
 	// The run ends while the node is paused.
 	if _, err := play(t, p, Config{Names: []string{"pause-alloc"}}, 3*time.Second); err != nil {
 		t.Fatal(err)
@@ -122,7 +124,7 @@ func TestEndOfTheRunLeavesNothingBroken(t *testing.T) {
 
 func TestSlowRestartCountsAsALoss(t *testing.T) {
 	for startup, losses := range map[time.Duration]int{300 * time.Millisecond: 0, 900 * time.Millisecond: 1} {
-		h, err := play(t, &puppet{startup: startup}, Config{Names: []string{"kill-alloc"}, Count: 1}, time.Hour)
+		h, err := play(t, &fakeCluster{startup: startup}, Config{Names: []string{"kill-alloc"}, Count: 1}, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,9 +138,9 @@ func TestSlowRestartCountsAsALoss(t *testing.T) {
 	}
 }
 
-func TestSameSeedDoesTheSameHarm(t *testing.T) {
+func TestSameSeedInjectsSameFaults(t *testing.T) {
 	harm := func() []string {
-		p := &puppet{}
+		p := &fakeCluster{}
 		if _, err := play(t, p, Config{Names: all(t), Count: 20, Seed: 11}, time.Hour); err != nil {
 			t.Fatal(err)
 		}
@@ -149,15 +151,15 @@ func TestSameSeedDoesTheSameHarm(t *testing.T) {
 	}
 }
 
-func TestNodeThatDoesNotComeBackEndsTheRun(t *testing.T) {
+func TestRunFailsWhenNodeDoesNotRestart(t *testing.T) {
 	broken := errors.New("does not start")
-	_, err := play(t, &puppet{broken: broken}, Config{Names: []string{"kill-leader"}}, time.Hour)
+	_, err := play(t, &fakeCluster{broken: broken}, Config{Names: []string{"kill-leader"}}, time.Hour)
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "kill-leader on s") {
 		t.Fatalf("got %v", err)
 	}
 }
 
-func TestPlanSkipsByNameAndRefusesTheUnknown(t *testing.T) {
+func TestPlanSkipsUnsupportedFaultsAndRejectsUnknownNames(t *testing.T) {
 	can, skipped, err := Plan([]string{"kill-alloc", "clock"}, 1)
 	if err != nil || !slices.Equal(can, []string{"kill-alloc"}) || len(skipped) != 1 || !strings.HasPrefix(skipped[0], "clock: ") {
 		t.Fatalf("%v %v %v", can, skipped, err)
@@ -165,13 +167,13 @@ func TestPlanSkipsByNameAndRefusesTheUnknown(t *testing.T) {
 	if _, _, err := Plan([]string{"meteor"}, 1); err == nil || !strings.Contains(err.Error(), fmt.Sprint(Names())) {
 		t.Fatalf("got %v", err)
 	}
-	if _, err := play(t, &puppet{}, Config{Names: []string{"clock"}}, time.Minute); err == nil {
+	if _, err := play(t, &fakeCluster{}, Config{Names: []string{"clock"}}, time.Minute); err == nil {
 		t.Fatal("a fault that cannot be injected was accepted")
 	}
 }
 
-func TestMovesGoOnFromWhereTheLastOneEnded(t *testing.T) {
-	p := &puppet{}
+func TestMigrationStartsFromPreviousTargetSet(t *testing.T) {
+	p := &fakeCluster{}
 	if _, err := play(t, p, Config{Names: []string{"migrate"}, Count: 12, Seed: 5}, time.Hour); err != nil {
 		t.Fatal(err)
 	}
@@ -188,7 +190,7 @@ func TestMovesGoOnFromWhereTheLastOneEnded(t *testing.T) {
 	}
 }
 
-func TestMovesAreSkippedWhereThereIsOneSet(t *testing.T) {
+func TestPlanSkipsMigrationWithSingleSet(t *testing.T) {
 	can, skipped, err := Plan([]string{"migrate", "drain"}, 1)
 	if err != nil || !slices.Equal(can, []string{"drain"}) || len(skipped) != 1 || !strings.HasPrefix(skipped[0], "migrate: ") {
 		t.Fatalf("%v %v %v", can, skipped, err)

@@ -19,7 +19,7 @@ type kind struct {
 	// target picks the node to inject the fault into.
 	target func(*run) (string, error)
 	// inject injects the fault and then ends it.
-	strike func(*run, string) error
+	inject func(*run, string) error
 	// sets is true if the fault needs more than one Set.
 	sets bool
 	// skip is why a Cluster that does not implement Machines cannot support the fault, or empty if
@@ -28,21 +28,21 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{name: "kill-alloc", target: anAlloc, strike: killAlloc},
-	{name: "lose-alloc", losses: 1, target: anAlloc, strike: loseAlloc},
-	{name: "pause-alloc", losses: 1, target: anAlloc, strike: pauseAlloc},
-	{name: "kill-store", target: aStore, strike: killStore},
-	{name: "kill-leader", target: theLeader, strike: killStore},
-	{name: "pause-leader", target: theLeader, strike: pauseStore},
-	{name: "drain", planned: true, target: anAlloc, strike: drain},
-	{name: "restart-alloc", planned: true, target: anAlloc, strike: restart},
-	{name: "restart-store", planned: true, target: aStore, strike: restart},
-	{name: "partition", losses: 1, target: allocOrLeader, strike: partition, skip: needsMachines},
-	{name: "power-loss", losses: 1, target: anAlloc, strike: powerLoss, skip: needsMachines},
-	{name: "power-loss-leader", losses: 1, target: anAllocAndItsLeader, strike: powerLoss, skip: needsMachines},
+	{name: "kill-alloc", target: anAlloc, inject: killAlloc},
+	{name: "lose-alloc", losses: 1, target: anAlloc, inject: loseAlloc},
+	{name: "pause-alloc", losses: 1, target: anAlloc, inject: pauseAlloc},
+	{name: "kill-store", target: aStore, inject: killStore},
+	{name: "kill-leader", target: theLeader, inject: killStore},
+	{name: "pause-leader", target: theLeader, inject: pauseStore},
+	{name: "drain", planned: true, target: anAlloc, inject: drain},
+	{name: "restart-alloc", planned: true, target: anAlloc, inject: restart},
+	{name: "restart-store", planned: true, target: aStore, inject: restart},
+	{name: "partition", losses: 1, target: allocOrLeader, inject: partition, skip: needsMachines},
+	{name: "power-loss", losses: 1, target: anAlloc, inject: powerLoss, skip: needsMachines},
+	{name: "power-loss-leader", losses: 1, target: anAllocAndItsLeader, inject: powerLoss, skip: needsMachines},
 	{name: "clock", skip: "runs only in the simulator"},
-	{name: "disk-full", target: aWritingStore, strike: diskFull, skip: needsMachines},
-	{name: "migrate", planned: true, sets: true, target: theHalf, strike: migrate},
+	{name: "disk-full", target: aWritingStore, inject: diskFull, skip: needsMachines},
+	{name: "migrate", planned: true, sets: true, target: migrationSource, inject: migrate},
 }
 
 // SlowRestart is recorded in addition to kill-alloc if the process restarted too late to be sure of
@@ -96,7 +96,7 @@ func theLeader(r *run) (string, error) {
 }
 
 // migrationSource returns the Set that currently owns the migrating half of the keys.
-func theHalf(r *run) (string, error) { return r.c.Sets()[r.half], nil }
+func migrationSource(r *run) (string, error) { return r.c.Sets()[r.half], nil }
 
 // migrate moves the migrating half of the keys to another Set and leaves it there, so that later
 // faults find keys in more than one Set.

@@ -13,7 +13,7 @@ import (
 )
 
 // movePollInterval is how often Move polls for the end of a migration.
-const moveLook = 20 * time.Millisecond
+const movePollInterval = 20 * time.Millisecond
 
 // Move starts a migration through any running node, and polls until it ends.
 func (c processes) Move(ctx context.Context, from, to string) error {
@@ -33,7 +33,7 @@ func (c processes) Move(ctx context.Context, from, to string) error {
 		return fmt.Errorf("move from %s to %s: %w", from, to, err)
 	}
 	for m.State != "done" && m.State != "aborted" {
-		if !notify.Pause(ctx, moveLook) {
+		if !notify.Pause(ctx, movePollInterval) {
 			return fmt.Errorf("move %d from %s to %s has not ended, it is %s (%s): %w", m.Id, from, to, m.State, m.Reason, ctx.Err())
 		}
 		// Ignore errors: the leader may have just failed, and the migration continues regardless.

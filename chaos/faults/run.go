@@ -88,7 +88,7 @@ func (r *run) one(k kind, logger *zap.Logger) error {
 	}
 	logger.Info("fault begins", zap.String("fault", k.name), zap.String("node", node))
 	end := r.rec.Fault(history.Fault{Name: k.name, Node: node, Losses: k.losses, Planned: k.planned})
-	err = k.strike(r, node)
+	err = k.inject(r, node)
 	end()
 	logger.Info("fault is lifted", zap.String("fault", k.name), zap.String("node", node), zap.Error(err))
 	if err != nil {

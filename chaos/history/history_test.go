@@ -43,7 +43,7 @@ func TestSavedHistoryLoadsUnchanged(t *testing.T) {
 	}
 }
 
-func TestBadFilesAreRefusedWithTheLine(t *testing.T) {
+func TestReadRejectsInvalidFileWithLineNumber(t *testing.T) {
 	var buf bytes.Buffer
 	if err := sample().Write(&buf); err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func TestBadFilesAreRefusedWithTheLine(t *testing.T) {
 	}
 }
 
-func TestLoadingAMissingFileNamesIt(t *testing.T) {
+func TestLoadErrorNamesMissingFile(t *testing.T) {
 	if _, err := Load(filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "none") {
 		t.Fatalf("got %v", err)
 	}
@@ -126,7 +126,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestStampsAreUniqueAndOrderedAlsoInOneInstant(t *testing.T) {
+func TestTimestampsStayOrderedWithinOneInstant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		a, b := r.Client(), r.Client()
@@ -169,7 +169,7 @@ func TestConcurrentRecordingLosesNothing(t *testing.T) {
 	}
 }
 
-func TestWindowSinceBecomesAStamp(t *testing.T) {
+func TestReturnConvertsWindowSinceToHistoryTimestamp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		time.Sleep(time.Second)
@@ -190,7 +190,7 @@ func TestWindowSinceBecomesAStamp(t *testing.T) {
 	})
 }
 
-func TestUnansweredOperationIsUnknownAndLastingFaultEndsNow(t *testing.T) {
+func TestHistoryMarksPendingOpsUnknownAndEndsActiveFaults(t *testing.T) {
 	r := NewRecorder()
 	l := r.Client()
 	l.Call(Op{Kind: Alloc, Key: "k", N: 1, Outcome: OK})

@@ -13,7 +13,7 @@ import (
 const (
 	finishers = 8
 	// finishRetryDelay is the pause before Finish retries a failed call.
-	betweenTries = 20 * time.Millisecond
+	finishRetryDelay = 20 * time.Millisecond
 )
 
 // Finish completes a run after the faults have ended. It allocates once from each key, which
@@ -84,7 +84,7 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 			if ok {
 				return nil
 			}
-			pause(ctx, betweenTries)
+			pause(ctx, finishRetryDelay)
 			if ctx.Err() != nil {
 				return fmt.Errorf("load: key %s: %s: %w", key, what, ctx.Err())
 			}
@@ -95,7 +95,7 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp())) // timestamps are unique
 	}
 	for _, r := range append(open, last) {
-		if err := until("allocate", func(ctx context.Context) bool { return one(ctx, log, target, r) }); err != nil {
+		if err := until("allocate", func(ctx context.Context) bool { return allocOne(ctx, log, target, r) }); err != nil {
 			return err
 		}
 	}

@@ -118,7 +118,7 @@ func run(t *testing.T, m *memory, cfg Config, d time.Duration) *history.History 
 	return h
 }
 
-func TestRunOnACorrectServiceIsAGoodHistory(t *testing.T) {
+func TestRunOnCorrectServicePassesChecker(t *testing.T) {
 	h := run(t, newMemory(), Config{Keys: keys(20), Seed: 1, WithID: 0.5, Repeat: 0.3, Skew: 1.2}, 2*time.Second)
 	r := check.Check(h, check.Options{})
 	if !r.OK {
@@ -136,7 +136,7 @@ func TestRunOnACorrectServiceIsAGoodHistory(t *testing.T) {
 	}
 }
 
-func TestRunOnABadServiceIsABadHistory(t *testing.T) {
+func TestRunOnServiceThatSkipsNumbersFailsChecker(t *testing.T) {
 	m := newMemory()
 	m.skip = true
 	h := run(t, m, Config{Keys: keys(5), Seed: 1}, 2*time.Second)
@@ -167,7 +167,7 @@ func TestSameSeedMakesTheSameCalls(t *testing.T) {
 	}
 }
 
-func TestFinishSaysWhichKeyIsNotServed(t *testing.T) {
+func TestFinishErrorNamesUnavailableKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -144,9 +144,9 @@ func (w *worker) call(ctx context.Context) bool {
 	m := w.cfg.Mix
 	switch x := w.rng.IntN(m.Alloc + m.AllocN + m.AllocMany + m.Current); {
 	case x < m.Alloc:
-		return one(ctx, w.log, w.target, w.request(1))
+		return allocOne(ctx, w.log, w.target, w.request(1))
 	case x < m.Alloc+m.AllocN:
-		return one(ctx, w.log, w.target, w.request(w.cfg.NMax))
+		return allocOne(ctx, w.log, w.target, w.request(w.cfg.NMax))
 	case x < m.Alloc+m.AllocN+m.AllocMany:
 		return w.many(ctx)
 	default:
@@ -199,7 +199,7 @@ func (w *worker) newID() (id history.RequestID) {
 }
 
 // allocOne makes and records a single allocation.
-func one(ctx context.Context, log *history.Log, target Target, r Request) bool {
+func allocOne(ctx context.Context, log *history.Log, target Target, r Request) bool {
 	id := log.Call(history.Op{Kind: history.Alloc, Key: r.Key, N: r.N, Request: r.ID})
 	a := target.Alloc(ctx, r)
 	log.Return(id, a)

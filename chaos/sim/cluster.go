@@ -51,20 +51,20 @@ type Cluster struct {
 	drives int
 	// sets holds one or two Sets, of which the first keeps the directory. storeIDs lists the stores
 	// of all Sets, including spares that are not yet members.
-	sets     []*simSet
-	storeIDs []string
-	custody  *custody // nil with one Set
-	owners   *owners  // nil in scripted scenarios, which may inject any fault into owners
-	mu       sync.Mutex
-	stores   map[string]*storeHost
-	allocs   map[string]*allocHost
+	sets      []*simSet
+	storeIDs  []string
+	ownership *ownershipChecker // nil with one Set
+	owners    *owners           // nil in scripted scenarios, which may inject any fault into owners
+	mu        sync.Mutex
+	stores    map[string]*storeHost
+	allocs    map[string]*allocHost
 }
 
 // allocHost is a machine with shared memory, on which an AllocSvr may run.
 type allocHost struct {
 	id     string
 	set    *simSet
-	clock  *skewed
+	clock  *skewedClock
 	region *region.Heap
 	boot   int
 	proc   *network.Process
@@ -74,7 +74,7 @@ type allocHost struct {
 	ended   chan struct{}
 }
 
-func over() chan struct{} {
+func closedChan() chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
@@ -96,10 +96,10 @@ func newCluster(opt Options) *Cluster {
 	c.net.Arrived = c.monitor.arrived
 	c.net.SetWeather(opt.Weather)
 	if opt.Sets > 1 {
-		c.custody = newCustody(c)
+		c.ownership = newOwnershipChecker(c)
 	}
 	r := random.New(opt.Seed, random.Hash("machines"), 0)
-	clock := func() *skewed {
+	clock := func() *skewedClock {
 		return newSkewed(c.begun, r.Between(time.Hour, 100*time.Hour), r.Within(1-driftMax, 1+driftMax))
 	}
 	for i := range opt.Sets {
@@ -107,10 +107,10 @@ func newCluster(opt Options) *Cluster {
 		c.sets = append(c.sets, set)
 		c.storeIDs = append(c.storeIDs, set.machines...)
 		for _, id := range set.machines {
-			c.stores[id] = &storeHost{id: id, set: set, founders: set.stores, disk: c.newDrive(), ended: over(), clock: clock()}
+			c.stores[id] = &storeHost{id: id, set: set, peers: set.stores, disk: c.newDrive(), ended: closedChan(), clock: clock()}
 		}
 		for _, id := range set.allocs {
-			c.allocs[id] = &allocHost{id: id, set: set, ended: over(), clock: clock()}
+			c.allocs[id] = &allocHost{id: id, set: set, ended: closedChan(), clock: clock()}
 		}
 	}
 	return c
@@ -120,7 +120,7 @@ func rpcAddr(id string) string { return id + ":7100" }
 
 func (c *Cluster) isStore(id string) bool { return slices.Contains(c.storeIDs, id) }
 
-func (c *Cluster) clockOf(id string) *skewed {
+func (c *Cluster) clockOf(id string) *skewedClock {
 	if h := c.stores[id]; h != nil {
 		return h.clock
 	}
@@ -297,7 +297,7 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 
 // skewedClock is a machine's clock. It runs at its own rate and may jump forward but never
 // backward, as CLOCK_BOOTTIME may across a suspend.
-type skewed struct {
+type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
 	// base is the clock's reading at the simulated time since, from which it advances at rate.
@@ -310,22 +310,22 @@ type skewed struct {
 // of the TTL) allows: (1 − driftMax)/(1 + driftMax) > 0.9.
 const driftMax = 0.045
 
-func newSkewed(start time.Time, base time.Duration, rate float64) *skewed {
-	return &skewed{start: start, base: base, rate: rate, since: time.Since(start)}
+func newSkewed(start time.Time, base time.Duration, rate float64) *skewedClock {
+	return &skewedClock{start: start, base: base, rate: rate, since: time.Since(start)}
 }
 
-func (c *skewed) Now() time.Duration {
+func (c *skewedClock) Now() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nowLocked()
 }
 
-func (c *skewed) nowLocked() time.Duration {
+func (c *skewedClock) nowLocked() time.Duration {
 	return c.base + time.Duration(float64(time.Since(c.start)-c.since)*c.rate)
 }
 
 // set changes the rate and jumps forward.
-func (c *skewed) set(rate float64, jump time.Duration) {
+func (c *skewedClock) set(rate float64, jump time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.base, c.since = c.nowLocked()+max(jump, 0), time.Since(c.start)

@@ -18,34 +18,34 @@ import (
 //     cause a false alarm.
 //   - Every ownershipCheckInterval, at most one Set may have an AllocSvr that could issue a number
 //     for the key.
-type custody struct {
+type ownershipChecker struct {
 	c     *Cluster
 	names []string
 	keys  []terms.Key
 
-	mu     sync.Mutex
-	speaks map[string]*spoken // keyed by Set name
+	mu        sync.Mutex
+	authority map[string]*setAuthority // keyed by Set name
 }
 
 // setAuthority records the keys for which a Set is authoritative in its newest state.
-type spoken struct {
+type setAuthority struct {
 	index uint64
 	keys  []bool
 }
 
 // ownershipCheckInterval is how often the AllocSvrs are checked.
-const custodyEvery = 20 * time.Millisecond
+const ownershipCheckInterval = 20 * time.Millisecond
 
-func newCustody(c *Cluster) *custody {
-	w := &custody{c: c, speaks: map[string]*spoken{}}
+func newOwnershipChecker(c *Cluster) *ownershipChecker {
+	w := &ownershipChecker{c: c, authority: map[string]*setAuthority{}}
 	for _, key := range c.keys() {
-		w.mind(key)
+		w.addKey(key)
 	}
 	return w
 }
 
 // addKey adds a key to check. It must be called before any process starts.
-func (w *custody) mind(key string) {
+func (w *ownershipChecker) addKey(key string) {
 	k, err := parseKey(key)
 	if err != nil {
 		panic(err)
@@ -54,7 +54,7 @@ func (w *custody) mind(key string) {
 }
 
 // isAuthoritative reports whether a Set in the given state owns the key and has not sealed it.
-func maySpeak(m *state.Meta, k terms.Key) bool {
+func isAuthoritative(m *state.Meta, k terms.Key) bool {
 	if !sets.Has(m.Ranges, k.Space, k.Position()) {
 		return false
 	}
@@ -67,24 +67,24 @@ func maySpeak(m *state.Meta, k terms.Key) bool {
 }
 
 // applied checks a state that one of a Set's stores has reached.
-func (w *custody) applied(set string, index uint64, m *state.Meta) {
+func (w *ownershipChecker) applied(set string, index uint64, m *state.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.speaks[set]
+	s := w.authority[set]
 	if s == nil {
-		s = &spoken{keys: make([]bool, len(w.keys))}
-		w.speaks[set] = s
+		s = &setAuthority{keys: make([]bool, len(w.keys))}
+		w.authority[set] = s
 	}
 	if index <= s.index {
 		return // another replica already reached this entry
 	}
 	s.index = index
 	for i, k := range w.keys {
-		s.keys[i] = maySpeak(m, k)
+		s.keys[i] = isAuthoritative(m, k)
 		if !s.keys[i] {
 			continue
 		}
-		for other, o := range w.speaks {
+		for other, o := range w.authority {
 			if other != set && o.keys[i] {
 				w.c.monitor.violation("two sets own %s: %s as of its entry %d, and %s as of its entry %d", w.names[i], set, s.index, other, o.index)
 				return
@@ -94,13 +94,13 @@ func (w *custody) applied(set string, index uint64, m *state.Meta) {
 }
 
 // inspect reports the keys for which two Sets could currently issue numbers.
-func (w *custody) look() {
+func (w *ownershipChecker) inspect() {
 	for i := range w.keys {
-		w.lookAt(i)
+		w.inspectKey(i)
 	}
 }
 
-func (w *custody) lookAt(i int) {
+func (w *ownershipChecker) inspectKey(i int) {
 	first := ""
 	w.c.mu.Lock()
 	defer w.c.mu.Unlock()
@@ -120,13 +120,13 @@ func (w *custody) lookAt(i int) {
 }
 
 // watch checks the AllocSvrs periodically until stop is closed.
-func (w *custody) watch(stop <-chan struct{}) {
-	t := time.NewTicker(custodyEvery)
+func (w *ownershipChecker) watch(stop <-chan struct{}) {
+	t := time.NewTicker(ownershipCheckInterval)
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
-			w.look()
+			w.inspect()
 		case <-stop:
 			return
 		}

@@ -118,14 +118,16 @@ func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 	}
 }
 
-func TestEachGuardAgainstDisastersIsNeeded(t *testing.T) { needGuards(t, disasterTraps) }
-func TestEachTrapOfDisastersIsSurvived(t *testing.T)     { survive(t, disasterTraps) }
+func TestDisasterScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, disasterTraps) }
+func TestDisasterScenariosPassWithSafeguardsEnabled(t *testing.T) {
+	expectNoViolations(t, disasterTraps)
+}
 
 // defectSeeds is how many seeds are tried, since timing decides whether a defect causes a
 // violation.
 const defectSeeds = 8
 
-func TestEachDefenceAgainstDisastersIsNeeded(t *testing.T) { findDefects(t, defects) }
+func TestRandomRunsDetectDisabledDisasterSafeguards(t *testing.T) { findDefects(t, defects) }
 
 func findDefects(t *testing.T, defects []defect) {
 	t.Helper()

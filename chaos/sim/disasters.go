@@ -134,7 +134,7 @@ func injectOldStores(x *nemesis) bool {
 }
 
 // powerLossDrive is a disk that keeps only synced data when the power fails.
-type powered interface {
+type powerLossDrive interface {
 	drive
 	// cut cuts the power, and left returns the disk as it remains afterward.
 	cut()
@@ -149,9 +149,9 @@ func injectPowerCut(x *nemesis) bool {
 		return false
 	}
 	members := x.c.members(set)
-	var disks []powered
+	var disks []powerLossDrive
 	for _, id := range members {
-		if d, ok := x.c.stores[id].disk.(powered); ok {
+		if d, ok := x.c.stores[id].disk.(powerLossDrive); ok {
 			disks = append(disks, d)
 		}
 	}
@@ -257,7 +257,7 @@ func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (las
 	for _, id := range ids {
 		last[id] = c.swapDisk(id, put[id])
 		c.mu.Lock()
-		c.stores[id].astray = alone
+		c.stores[id].standalone = alone
 		c.mu.Unlock()
 	}
 	for _, id := range ids {
@@ -298,13 +298,13 @@ func (c *Cluster) reopen(set *simSet) {
 // await waits until the state of a Set's leader satisfies the condition.
 func (c *Cluster) await(set *simSet, patience time.Duration, is func(*state.State) bool) (found bool) {
 	for end := time.Now().Add(patience); !found && time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		c.look(set, func(st *state.State) { found = is(st) })
+		c.inspect(set, func(st *state.State) { found = is(st) })
 	}
 	return found
 }
 
 // inspect calls f with the state of a Set's leader. It returns false if there is no leader.
-func (c *Cluster) look(set *simSet, f func(*state.State)) bool {
+func (c *Cluster) inspect(set *simSet, f func(*state.State)) bool {
 	l := c.leaderOf(set)
 	if l == "" {
 		return false
@@ -330,7 +330,7 @@ func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 			}
 		}
 	}
-	for !c.look(set, compare) {
+	for !c.inspect(set, compare) {
 		time.Sleep(20 * time.Millisecond) // wait for a leader
 	}
 	return most

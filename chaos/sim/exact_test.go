@@ -20,7 +20,7 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 			opt.Duration = 30 * time.Second
 			delete(opt.Faults, "old-stores") // this fault discards commits, which disables the 1..n check
 			rep := Run(t, opt)
-			judge(t, rep)
+			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))
 			if rep.ExactKeys != opt.ExactKeys {
 				t.Errorf("%d keys were checked for 1..n, want %d", rep.ExactKeys, opt.ExactKeys)
@@ -36,7 +36,7 @@ func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
 	for _, seed := range []uint64{22, 72, 236} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
-			judge(t, Run(t, varied(t, seed).withExact()))
+			checkReport(t, Run(t, varied(t, seed).withExact()))
 		})
 	}
 }
@@ -44,7 +44,7 @@ func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
 // The rollback discards switches that nodes and clients have already seen.
 func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
 	testenv.Slow(t)
-	several(t, Options{
+	runSeeds(t, Options{
 		Faults:    Faults{"switch-space": 6, "old-stores": 1},
 		ExactKeys: 2, WithID: 0.5, Duration: 60 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
 	}, 2, func(t *testing.T, rep Report) {
@@ -54,9 +54,9 @@ func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
 	})
 }
 
-func TestSwitchesLoseNothingAndFailNoCall(t *testing.T) {
+func TestSwitchingSpaceModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Slow(t)
-	several(t, Options{
+	runSeeds(t, Options{
 		Faults: Faults{"switch-space": 4, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
 		ExactKeys: 2, WithID: 0.5, Repeat: 0.5, IdleAfter: 200 * time.Millisecond, Duration: 15 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
 	}, 2, func(t *testing.T, rep Report) {
@@ -67,7 +67,7 @@ func TestSwitchesLoseNothingAndFailNoCall(t *testing.T) {
 }
 
 // These runs have no keys outside the exact space.
-func TestEachDefenceOfExactSpacesIsNeeded(t *testing.T) {
+func TestRandomRunsDetectDisabledExactSpaceSafeguards(t *testing.T) {
 	only := func(faults Faults) Options {
 		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}
 	}

@@ -21,7 +21,7 @@ type replica struct {
 }
 
 // convergeTimeout is how long the replicas may take to apply the same entries.
-const restTime = 15 * time.Second
+const convergeTimeout = 15 * time.Second
 
 // examine checks the stores after all owners have released their keys. Every replica must satisfy
 // the invariants, the replicas of a Set must be equal, every key must belong to one Set, and no
@@ -52,7 +52,7 @@ func (c *Cluster) examine() {
 // read.
 func (c *Cluster) examineSet(set *simSet) *replica {
 	var replicas map[string]*replica
-	for end := time.Now().Add(restTime); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+	for end := time.Now().Add(convergeTimeout); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
 		replicas = map[string]*replica{}
 		for _, id := range c.members(set) {
 			if node := c.stores[id].node; node != nil {
@@ -61,7 +61,7 @@ func (c *Cluster) examineSet(set *simSet) *replica {
 				}
 			}
 		}
-		if atRest(replicas) {
+		if converged(replicas) {
 			break
 		}
 	}
@@ -81,7 +81,7 @@ func (c *Cluster) examineSet(set *simSet) *replica {
 	return first
 }
 
-func atRest(rs map[string]*replica) bool {
+func converged(rs map[string]*replica) bool {
 	applied := map[uint64]bool{}
 	for _, r := range rs {
 		applied[r.applied] = true

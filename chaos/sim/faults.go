@@ -152,7 +152,7 @@ var actions = map[string]action{
 		cleared := func() {}
 		if d+w.StraggleMax > x.c.opt.TTL/2 {
 			// The burst may block heartbeats for long enough to expire a lease.
-			cleared = x.c.owners.suffer(x.c.allocIDs())
+			cleared = x.c.owners.beginFault(x.c.allocIDs())
 		}
 		x.c.net.SetWeather(w)
 		x.later(d, func() {
@@ -365,7 +365,7 @@ func (x *nemesis) partition(name, id string, others []string, direction int, d t
 // blockPort drops everything that nodes and clients send to one port. The hosts in atRisk may lose
 // their leases.
 func (x *nemesis) blockPort(f history.Fault, addr string, atRisk []string, d time.Duration) {
-	end, safe := x.begin(f, f.Node), x.c.owners.suffer(atRisk)
+	end, safe := x.begin(f, f.Node), x.c.owners.beginFault(atRisk)
 	for _, host := range x.c.everyone() {
 		x.c.net.Cut(host, addr)
 	}

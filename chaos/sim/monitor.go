@@ -43,7 +43,7 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 	if !ok || msg.From == crowdHost {
 		return nil
 	}
-	f := &following{m: m, by: srv.Host, req: req, copied: msg.Copy}
+	f := &trackedAlloc{m: m, by: srv.Host, req: req, copied: msg.Copy}
 	for i := range max(len(req.Uids), len(req.Names)) {
 		repeatable := i < len(req.RequestIds) && len(req.RequestIds[i]) > 0
 		if !msg.Copy && !repeatable {
@@ -58,7 +58,7 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 }
 
 // trackedAlloc is an Alloc request that its server is processing.
-type following struct {
+type trackedAlloc struct {
 	m      *monitor
 	by     string
 	req    *seqpb.AllocRequest
@@ -73,9 +73,9 @@ type ghost struct {
 }
 
 // noEffect is the result recorded for a ghost that consumed no additional numbers.
-var unasked = history.Op{Outcome: history.Failed, Err: "canceled"}
+var noEffect = history.Op{Outcome: history.Failed, Err: "canceled"}
 
-func (f *following) Leaves(reply *network.Message) {
+func (f *trackedAlloc) Leaves(reply *network.Message) {
 	rep := reply.Body.(*seqpb.AllocReply)
 	f.m.alloc(f.by, f.req, rep)
 	if !f.copied {
@@ -87,7 +87,7 @@ func (f *following) Leaves(reply *network.Message) {
 			continue
 		}
 		if idle[uint32(g.index)] {
-			f.m.ghosts.Return(g.id, unasked)
+			f.m.ghosts.Return(g.id, noEffect)
 			continue
 		}
 		a := history.Op{Outcome: history.OK, First: int64(rep.First[g.index]), Count: count(f.req, g.index)}
@@ -224,7 +224,7 @@ func (m *monitor) settle(h *history.History) {
 	for i := range m.answered {
 		m.answered[i].added = !m.answered[i].id.IsZero() && !callers[m.answered[i].id]
 	}
-	for _, x := range untold(m.answered, &clients) {
+	for _, x := range unreportedIssues(m.answered, &clients) {
 		m.violation("told that nothing was allocated: %s gave %d..%d of %s to a call that was told so, or was given others", x.by, x.first, x.first+int64(x.n)-1, x.key)
 	}
 	type taken struct {
@@ -245,7 +245,7 @@ func (m *monitor) settle(h *history.History) {
 			r.id = history.RequestID{}
 		}
 		if t := (taken{r.key, r.id, r.answer.First}); all[t] {
-			m.ghosts.Return(r.ghost, unasked)
+			m.ghosts.Return(r.ghost, noEffect)
 		} else {
 			m.ghosts.Return(r.ghost, r.answer)
 		}
@@ -259,7 +259,7 @@ func (m *monitor) settle(h *history.History) {
 // A call without a request ID has at most one attempt with an unknown outcome, its last. A call
 // with an ID may have many, so it only must not have been reported as failed; the history checker
 // verifies its deduplication. If the SDK added the ID, any earlier call without an ID may match.
-func untold(issues []issue, h *history.History) (all []issue) {
+func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
 		id  history.RequestID

@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-func TestWhatACallIsToldMustFitWhatItTook(t *testing.T) {
+func TestMonitorFindsIssuedNumbersThatMatchNoCall(t *testing.T) {
 	const key = "uid/1"
 	id := history.RequestID{1}
 	call := func(at int64, o history.Op) history.Op {
@@ -44,7 +44,7 @@ func TestWhatACallIsToldMustFitWhatItTook(t *testing.T) {
 		{"a read took none", []history.Op{{Key: key, Kind: history.Current, N: 1, Call: 1}}, []issue{took(2, 7)}, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := untold(c.issues, &history.History{Ops: c.ops}); len(got) != c.untold {
+			if got := unreportedIssues(c.issues, &history.History{Ops: c.ops}); len(got) != c.untold {
 				t.Errorf("untold: %+v, want %d", got, c.untold)
 			}
 		})

@@ -10,11 +10,11 @@ import (
 
 // Ranges migrate between two Sets while processes of both crash and leaders change. No number may
 // be lost.
-func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
+func TestMigrationsLoseNoNumbersAcrossCrashes(t *testing.T) {
 	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
-	several(t, Options{
+	runSeeds(t, Options{
 		Sets: 2, Faults: withMoves(LosslessFaults()), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond,
 		Duration: 40 * time.Second, Allocs: 2, FreezeTimeout: time.Second,
 	}, 2, func(t *testing.T, rep Report) {
@@ -25,9 +25,9 @@ func TestMovesBetweenSetsLoseNoNumber(t *testing.T) {
 }
 
 // Migrations run together with other planned operations, so no call may fail.
-func TestMovesBetweenSetsFailNoCall(t *testing.T) {
+func TestMigrationsFailNoCalls(t *testing.T) {
 	testenv.Slow(t)
-	several(t, Options{
+	runSeeds(t, Options{
 		Sets: 2, Faults: Faults{"migrate": 8, "drain": 1, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
 		GapMin: 500 * time.Millisecond, GapMax: 2 * time.Second, Duration: 30 * time.Second, Allocs: 2,
 	}, 2, func(t *testing.T, rep Report) {

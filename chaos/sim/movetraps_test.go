@@ -72,7 +72,7 @@ func (p *play) mustAllocIn(set string, uid uint64, n uint32, patience time.Durat
 }
 
 // isRouteUpdate reports whether a message carries a route update to an AllocSvr of the given Set.
-func (p *play) deaf(m *network.Message, set string) bool {
+func (p *play) isRouteUpdate(m *network.Message, set string) bool {
 	d, ok := m.Body.(*seqpb.SessionDown)
 	return ok && d.Routes != nil && p.setOf(m.From).name == set
 }
@@ -116,10 +116,12 @@ var moveTraps = []trap{
 		tune: twoSets,
 		play: func(p *play) {
 			node := p.mustAllocIn(home, one, 5, 5*time.Second)
-			p.net.Hook(func(m *network.Message) network.Verdict { return network.Verdict{Exact: true, Drop: p.deaf(m, home)} })
+			p.net.Hook(func(m *network.Message) network.Verdict {
+				return network.Verdict{Exact: true, Drop: p.isRouteUpdate(m, home)}
+			})
 			p.migrateAll(away)
 			p.mustAllocIn(away, one, 5, 5*time.Second)
-			time.Sleep(2 * custodyEvery)
+			time.Sleep(2 * ownershipCheckInterval)
 			_, _ = p.alloc(node, one, 5, 100*time.Millisecond)
 		},
 	},
@@ -131,11 +133,13 @@ var moveTraps = []trap{
 		tune: twoSets,
 		play: func(p *play) {
 			node := p.mustAllocIn(home, one, 5, 5*time.Second)
-			p.net.Hook(func(m *network.Message) network.Verdict { return network.Verdict{Exact: true, Drop: p.deaf(m, home)} })
+			p.net.Hook(func(m *network.Message) network.Verdict {
+				return network.Verdict{Exact: true, Drop: p.isRouteUpdate(m, home)}
+			})
 			p.migrateAll(away)
 			p.mustAllocIn(away, one, 5, 5*time.Second)
 			_, _ = p.alloc(node, one, 5, 100*time.Millisecond)
-			time.Sleep(2 * custodyEvery)
+			time.Sleep(2 * ownershipCheckInterval)
 		},
 	},
 	{
@@ -154,7 +158,7 @@ var moveTraps = []trap{
 				if m.Reply && is[state.Seal](m.Request) {
 					return network.Verdict{Hold: sealed.c}
 				}
-				return network.Verdict{Exact: true, Drop: p.deaf(m, away)}
+				return network.Verdict{Exact: true, Drop: p.isRouteUpdate(m, away)}
 			})
 			p.background(func() {
 				p.await(away, "seal", func(m *state.Meta) bool { return m.Out[2] != nil && m.Out[2].Phase == state.OutSealed })
@@ -294,5 +298,5 @@ func tenSeconds() <-chan struct{} {
 
 // With a migration safeguard disabled, two Sets hold a key. Both the ownership checker and the
 // clients' history can reveal this.
-func TestEachGuardOfMovesIsNeeded(t *testing.T)  { needGuards(t, moveTraps) }
-func TestEachTrapOfMovesIsSurvived(t *testing.T) { survive(t, moveTraps) }
+func TestMigrationScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, moveTraps) }
+func TestMigrationScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViolations(t, moveTraps) }

@@ -145,7 +145,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	x.mu.Unlock()
 	healed := func() {}
 	if f.Losses > 0 && !x.c.opt.Lossless {
-		healed = x.c.owners.suffer(append(hosts, f.Node))
+		healed = x.c.owners.beginFault(append(hosts, f.Node))
 	}
 	f.Losses = 0 // Cluster.owners records the actual losses
 	f.Planned = x.c.opt.Planned

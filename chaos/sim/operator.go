@@ -12,12 +12,12 @@ import (
 )
 
 // operatorTimeout limits how long an operator's command is retried.
-const operatorPatience = 10 * time.Second
+const operatorTimeout = 10 * time.Second
 
 // operateAt retries an operation on a Set's current leader until it succeeds, stop is closed or
 // operatorTimeout expires.
 func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx context.Context, addr string, op *network.Process) bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), operatorPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), operatorTimeout)
 	defer cancel()
 	op := c.net.Start("op")
 	go func() {
@@ -114,7 +114,7 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	c := x.c
 	c.swapDisk(in, c.newDrive())
 	c.mu.Lock()
-	c.stores[in].founders = nil
+	c.stores[in].peers = nil
 	c.mu.Unlock()
 	c.startStore(in)
 	c.changeMembers(set, "add "+in, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {

@@ -19,7 +19,7 @@ type owners struct {
 	mu   sync.Mutex
 	sets map[string]*tenures
 	// faults lists the faults that may have destroyed an owner's memory or expired its lease.
-	blows []*blow
+	faults []*ownerFault
 }
 
 // tenures holds one Set's section assignments, according to the newest state that any of its stores
@@ -42,7 +42,7 @@ type tenure struct {
 }
 
 // ownerFault is a fault that hit the given nodes. ended is 0 while the fault is active.
-type blow struct {
+type ownerFault struct {
 	nodes        []string
 	begun, ended int64
 }
@@ -61,11 +61,11 @@ func newOwners(c *Cluster) *owners {
 }
 
 // beginFault records a fault on the nodes, and returns a function that ends it.
-func (o *owners) suffer(nodes []string) (end func()) {
+func (o *owners) beginFault(nodes []string) (end func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	b := &blow{nodes: nodes, begun: o.c.recorder.Stamp()}
-	o.blows = append(o.blows, b)
+	b := &ownerFault{nodes: nodes, begun: o.c.recorder.Stamp()}
+	o.faults = append(o.faults, b)
 	return func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -114,14 +114,14 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 // that the owner is gone.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
-	i := slices.IndexFunc(o.blows, func(b *blow) bool {
+	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
 		return slices.Contains(b.nodes, t.node) && (b.ended == 0 || b.ended+unnoticed >= t.since)
 	})
 	if i < 0 {
 		o.c.monitor.violation("section %d was taken from %s at epoch %d, although nothing had happened to it", sec, t.node, t.epoch)
 		return
 	}
-	o.c.recorder.Add(history.Fault{Name: "lost section", Node: t.node, Start: o.blows[i].begun, End: o.c.recorder.Stamp(), Losses: 1, Keys: o.keys[sec]})
+	o.c.recorder.Add(history.Fault{Name: "lost section", Node: t.node, Start: o.faults[i].begun, End: o.c.recorder.Stamp(), Losses: 1, Keys: o.keys[sec]})
 }
 
 // index returns the highest log index that any of a Set's stores has applied.

@@ -147,8 +147,8 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	var rep Report
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(opt)
-		if c.custody != nil {
-			c.custody.mind(uidKey(one))
+		if c.ownership != nil {
+			c.ownership.addKey(uidKey(one))
 		}
 		for _, id := range c.storeIDs {
 			c.startStore(id)
@@ -156,18 +156,18 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 		for _, id := range c.firstAllocs() {
 			c.startAlloc(id)
 		}
-		c.foundSets()
+		c.registerSets()
 		over := make(chan struct{})
 		p := c.play(t)
-		if c.custody != nil {
-			p.background(func() { c.custody.watch(over) })
+		if c.ownership != nil {
+			p.background(func() { c.ownership.watch(over) })
 		}
 		tr.play(p)
 		close(over)
 		p.net.Hook(nil)
 		p.net.HealAll()
 		p.wg.Wait()
-		c.wind(&rep)
+		c.stopAndCheck(&rep)
 		if *dumpFlag {
 			t.Logf("events of %q with %+v: %s", tr.name, bugs, c.dump())
 		}

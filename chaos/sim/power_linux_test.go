@@ -211,7 +211,7 @@ func (s poweredSink) Close() error {
 }
 
 // withPowerCuts configures a run with power cuts, on disks that lose unsynced data.
-func onPower(t *testing.T, opt Options) Options {
+func withPowerCuts(t *testing.T, opt Options) Options {
 	t.Helper()
 	opt.Files = t.TempDir()
 	probe := filepath.Join(opt.Files, "probe")
@@ -228,20 +228,20 @@ func onPower(t *testing.T, opt Options) Options {
 	return opt
 }
 
-func TestAPowerCutTakesNothingThatWasAcknowledged(t *testing.T) {
+func TestPowerCutLosesNoAcknowledgedWrites(t *testing.T) {
 	testenv.Slow(t)
-	rep := Run(t, onPower(t, Options{Seed: 1}))
-	judge(t, rep)
+	rep := Run(t, withPowerCuts(t, Options{Seed: 1}))
+	checkReport(t, rep)
 	if rep.Faults["power-cut"] == 0 {
 		t.Error("there was no power cut")
 	}
 	t.Log(summary([]Report{rep}))
 }
 
-func TestAStoreThatDoesNotSyncIsNoticed(t *testing.T) {
+func TestSimulatorDetectsStoreThatSkipsSync(t *testing.T) {
 	testenv.Long(t)
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
-		rep := Run(t, onPower(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
+		rep := Run(t, withPowerCuts(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
 		for _, v := range rep.Violations {
 			if strings.Contains(v, "duplicate") || strings.Contains(v, "was issued, the durable bound is") {
 				t.Logf("caught with seed %d: %s", seed, v)

@@ -9,7 +9,7 @@ import (
 )
 
 // A blocked port lasts up to 10 s, so these limits hold only if the cluster works around it.
-func TestKeysAreServedAroundABlockedPort(t *testing.T) {
+func TestKeysStayAvailableWhenPortIsBlocked(t *testing.T) {
 	testenv.Slow(t)
 	for fault, limit := range map[string]time.Duration{"block-alloc-port": 7 * time.Second, "block-leader-port": 5 * time.Second} {
 		t.Run(fault, func(t *testing.T) {
@@ -17,7 +17,7 @@ func TestKeysAreServedAroundABlockedPort(t *testing.T) {
 				Faults: Faults{fault: 1}, Weather: network.Calm(), Limits: map[string]time.Duration{fault: limit},
 				GapMin: 15 * time.Second, GapMax: 16 * time.Second, Duration: 90 * time.Second, UIDs: 4, Names: 2,
 			}
-			several(t, o, 2, func(t *testing.T, rep Report) {
+			runSeeds(t, o, 2, func(t *testing.T, rep Report) {
 				if rep.Faults[fault] < 3 {
 					t.Errorf("only %d faults were injected", rep.Faults[fault])
 				}

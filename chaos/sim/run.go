@@ -44,7 +44,7 @@ func (c *Cluster) run(rep *Report) {
 	for _, id := range c.firstAllocs() {
 		c.startAlloc(id)
 	}
-	c.foundSets()
+	c.registerSets()
 	c.addExactSpace()
 	clients, err := c.dialClients()
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Cluster) run(rep *Report) {
 			_ = cl.Close()
 		}
 	}
-	c.wind(rep)
+	c.stopAndCheck(rep)
 	rep.Simulated = time.Since(c.begun)
 }
 
@@ -90,9 +90,9 @@ func (c *Cluster) fill() {
 
 // The log messages by which failovers are counted.
 const (
-	saidResumed = "session resumed, no number is lost"
-	saidExpired = "lease ran out"
-	saidLeading = "leading"
+	logResumed = "session resumed, no number is lost"
+	logExpired = "lease ran out"
+	logLeading = "leading"
 )
 
 // drive runs the workload under faults, and then checks that every key is served again.
@@ -109,8 +109,8 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 			c.monitor.violation("workload: %v", err)
 		}
 	})
-	if c.custody != nil {
-		wg.Go(func() { c.custody.watch(ctx.Done()) })
+	if c.ownership != nil {
+		wg.Go(func() { c.ownership.watch(ctx.Done()) })
 	}
 	x := newNemesis(c, c.opt.Seed)
 	x.run(c.opt.Faults, c.opt.Duration, c.opt.GapMin, c.opt.GapMax)
@@ -142,17 +142,17 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	}
 	stop()
 	wg.Wait()
-	c.askAgain(load.SDK(clients[0]))
+	c.checkFinalAvailability(load.SDK(clients[0]))
 }
 
 // finalCheckTimeout is the time within which an idle, healthy cluster must serve all keys.
-const askPatience = time.Second
+const finalCheckTimeout = time.Second
 
 // checkFinalAvailability allocates from every key once more, after the workload has stopped and the
 // leases of all dead processes have expired. Earlier calls may have failed legitimately, because a
 // lost machine keeps its sections until its lease expires. This check decides whether each key has
 // recovered.
-func (c *Cluster) askAgain(target load.Target) {
+func (c *Cluster) checkFinalAvailability(target load.Target) {
 	// Allow for an election in progress, and for the new leader's wait for unresponsive owners.
 	ttl := c.opt.TTL
 	if c.opt.Faults["set-lease"] > 0 {
@@ -163,7 +163,7 @@ func (c *Cluster) askAgain(target load.Target) {
 	if c.opt.atEnd != nil {
 		c.opt.atEnd(c)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), askPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), finalCheckTimeout)
 	defer cancel()
 	if err := load.Finish(ctx, c.recorder, c.keys(), target); err != nil {
 		c.monitor.violation("not served when every lease had ended or was renewed: %v", err)
@@ -179,7 +179,7 @@ func (c *Cluster) firstAllocs() (all []string) {
 }
 
 // stopAndCheck stops all processes and checks the final state and the history.
-func (c *Cluster) wind(rep *Report) {
+func (c *Cluster) stopAndCheck(rep *Report) {
 	for _, id := range c.runningAllocs() {
 		c.stopAlloc(id)
 	}
@@ -220,8 +220,8 @@ func (c *Cluster) wind(rep *Report) {
 	for name, ms := range verdict.MaxUnavailableMS {
 		rep.Unserved[name] = time.Duration(ms) * time.Millisecond
 	}
-	rep.Resumed, rep.Expired = c.events.Counted(saidResumed), c.events.Counted(saidExpired)
-	rep.Elected = c.events.Counted(saidLeading)
+	rep.Resumed, rep.Expired = c.events.Counted(logResumed), c.events.Counted(logExpired)
+	rep.Elected = c.events.Counted(logLeading)
 	rep.Failovers = rep.Resumed + rep.Expired + rep.Elected
 	rep.Violations = append(rep.Violations, c.monitor.violations()...)
 	for _, v := range verdict.Violations {

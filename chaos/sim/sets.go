@@ -70,7 +70,7 @@ func (c *Cluster) setOf(host string) *simSet {
 }
 
 // configureMultiSet adds the settings that a store needs in a cluster of several Sets.
-func (c *Cluster) amongSets(cfg *storesvr.Config, h *storeHost, p *network.Process) {
+func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *network.Process) {
 	if h.set != c.sets[0] {
 		cfg.Directory = rpcAddrs(c.sets[0].machines)
 	}
@@ -79,7 +79,7 @@ func (c *Cluster) amongSets(cfg *storesvr.Config, h *storeHost, p *network.Proce
 }
 
 // registerSets registers the second Set with the directory.
-func (c *Cluster) foundSets() {
+func (c *Cluster) registerSets() {
 	for _, set := range c.sets[1:] {
 		known := false
 		c.operateAt(c.sets[0], nil, func(ctx context.Context, addr string, from *network.Process) bool {
@@ -109,7 +109,7 @@ func injectMigrate(x *nemesis) bool {
 	if !x.quiet([]string{r.String()}) {
 		return false
 	}
-	from, to, ranges := x.c.whereTo(r)
+	from, to, ranges := x.c.planMigration(r)
 	if len(ranges) == 0 {
 		return false
 	}
@@ -142,7 +142,7 @@ func (c *Cluster) slices() []sets.Range {
 
 // planMigration finds the Set that owns the first position of slice, and returns that Set, the
 // other Set, and the parts of slice that the first one owns.
-func (c *Cluster) whereTo(slice sets.Range) (from, to string, ranges []sets.Range) {
+func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []sets.Range) {
 	d := c.directory()
 	if d == nil {
 		return "", "", nil
@@ -246,7 +246,7 @@ func (c *Cluster) directory() (d *state.Meta) {
 	defer c.mu.Unlock()
 	best := uint64(0)
 	for _, id := range c.sets[0].stores {
-		if n := c.stores[id].node; n != nil && !c.stores[id].astray {
+		if n := c.stores[id].node; n != nil && !c.stores[id].standalone {
 			_ = n.Inspect(func(applied uint64, st *state.State) {
 				if applied > best && st.Meta.Directory != nil {
 					m := st.Meta.Clone()
@@ -288,8 +288,8 @@ type watchedKeys struct {
 }
 
 func (k watchedKeys) Commit(index uint64, meta *state.Meta) {
-	if k.c.custody != nil {
-		k.c.custody.applied(k.set, index, meta)
+	if k.c.ownership != nil {
+		k.c.ownership.applied(k.set, index, meta)
 	}
 	if k.c.owners != nil {
 		k.c.owners.applied(k.set, index, meta)

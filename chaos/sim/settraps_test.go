@@ -15,7 +15,7 @@ import (
 
 // recreateSet empties and retires a Set, and bootstraps a new one of the same name on empty disks.
 // The Set's AllocSvrs keep running, which is allowed.
-func (p *play) refound(set string) {
+func (p *play) recreateSet(set string) {
 	p.t.Helper()
 	p.migrateAll(home)
 	s := p.setNamed(set)
@@ -24,11 +24,11 @@ func (p *play) refound(set string) {
 		return err == nil && !refused(rep.Refusal)
 	})
 	p.restartOn(p.members(s), p.emptyDrives(p.members(s)), false)
-	p.foundSets()
+	p.registerSets()
 }
 
 // warmManyKeys makes an owner hold more keys than fit in one batch or one page.
-func (p *play) crowded(node string) {
+func (p *play) warmManyKeys(node string) {
 	p.t.Helper()
 	q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
 	for i := range uint64(4500) {
@@ -66,7 +66,7 @@ var setTraps = []trap{
 		play: func(p *play) {
 			p.migrateAll(away)
 			p.mustAllocIn(away, one, 5, 5*time.Second)
-			p.refound(away)
+			p.recreateSet(away)
 			p.migrateAll(away)
 			for end := time.Now().Add(20 * time.Second); ; time.Sleep(100 * time.Millisecond) {
 				for _, id := range p.runningOf(p.setNamed(away)) {
@@ -91,7 +91,7 @@ var setTraps = []trap{
 		play: func(p *play) {
 			p.migrateAll(away) // makes the directory's commands cross the network
 			node := p.mustAllocIn(away, one, 5, 5*time.Second)
-			p.crowded(node)
+			p.warmManyKeys(node)
 			// The owner acquires a key, but the reply is lost.
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 100*time.Millisecond) })
@@ -112,7 +112,7 @@ var setTraps = []trap{
 			crowd := terms.Key{Space: part.Space, Hi: crowdFirst}
 			settled := false
 			for end := time.Now().Add(10 * time.Second); !settled && time.Now().Before(end); time.Sleep(time.Millisecond) {
-				p.look(p.setNamed(away), func(st *state.State) {
+				p.inspect(p.setNamed(away), func(st *state.State) {
 					rec, _ := st.Keys.Get(crowd)
 					settled = rec.Floor == rec.Bound
 				})
@@ -129,5 +129,9 @@ var setTraps = []trap{
 	},
 }
 
-func TestEachGuardOfWhatSetsRememberIsNeeded(t *testing.T)  { needGuards(t, setTraps) }
-func TestEachTrapOfWhatSetsRememberIsSurvived(t *testing.T) { survive(t, setTraps) }
+func TestLeftoverSetStateScenariosFailWithSafeguardDisabled(t *testing.T) {
+	expectViolations(t, setTraps)
+}
+func TestLeftoverSetStateScenariosPassWithSafeguardsEnabled(t *testing.T) {
+	expectNoViolations(t, setTraps)
+}

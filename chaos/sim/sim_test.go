@@ -30,7 +30,7 @@ var (
 )
 
 // checkReport fails the test if a run had violations, and prints the command that reproduces it.
-func judge(t *testing.T, rep Report) {
+func checkReport(t *testing.T, rep Report) {
 	t.Helper()
 	if rep.OK() {
 		return
@@ -72,7 +72,7 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 	testenv.Slow(t)
 	if *seedFlag != 0 {
 		rep := Run(t, varied(t, *seedFlag))
-		judge(t, rep)
+		checkReport(t, rep)
 		t.Log(summary([]Report{rep}))
 		return
 	}
@@ -91,7 +91,7 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 				seed := next.Add(1)
 				t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 					rep := Run(t, varied(t, seed))
-					judge(t, rep)
+					checkReport(t, rep)
 					forced.Add(int64(rep.Failovers))
 					mu.Lock()
 					all = append(all, rep)
@@ -105,7 +105,7 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 }
 
 // runSeeds runs the same options with several seeds in parallel.
-func several(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)) {
+func runSeeds(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)) {
 	t.Helper()
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed+1), func(t *testing.T) {
@@ -113,7 +113,7 @@ func several(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)
 			opt := opt
 			opt.Seed = seed + 1
 			rep := Run(t, opt)
-			judge(t, rep)
+			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))
 			if look != nil {
 				look(t, rep)
@@ -126,7 +126,7 @@ func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
-	several(t, Options{Faults: LosslessFaults(), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond}, 6, func(t *testing.T, rep Report) {
+	runSeeds(t, Options{Faults: LosslessFaults(), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond}, 6, func(t *testing.T, rep Report) {
 		if rep.NumbersLost != 0 || rep.Failovers < 10 || rep.Evicted < 20 {
 			t.Errorf("%d numbers were lost in %d failovers and %d evictions", rep.NumbersLost, rep.Failovers, rep.Evicted)
 		}
@@ -135,7 +135,7 @@ func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 
 func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	testenv.Slow(t)
-	several(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
+	runSeeds(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
 // Drains and restarts run separately, so that a peer can always take over the deduplication cache.
@@ -147,7 +147,7 @@ func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 		"restarts": {"scale-out": 3, "scale-in": 3, "restart-alloc": 4, "rolling-restart": 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			several(t, Options{
+			runSeeds(t, Options{
 				Faults: faults, Lossless: true, Planned: true, Weather: network.Calm(), GapMin: 500 * time.Millisecond, GapMax: 2 * time.Second,
 				WithID: 0.8, Repeat: 0.5, IdleAfter: 500 * time.Millisecond,
 			}, 3, nil)
@@ -158,26 +158,26 @@ func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 func TestLostMachineIsReplacedWithinTheLease(t *testing.T) {
 	testenv.Slow(t)
 	ttl := 2 * time.Second
-	several(t, Options{
+	runSeeds(t, Options{
 		TTL: ttl, Faults: Faults{"lose-alloc": 1}, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 6 * time.Second, GapMax: 8 * time.Second,
 		Limits: map[string]time.Duration{"lose-alloc": ttl + 500*time.Millisecond},
 	}, 4, nil)
 }
 
-func TestCrashedProcessIsBackAtOnce(t *testing.T) {
+func TestCrashedAllocSvrServesAgainSoonAfterRestart(t *testing.T) {
 	testenv.Slow(t)
 	// The limit allows 800 ms of downtime plus 300 ms to resume.
-	several(t, Options{
+	runSeeds(t, Options{
 		Faults: Faults{"kill-alloc": 1}, Lossless: true, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 3 * time.Second, GapMax: 4 * time.Second,
 		Limits: map[string]time.Duration{"kill-alloc": 1100 * time.Millisecond},
 	}, 2, nil)
 }
 
-func TestRepeatedRequestsAreAnsweredAlikeAcrossCrashes(t *testing.T) {
+func TestRetriedRequestsGetSameResultAcrossCrashes(t *testing.T) {
 	testenv.Slow(t)
 	w := network.Rough()
 	w.Loss = 0.01
-	several(t, Options{
+	runSeeds(t, Options{
 		Faults:   Faults{"kill-alloc": 4, "flap": 1, "kill-leader": 2, "kill-store": 1, "partition-clients": 1},
 		Lossless: true, Weather: w, WithID: 0.7, Repeat: 0.4, IdleAfter: 200 * time.Millisecond,
 		Allocs: 1, Spares: -1, // a single AllocSvr, so no section moves
@@ -185,7 +185,7 @@ func TestRepeatedRequestsAreAnsweredAlikeAcrossCrashes(t *testing.T) {
 }
 
 // The final check must report an unavailable key, even if the key was served earlier.
-func TestAKeyThatIsNotServedAtTheEndIsNoticed(t *testing.T) {
+func TestSimulatorDetectsKeyUnavailableAtEndOfRun(t *testing.T) {
 	for name, atEnd := range map[string]func(*Cluster){
 		"nobody serves": func(c *Cluster) {
 			for _, id := range c.runningAllocs() {
@@ -205,9 +205,9 @@ func TestAKeyThatIsNotServedAtTheEndIsNoticed(t *testing.T) {
 }
 
 // All stores are rolled back between elections, which only the AllocSvrs can detect.
-func TestOldCopiesOfAllStoresRepeatNoNumber(t *testing.T) {
+func TestRollbackOfAllStoresCausesNoDuplicates(t *testing.T) {
 	testenv.Slow(t)
-	several(t, Options{
+	runSeeds(t, Options{
 		Faults: Faults{"old-stores": 3, "kill-alloc": 2, "lose-alloc": 1, "drain": 1, "kill-leader": 1}, IdleAfter: 200 * time.Millisecond,
 	}, 6, nil)
 }
@@ -224,7 +224,7 @@ func onFiles(t *testing.T, opt Options) Options {
 	return opt
 }
 
-func TestDamagedFilesOfStoresRepeatNoNumber(t *testing.T) {
+func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
@@ -232,13 +232,13 @@ func TestDamagedFilesOfStoresRepeatNoNumber(t *testing.T) {
 	for seed := range uint64(4) {
 		opt := onFiles(t, Options{Seed: seed + 1, Faults: Faults{"rot": 6, "kill-leader": 1, "kill-alloc": 1, "lose-alloc": 1}})
 		rep := Run(t, opt)
-		judge(t, rep)
+		checkReport(t, rep)
 		t.Log(summary([]Report{rep}))
 	}
 }
 
 // A section with this many keys is released in many batches, so faults occur during the release.
-func TestSectionsOfManyKeysViolateNothing(t *testing.T) {
+func TestLargeSectionsViolateNothing(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
@@ -248,12 +248,12 @@ func TestSectionsOfManyKeysViolateNothing(t *testing.T) {
 		Faults: Faults{"drain": 3, "kill-alloc": 2, "lose-alloc": 1, "kill-leader": 2, "wipe-store": 1, "restart-alloc": 1, "replace-store": 1}, SpareStores: 1,
 	})
 	rep := Run(t, opt)
-	judge(t, rep)
+	checkReport(t, rep)
 	t.Log(summary([]Report{rep}))
 }
 
 // One store silently loses a key.
-func TestAStoreThatLacksAKeyIsNoticed(t *testing.T) {
+func TestSimulatorDetectsReplicaWithMissingKey(t *testing.T) {
 	rep := Run(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]
 		c.stopStore(id)

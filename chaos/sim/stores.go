@@ -18,16 +18,16 @@ import (
 type storeHost struct {
 	id    string
 	set   *simSet
-	clock *skewed
+	clock *skewedClock
 	disk  drive
 	// peers lists the peers in the store's configuration. If it is empty, the store waits to be
 	// added to a Set.
-	founders []string
+	peers []string
 	// standalone is set if the store's configuration names no other store. Such a store may have
 	// bootstrapped its own Set, so the simulator must not query it.
-	astray bool
-	proc   *network.Process
-	node   *storesvr.Node
+	standalone bool
+	proc       *network.Process
+	node       *storesvr.Node
 	// ended is closed when the last process's goroutines are gone.
 	ended chan struct{}
 }
@@ -70,8 +70,8 @@ func (c *Cluster) tryStore(id string) error {
 	if h.node != nil {
 		panic("store " + id + " is started twice")
 	}
-	founders := h.founders
-	if h.astray {
+	founders := h.peers
+	if h.standalone {
 		founders = []string{id}
 	}
 	var peers []state.StoreNode
@@ -93,13 +93,13 @@ func (c *Cluster) tryStore(id string) error {
 		DialAdmin: func(addr string) (admin.Conn, error) { return network.AdminConn(c.net.Dial(p, addr)), nil },
 	}
 	if len(c.sets) > 1 {
-		c.amongSets(&cfg, h, p)
+		c.configureMultiSet(&cfg, h, p)
 	}
 	storage, err := h.disk.open(cfg)
 	if err != nil {
 		return err
 	}
-	if !h.astray {
+	if !h.standalone {
 		storage.Keys = watchedKeys{storage.Keys, h.set.name, c}
 	}
 	node, err := storesvr.Start(cfg, storage, tr)
@@ -184,7 +184,7 @@ func (c *Cluster) leaderOf(set *simSet) string {
 	// Include a store that is being added, since it may become leader before the operator knows
 	// that it is a member.
 	for _, id := range set.machines {
-		if h := c.stores[id]; h.node != nil && !h.astray {
+		if h := c.stores[id]; h.node != nil && !h.standalone {
 			if lead, t := h.node.Leading(); lead && t >= term {
 				best, term = id, t
 			}

@@ -458,7 +458,7 @@ func (tr *trap) caught(violations []string) bool {
 
 // expectViolations runs each trap with its safeguard disabled until the checkers report the
 // expected violation.
-func needGuards(t *testing.T, traps []trap) {
+func expectViolations(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {
 			t.Parallel()
@@ -476,7 +476,7 @@ func needGuards(t *testing.T, traps []trap) {
 }
 
 // expectNoViolations runs each trap with all safeguards enabled.
-func survive(t *testing.T, traps []trap) {
+func expectNoViolations(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {
 			t.Parallel()
@@ -489,12 +489,12 @@ func survive(t *testing.T, traps []trap) {
 	}
 }
 
-func TestEachGuardIsNeeded(t *testing.T)  { needGuards(t, traps) }
-func TestEachTrapIsSurvived(t *testing.T) { survive(t, traps) }
+func TestFailoverScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, traps) }
+func TestFailoverScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViolations(t, traps) }
 
 // The replies to two attempts to resume a session are lost, and then the leader that sent them
 // crashes. The next leader must still recognize the process, and no number may be lost.
-func TestLostAnswersToResumptionsCostNoNumber(t *testing.T) {
+func TestLostSessionResumeRepliesLoseNoNumbers(t *testing.T) {
 	lost := trap{name: "lost resumptions", tune: oneSection, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
 		first, twice := p.leader(), newSignal()
@@ -531,7 +531,7 @@ func (p *play) routesAt(node string) uint64 {
 
 // A node that misses a route update cannot apply the next one. It must fetch the full table, in the
 // same session and without losing a number.
-func TestANodeThatMissedARouteIsToldAllOfThem(t *testing.T) {
+func TestNodeFetchesFullRouteTableAfterMissedUpdate(t *testing.T) {
 	missed := trap{name: "missed route", tune: func(o *Options) { o.Sections, o.Allocs, o.Spares = 4, 2, 2 }, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
 		time.Sleep(time.Second)

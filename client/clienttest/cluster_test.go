@@ -39,7 +39,7 @@ func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest
 	})
 }
 
-func TestNumbersAreThoseOfACluster(t *testing.T) {
+func TestFakeIssuesConsecutiveNumbersAndDeduplicates(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key, other := client.UID(42), client.Name("conv", "room 7")
 		next(t, cl, key, 1)
@@ -66,7 +66,7 @@ func TestNumbersAreThoseOfACluster(t *testing.T) {
 	})
 }
 
-func TestACounterIsAdvanced(t *testing.T) {
+func TestFakeSupportsAdvance(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		next(t, cl, key, 1)
@@ -79,7 +79,7 @@ func TestACounterIsAdvanced(t *testing.T) {
 	})
 }
 
-func TestAMovedKeyIsFollowed(t *testing.T) {
+func TestClientFollowsMovedKey(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		for i := range int64(20) {
@@ -89,7 +89,7 @@ func TestAMovedKeyIsFollowed(t *testing.T) {
 	})
 }
 
-func TestAHoleIsDeclaredOnce(t *testing.T) {
+func TestSkipReportsGapOnce(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		next(t, cl, key, 1)
@@ -106,7 +106,7 @@ func TestAHoleIsDeclaredOnce(t *testing.T) {
 	})
 }
 
-func TestCallsFailAsTheTestWants(t *testing.T) {
+func TestFailInjectsErrorsUntilHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.Start(t, 1)
 		cl := c.Client(t)
@@ -128,7 +128,7 @@ func TestCallsFailAsTheTestWants(t *testing.T) {
 	})
 }
 
-func TestWatchedKeysAreTold(t *testing.T) {
+func TestWatchKeysReceivesUpdatesAcrossMoves(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

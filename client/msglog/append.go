@@ -119,10 +119,10 @@ func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, 
 		return err
 	case last >= seq:
 		return errTaken
-	case seq-last > window && !voidGap:
+	case seq-last > fenceWidth && !voidGap:
 		return errEarly
-	case seq-last > window:
-		query, args := l.insertVoids(conversation, following(last, window), seq-1)
+	case seq-last > fenceWidth:
+		query, args := l.insertVoids(conversation, following(last, fenceWidth), seq-1)
 		if _, err := tx.ExecContext(ctx, query, args...); err != nil {
 			return err
 		}

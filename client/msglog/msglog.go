@@ -37,7 +37,7 @@ import (
 
 // fenceWidth is the number of void rows that start a long gap. It is part of the stored format, so
 // all writers of a table must use the same value.
-const window = 32
+const fenceWidth = 32
 
 // Dialect is the kind of database.
 type Dialect int

@@ -90,7 +90,7 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 			if time.Since(r.Time) < l.cfg.Grace && (r.Seq > awaited || time.Since(start) < l.cfg.Grace) || len(overdue) > MaxLimit {
 				break
 			}
-			overdue, last = append(overdue, following(last, min(r.Seq-last-1, window))...), r.last
+			overdue, last = append(overdue, following(last, min(r.Seq-last-1, fenceWidth))...), r.last
 		}
 		if len(overdue) > 0 {
 			err = l.void(ctx, conversation, overdue)

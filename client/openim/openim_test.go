@@ -57,7 +57,7 @@ func expect(t *testing.T, what string, want int64) func(int64, error) {
 	}
 }
 
-func TestMallocAnswersTheNumberBeforeTheBlock(t *testing.T) {
+func TestMallocReturnsNumberBeforeAllocatedBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
@@ -102,7 +102,7 @@ func TestBlocksOfConcurrentCallersDoNotOverlap(t *testing.T) {
 	})
 }
 
-func TestAConversationGoesOnWhereOpenIMHadIt(t *testing.T) {
+func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
@@ -123,7 +123,7 @@ func TestAConversationGoesOnWhereOpenIMHadIt(t *testing.T) {
 	})
 }
 
-func TestAFailureIsNoNumber(t *testing.T) {
+func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := sequences(t)
 		c.Fail(client.Name("conv", "sg_1"), client.KindBusy)

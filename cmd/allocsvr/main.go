@@ -28,11 +28,13 @@ func main() {
 		})
 	cli.Main(daemon.Restartable(server, func() (string, error) {
 		_, err := c.Security.Open(c.Cluster, c.Node, zap.NewNop())
-		return heritage(c), err
+		return arenaCompatibilityID(c), err
 	}))
 }
 
-func heritage(c *config.AllocSvr) string { return arena.Heritage(c.Arena, c.Cluster, c.Node) }
+func arenaCompatibilityID(c *config.AllocSvr) string {
+	return arena.Heritage(c.Arena, c.Cluster, c.Node)
+}
 
 const example = `  allocsvr --config /etc/seqsvr/allocsvr.yaml
   allocsvr --config allocsvr.yaml --check-config
@@ -48,7 +50,7 @@ func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
-	restarts := daemon.NewRestarts(heritage(c))
+	restarts := daemon.NewRestarts(arenaCompatibilityID(c))
 	cfg := tiers.Alloc(c, own, log, lns[0], lns[1], lns[2], lns[3])
 	cfg.Restart = restarts.Ask
 	n, err := node.StartAlloc(cfg)

@@ -35,11 +35,11 @@ func checkCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%w: pass a file that a run of seqchaos has written", err)
 			}
-			r := judge(h, check.Options{Step: step})
+			r := checkHistory(h, check.Options{Step: step})
 			if err := show(cmd.OutOrStdout(), r, output); err != nil {
 				return err
 			}
-			return verdict(cmd.ErrOrStderr(), r)
+			return reportViolations(cmd.ErrOrStderr(), r)
 		},
 	}
 	c.Flags().Int64Var(&step, "step", 0, "maximum numbers that a key may skip per failure (default: from the history)")
@@ -48,7 +48,7 @@ func checkCommand() *cobra.Command {
 }
 
 // checkHistory checks a history. A run succeeds only if every requested fault was injected.
-func judge(h *history.History, o check.Options) *check.Report {
+func checkHistory(h *history.History, o check.Options) *check.Report {
 	r := check.Check(h, o)
 	if r.Simulation = h.Simulation; r.Simulation != nil {
 		maps.Copy(r.Faults, r.Simulation.Faults)
@@ -85,7 +85,7 @@ func show(w io.Writer, r *check.Report, output string) error {
 
 // reportViolations prints the violations and skipped faults, and returns an error that sets the
 // exit code.
-func verdict(w io.Writer, r *check.Report) error {
+func reportViolations(w io.Writer, r *check.Report) error {
 	if r.OK {
 		return nil
 	}

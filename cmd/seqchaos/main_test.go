@@ -47,14 +47,14 @@ func TestCheckOfAGoodHistoryExitsZero(t *testing.T) {
 	}
 }
 
-func TestCheckOfABadHistoryExitsOneAndShowsIt(t *testing.T) {
+func TestCheckOfBadHistoryExitsOneAndPrintsViolation(t *testing.T) {
 	code, out, errs := run("check", save(t, 1), "--output", "table")
 	if code != 1 || !strings.Contains(out, "VIOLATED") || !strings.Contains(errs, "1..1 were issued twice") {
 		t.Fatalf("exit %d\n%s\n%s", code, out, errs)
 	}
 }
 
-func TestUnreadableHistoryExitsOneWithTheLine(t *testing.T) {
+func TestUnreadableHistoryExitsOneWithLineNumber(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "h")
 	if err := os.WriteFile(path, []byte("{\"history\":1}\nhello\n"), 0o600); err != nil {
 		t.Fatal(err)

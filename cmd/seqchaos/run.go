@@ -149,7 +149,7 @@ func (f *runFlags) run(c *cobra.Command) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: logs are in %s", err, dir)
 	}
-	r := judge(h, check.Options{Limits: f.unserved})
+	r := checkHistory(h, check.Options{Limits: f.unserved})
 	keep = keep || !r.OK
 	if keep {
 		err = errors.Join(h.Save(filepath.Join(dir, historyFile)), saveReport(r, filepath.Join(dir, "report.json")))
@@ -164,7 +164,7 @@ func (f *runFlags) run(c *cobra.Command) (err error) {
 	} else if !r.OK {
 		log.Error("the guarantees do not hold", zap.String("report", dir))
 	}
-	return verdict(c.ErrOrStderr(), r)
+	return reportViolations(c.ErrOrStderr(), r)
 }
 
 func saveReport(r *check.Report, path string) error {
@@ -226,7 +226,7 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 }
 
 // findBinaries returns the directory of the server binaries, building them if necessary.
-func (f *runFlags) programs(ctx context.Context, dir string) (string, error) {
+func (f *runFlags) findBinaries(ctx context.Context, dir string) (string, error) {
 	if f.bin != "" {
 		return f.bin, nil
 	}

@@ -87,7 +87,7 @@ func (f *runFlags) inject(ctx context.Context, dir string, log *zap.Logger) (h *
 }
 
 func (f *runFlags) runProcesses(ctx context.Context, dir string, log *zap.Logger) (_ *history.History, err error) {
-	if f.bin, err = f.programs(ctx, dir); err != nil {
+	if f.bin, err = f.findBinaries(ctx, dir); err != nil {
 		return nil, err
 	}
 	if !slices.ContainsFunc(f.can, faults.NeedsMachines) {

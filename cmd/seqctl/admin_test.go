@@ -71,7 +71,7 @@ a1    alloc  s1   10.0.0.3:7100  serving       1024  v1
 	})
 }
 
-func TestWhatIsWrongIsSaidFirst(t *testing.T) {
+func TestStatusPrintsProblemsFirst(t *testing.T) {
 	st := healthy()
 	st.Sets[0].Unowned = 12
 	_, out, _ := ctl(scripted(t, replies{"Status": {st}}).addr, "status")
@@ -85,7 +85,7 @@ func TestWhatIsWrongIsSaidFirst(t *testing.T) {
 	}
 }
 
-func TestADrainIsFollowedThroughLeaders(t *testing.T) {
+func TestDrainResumesAfterLeaderChange(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	step := func(moved, remaining uint32, done bool) *seqpb.DrainProgress {
@@ -102,17 +102,17 @@ func TestADrainIsFollowedThroughLeaders(t *testing.T) {
 	})
 }
 
-func TestALongDrainTellsProgressOnStderr(t *testing.T) {
+func TestLongDrainPrintsProgressToStderr(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, replies{"Drain": {[]*seqpb.DrainProgress{{Node: "a1", Moved: 3, Remaining: 5}, nil}}})
-	code, out, errs := timely(s.addr, 1500*time.Millisecond, "drain", "a1")
+	code, out, errs := ctlWithTimeout(s.addr, 1500*time.Millisecond, "drain", "a1")
 	if code != 1 || out != "" || !strings.HasPrefix(errs, "drain a1: 3 of 8 sections moved after 1s\nerror: ") {
 		t.Errorf("%d %q %q", code, out, errs)
 	}
 }
 
-func TestAnElectionIsWaitedFor(t *testing.T) {
+func TestAdminCallsRetryDuringElection(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	wait := &seqpb.UndrainReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_READY, Message: "no leader yet"}}
@@ -123,12 +123,12 @@ func TestAnElectionIsWaitedFor(t *testing.T) {
 	if code, _, errs := ctl(s.addr, "undrain", "a1"); code != 0 || len(s.asked()) != 3 {
 		t.Errorf("%d %s %q", code, errs, s.asked())
 	}
-	if code, out, errs := timely(s.addr, 300*time.Millisecond, "status"); code != 1 || out != "" || errs != "error: refused: there is no leader: try again\n" {
+	if code, out, errs := ctlWithTimeout(s.addr, 300*time.Millisecond, "status"); code != 1 || out != "" || errs != "error: refused: there is no leader: try again\n" {
 		t.Errorf("%d %q %q", code, out, errs)
 	}
 }
 
-func TestARefusalIsNotRepeated(t *testing.T) {
+func TestRefusedAdminCallIsNotRetried(t *testing.T) {
 	no := &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID, Message: `there is no "a9"`}
 	s := scripted(t, replies{
 		"Drain": {[]*seqpb.DrainProgress{{Refusal: no}}}, "Undrain": {&seqpb.UndrainReply{Refusal: no}}, "Restart": {&seqpb.RestartReply{Refusal: no}},
@@ -143,7 +143,7 @@ func TestARefusalIsNotRepeated(t *testing.T) {
 	}
 }
 
-func TestWhatMayHaveBeenDoneIsNotDoneAgain(t *testing.T) {
+func TestNonIdempotentCallIsNotRetriedAfterTimeout(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, replies{})
@@ -153,7 +153,7 @@ func TestWhatMayHaveBeenDoneIsNotDoneAgain(t *testing.T) {
 	}
 }
 
-func TestChangesOfNodesReachTheCluster(t *testing.T) {
+func TestNodeCommandsSendExpectedRequests(t *testing.T) {
 	plan, lease := &seqpb.RebalanceReply{Moves: 1, Plan: []string{"section 3: a1 → a2"}}, &seqpb.SetLeaseReply{TtlMs: 2000, LongestMs: 5000}
 	s := scripted(t, replies{
 		"Restart":     {&seqpb.RestartReply{Ms: 120, Version: "v2"}},
@@ -221,7 +221,7 @@ func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d", code)
 	}
-	if code, text, errs := timely(server, 300*time.Millisecond, "watch"); code != 0 || errs != "" || !strings.HasSuffix(text, "  node1 511, node2 513\n") || !strings.Contains(text, "  set s1  routes ") {
+	if code, text, errs := ctlWithTimeout(server, 300*time.Millisecond, "watch"); code != 0 || errs != "" || !strings.HasSuffix(text, "  node1 511, node2 513\n") || !strings.Contains(text, "  set s1  routes ") {
 		t.Errorf("%d %q %q", code, text, errs)
 	}
 }

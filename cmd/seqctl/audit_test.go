@@ -14,7 +14,7 @@ var events = []*seqpb.Event{
 	{Number: 8, TimeMs: eventsAt, Kind: "drain", Set: "s1", About: "a9", User: "ann", From: "10.0.0.9:4242", Detail: "there is no a9\n", Failed: true},
 }
 
-func TestAuditSaysWhoDidWhat(t *testing.T) {
+func TestAuditPrintsEventsWithUserAndResult(t *testing.T) {
 	s := scripted(t, replies{"Events": {&seqpb.EventsReply{Events: events}, &seqpb.EventsReply{}}})
 	golden(t, s.addr, []struct{ args, want string }{
 		{"audit", `TIME                 SET  EVENT      ABOUT  USER  FROM           RESULT

@@ -27,7 +27,7 @@ func golden(t *testing.T, server string, cases []struct{ args, want string }) {
 	}
 }
 
-func TestCallsAsTablesByDefault(t *testing.T) {
+func TestKeyCommandsPrintTablesByDefault(t *testing.T) {
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	golden(t, server, []struct{ args, want string }{
 		{"alloc 42 7 -n 100", "KEY  FIRST  LAST  COUNT  PREV\n42       1   100    100     0\n7        1   100    100     0\n"},
@@ -47,7 +47,7 @@ func TestCallsAsTablesByDefault(t *testing.T) {
 	}
 }
 
-func TestAHoleIsTold(t *testing.T) {
+func TestAllocReportsGap(t *testing.T) {
 	c := clienttest.Listen(t, 1)
 	c.Skip(client.UID(42), 10000)
 	c.Skip(client.UID(43), 10000)
@@ -57,7 +57,7 @@ func TestAHoleIsTold(t *testing.T) {
 	})
 }
 
-func TestGoodKeysArePrintedThoughOthersFail(t *testing.T) {
+func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 	c := clienttest.Listen(t, 1)
 	c.Fail(client.UID(2), client.KindExhausted)
 	for _, command := range []string{"alloc", "current"} {
@@ -75,7 +75,7 @@ func TestGoodKeysArePrintedThoughOthersFail(t *testing.T) {
 }
 
 // usageErrors lists invalid command lines, each with a required part of its error message.
-var refusals = []struct {
+var usageErrors = []struct {
 	args []string
 	says string
 	// server is set if only a server can detect the mistake.
@@ -147,8 +147,8 @@ var refusals = []struct {
 	{args: []string{"bogus"}, says: `unknown command "bogus"`},
 }
 
-func TestWhatNeedsNoServerIsRefusedWithoutOne(t *testing.T) {
-	for _, c := range refusals {
+func TestUsageErrorsAreDetectedWithoutServer(t *testing.T) {
+	for _, c := range usageErrors {
 		want := 2
 		if c.server {
 			want = 1
@@ -164,7 +164,7 @@ type full struct{ io.Writer }
 
 func (full) Write([]byte) (int, error) { return 0, errors.New("no space left on device") }
 
-func TestOutputThatIsLostIsAFailure(t *testing.T) {
+func TestFailedOutputWriteFailsCommand(t *testing.T) {
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for _, format := range []string{"table", "json"} {
 		var errs strings.Builder

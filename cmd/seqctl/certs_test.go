@@ -13,7 +13,7 @@ import (
 )
 
 // The files that seqctl certs generates must be enough to secure a cluster and its clients.
-func TestCertificatesMadeHereSecureACluster(t *testing.T) {
+func TestGeneratedCertificatesSecureACluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "pki")
@@ -50,7 +50,7 @@ func TestCertificatesMadeHereSecureACluster(t *testing.T) {
 	}
 }
 
-func TestAnAuthorityIsNeverReplaced(t *testing.T) {
+func TestCertsCommandsNeverOverwriteCA(t *testing.T) {
 	dir := t.TempDir()
 	if code, _, errs := ctl("x:1", "certs", "init", dir); code != 0 {
 		t.Fatal(errs)

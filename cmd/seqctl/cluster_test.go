@@ -49,7 +49,7 @@ func TestCommandsAgainstARealCluster(t *testing.T) {
 	})
 
 	t.Run("one server that answers is enough", func(t *testing.T) {
-		for _, servers := range []string{"127.0.0.1:1," + server, server + ",127.0.0.1:1", mute(t) + "," + server} {
+		for _, servers := range []string{"127.0.0.1:1," + server, server + ",127.0.0.1:1", silentServer(t) + "," + server} {
 			for _, args := range [][]string{{"alloc", "3"}, {"status"}, {"undrain", "a1"}} {
 				code, errs := 1, ""
 				for timeout := time.Second; code != 0 && timeout < 10*time.Second; timeout *= 2 { // a stalled machine may exceed a short timeout
@@ -73,7 +73,7 @@ func TestCommandsAgainstARealCluster(t *testing.T) {
 	})
 
 	t.Run("nothing wrong allocates", func(t *testing.T) {
-		for _, c := range refusals {
+		for _, c := range usageErrors {
 			if code, out, errs := ctl(server, c.args...); code != 2 || out != "" || !strings.HasPrefix(errs, "error: ") || !strings.Contains(errs, c.says) || strings.Count(errs, "\n") != 1 {
 				t.Errorf("%q: exit %d, stdout %q, stderr %q; want 2 and %q", c.args, code, out, errs, c.says)
 			}

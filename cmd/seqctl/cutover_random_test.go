@@ -73,7 +73,7 @@ func TestRandomCutoverStepsRepeatNoNumber(t *testing.T) {
 	}
 }
 
-func TestRandomRedisRollbacksRepeatNoNumberOfSeqsvr(t *testing.T) {
+func TestRandomRedisRollbacksNeverRepeatNumbersIssuedBySeqsvr(t *testing.T) {
 	testenv.Slow(t)
 	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(2, 2))
 	r.replies(r.old, "SAVE", "OK")

@@ -95,7 +95,7 @@ func (r *cutoverRig) rollBack() {
 	r.redis.Again()
 }
 
-func TestCutoverStartChecksFirst(t *testing.T) {
+func TestCutoverStartRunsPreflightChecks(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -155,7 +155,7 @@ func TestCutoverMovesEveryKindOfKey(t *testing.T) {
 	r.replies(r.connect(r.port.Options().Addr, 1), "INCR seq:1", "58")
 }
 
-func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
+func TestCutoverDetectsRolledBackRedis(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -183,7 +183,7 @@ func TestCutoverDistrustsARolledBackRedis(t *testing.T) {
 	r.replies(r.port, "INCR seq:1", "160")
 }
 
-func TestCutoverKeepsTheValuesThatStartSaw(t *testing.T) {
+func TestCutoverKeepsValuesCopiedAtStartAfterRedisFlush(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -218,7 +218,7 @@ func TestCutoverBackWarnsOfKeysThatRedisLost(t *testing.T) {
 	r.replies(r.old, "INCR seq:new", "6")
 }
 
-func TestCutoverRepeatsNoProxiedNumberSoonAfterBack(t *testing.T) {
+func TestCutoverRepeatsNoProxiedNumberIfRedisRollsBackAfterBack(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -291,7 +291,7 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 	r.replies(r.port, "INCR seq:1", "59")
 }
 
-func TestCutoverIsNotMovedToAnUnrelatedServerByMistake(t *testing.T) {
+func TestCutoverStartRejectsUnrelatedRedisServer(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -311,7 +311,7 @@ func TestCutoverIsNotMovedToAnUnrelatedServerByMistake(t *testing.T) {
 	r.replies(r.port, "INCR seq:1", "59")
 }
 
-func TestCutoverRepeatsNoNumberThatItHasRead(t *testing.T) {
+func TestCutoverNeverIssuesBelowValueAlreadyRead(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)

@@ -49,7 +49,7 @@ func (c exactCluster) ctl(args string) string {
 	return out
 }
 
-func TestSwitchingASpaceUnderLoadSkipsAndFailsNothing(t *testing.T) {
+func TestSwitchingExactModeUnderLoadCausesNoGapsOrErrors(t *testing.T) {
 	c := startExact(t, cluster.Options{Allocs: 3})
 	const keys, callers = 6, 12
 	var stop atomic.Bool
@@ -95,7 +95,7 @@ func TestSwitchingASpaceUnderLoadSkipsAndFailsNothing(t *testing.T) {
 	}
 }
 
-func TestExactRequestIDsSurviveRestartsMovesAndSwitches(t *testing.T) {
+func TestExactRequestIDsSurviveRestartsMigrationsAndModeSwitches(t *testing.T) {
 	c := startExact(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
 	// Use more request IDs than fit in one chunk, so that both full and partial chunks are stored
 	// and migrated.

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestIDsOfEachKind(t *testing.T) {
+func TestIDNewGeneratesDistinctIDsOfEachKind(t *testing.T) {
 	testenv.Slow(t)
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for _, kind := range idkinds.Names() {
@@ -38,7 +38,7 @@ func TestIDsOfEachKind(t *testing.T) {
 	}
 }
 
-func TestIDsAreTakenApart(t *testing.T) {
+func TestIDParsePrintsFields(t *testing.T) {
 	golden(t, "127.0.0.1:1", []struct{ args, want string }{
 		{"id parse snowflake 1541815603606036480 --output json", `{"kind":"snowflake","id":"1541815603606036480","time":"2022-06-28T16:07:40.105Z","worker":378,"sequence":0}` + "\n"},
 		{"id parse timeslot 639250632032001400 --output json", `{"kind":"timeslot","id":"639250632032001400","time":"2026-09-15T02:00:03Z","node":2,"sequence":7}` + "\n"},
@@ -49,7 +49,7 @@ func TestIDsAreTakenApart(t *testing.T) {
 	})
 }
 
-func TestWrongIDsAndKindsAreWrongUsage(t *testing.T) {
+func TestInvalidIDsAndKindsAreUsageErrors(t *testing.T) {
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for _, c := range []struct{ args, says string }{
 		{"id new", "want one kind"},

@@ -64,7 +64,7 @@ func unusedPort(t *testing.T) string {
 
 func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1) }
 
-func TestImportFromRedisMatchesTheRedisPort(t *testing.T) {
+func TestKeysImportedFromRedisContinueOnRedisPort(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	old := redistest.Start(t).Addr

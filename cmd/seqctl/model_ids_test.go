@@ -20,7 +20,7 @@ type modelGenerator struct {
 // replaceGenerators simulates a new application process: it starts new ID generators and runs them
 // alongside the old ones, which may hold claims that the cluster has lost.
 func (m *model) replaceGenerators() {
-	sdk, err := client.Dial(m.ctx, m.cluster.Addrs(), client.WithBudget(modelPatience), client.WithTokenSource(func() string { return *m.generatorToken.Load() }))
+	sdk, err := client.Dial(m.ctx, m.cluster.Addrs(), client.WithBudget(modelTimeout), client.WithTokenSource(func() string { return *m.generatorToken.Load() }))
 	m.must(err)
 	counters := counter.Of(sdk, "conv")
 	flakes, err := ids.NewSnowflake(counters, "model", ids.Twitter)
@@ -63,7 +63,7 @@ func (m *model) burstIDs() {
 }
 
 func (m *model) checkIDs(generators []modelGenerator, count int) {
-	ctx, cancel := context.WithTimeout(m.ctx, modelPatience)
+	ctx, cancel := context.WithTimeout(m.ctx, modelTimeout)
 	defer cancel()
 	for _, g := range generators {
 		for range count {

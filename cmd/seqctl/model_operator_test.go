@@ -149,7 +149,7 @@ func (m *model) beginDisaster() {
 }
 
 // backUpIfAdvised acts as an operator who takes a backup only when the status recommends one.
-func (m *model) heedStatus() {
+func (m *model) backUpIfAdvised() {
 	if m.backups == nil {
 		m.backup()
 		m.traffic()
@@ -175,7 +175,7 @@ func (m *model) runRestore(flags string) {
 // restore destroys every node and disk, and restores the cluster from the newest backup.
 func (m *model) restore() {
 	m.beginDisaster()
-	m.heedStatus()
+	m.backUpIfAdvised()
 	m.kill()
 	tokens := m.tokens
 	m.tokens = nil
@@ -199,7 +199,7 @@ func (m *model) restore() {
 }
 
 func (m *model) restoreInPlace() {
-	m.heedStatus()
+	m.backUpIfAdvised()
 	if rapid.Bool().Draw(m.t, "switch") {
 		m.switchSpace() // the restore must not undo the switch
 	}

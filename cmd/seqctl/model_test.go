@@ -105,7 +105,7 @@ type model struct {
 }
 
 // modelTimeout bounds every wait. Nothing is expected to take nearly as long.
-const modelPatience = 30 * time.Second
+const modelTimeout = 30 * time.Second
 
 func newModel(t *rapid.T, dir string, old *redis.Client) *model {
 	m := &model{t: t, ctx: t.Context(), dir: dir, old: old, ids: map[string]bool{}, exact: map[string]bool{}, began: time.Now()}
@@ -144,7 +144,7 @@ func (m *model) bootstrap(closed bool) {
 }
 
 func (m *model) awaitReady() {
-	ctx, cancel := context.WithTimeout(m.ctx, modelPatience)
+	ctx, cancel := context.WithTimeout(m.ctx, modelTimeout)
 	defer cancel()
 	m.must(m.cluster.WaitReady(ctx))
 }
@@ -159,7 +159,7 @@ func (m *model) token() string {
 func (m *model) connect() {
 	m.disconnect()
 	var err error
-	m.sdk, err = client.Dial(m.ctx, m.cluster.Addrs(), client.WithToken(m.token()), client.WithBudget(modelPatience))
+	m.sdk, err = client.Dial(m.ctx, m.cluster.Addrs(), client.WithToken(m.token()), client.WithBudget(modelTimeout))
 	m.must(err)
 	m.port = redis.NewClient(&redis.Options{Addr: m.cluster.Endpoints().Redis, Password: m.token(), MaxRetries: -1})
 }
@@ -190,7 +190,7 @@ func (m *model) must(err error) {
 func (m *model) eventually(try func() error) {
 	m.t.Helper()
 	err := try()
-	for deadline := time.Now().Add(modelPatience); err != nil && time.Now().Before(deadline); err = try() {
+	for deadline := time.Now().Add(modelTimeout); err != nil && time.Now().Before(deadline); err = try() {
 		time.Sleep(20 * time.Millisecond)
 	}
 	m.must(err)
@@ -198,11 +198,11 @@ func (m *model) eventually(try func() error) {
 
 func (m *model) try(format string, args ...any) (string, error) {
 	command := fmt.Sprintf(format, args...)
-	words := append(strings.Fields(command), "--timeout", modelPatience.String())
+	words := append(strings.Fields(command), "--timeout", modelTimeout.String())
 	if m.token() != "" {
 		words = append(words, "--token-file", filepath.Join(m.dir, "token"))
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, 2*modelPatience)
+	ctx, cancel := context.WithTimeout(m.ctx, 2*modelTimeout)
 	defer cancel()
 	server := m.cluster.Endpoints().RPC
 	if i := slices.Index(words, "--server"); i >= 0 {

@@ -25,7 +25,7 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-func TestCountersComeAlongAndNeverGoBack(t *testing.T) {
+func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{}).Endpoints().RPC

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestAClusterThatIsNotThereIsSaidAtOnce(t *testing.T) {
+func TestUnreachableClusterIsReportedImmediately(t *testing.T) {
 	for _, args := range [][]string{{"status"}, {"alloc", "1"}, {"drain", "a1"}, {"watch"}, {"nodes"}} {
 		began := time.Now()
 		code, out, errs := ctl("127.0.0.1:1", args...)
@@ -31,7 +31,7 @@ func TestAClusterThatIsNotThereIsSaidAtOnce(t *testing.T) {
 	}
 }
 
-func TestTheServerIsTakenFromTheEnvironmentToo(t *testing.T) {
+func TestServerFlagDefaultsToEnvironment(t *testing.T) {
 	t.Setenv(app.ServerVariable, clienttest.Listen(t, 1).Addrs()[0])
 	if code, out, errs := ctl("", "current", "1", "--output", "json"); code != 0 || out != "{\"key\":\"1\",\"current\":0}\n" {
 		t.Errorf("%d %q %q", code, out, errs)
@@ -42,7 +42,7 @@ func TestTheServerIsTakenFromTheEnvironmentToo(t *testing.T) {
 }
 
 // silentServer returns the address of a listener that accepts connections but never replies.
-func mute(t *testing.T) string {
+func silentServer(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -52,10 +52,10 @@ func mute(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func TestAServerThatIsNoneOfOursOrNotReadyIsNamed(t *testing.T) {
+func TestErrorNamesSilentOrUnreadyServer(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	at := mute(t)
+	at := silentServer(t)
 	c, err := cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Allocs: 1, Alloc: func(a *node.AllocConfig) { a.Stores = []string{"127.0.0.1:1"} }})
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestAServerThatIsNoneOfOursOrNotReadyIsNamed(t *testing.T) {
 		{starting, "alloc 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 300 * time.Millisecond},
 		{starting, "watch-keys 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 300 * time.Millisecond},
 	} {
-		if code, out, errs := timely(c.server, c.timeout, strings.Fields(c.command)...); code != 1 || out != "" || !strings.HasPrefix(errs, c.says) || strings.Count(errs, "\n") != 1 {
+		if code, out, errs := ctlWithTimeout(c.server, c.timeout, strings.Fields(c.command)...); code != 1 || out != "" || !strings.HasPrefix(errs, c.says) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%s: %d %q %q", c.command, code, out, errs)
 		}
 	}

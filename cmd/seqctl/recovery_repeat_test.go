@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestRestoringOneBackupTwiceRepeatsNothing(t *testing.T) {
+func TestRestoringOneBackupTwiceRepeatsNoNumbers(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	dir, seen := t.TempDir(), map[string]bool{}

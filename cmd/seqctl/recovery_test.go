@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestStatusAsksForABackupUntilOneCoversTheCounters(t *testing.T) {
+func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := cluster.StartFor(t, cluster.Options{Stores: 1})
@@ -47,7 +47,7 @@ func TestStatusAsksForABackupUntilOneCoversTheCounters(t *testing.T) {
 	}
 }
 
-func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
+func TestLargeAdvanceIsBackedUpAndRestoredWithItsGaps(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -82,7 +82,7 @@ func TestAJumpIsBackedUpAndRestoredWithItsHistory(t *testing.T) {
 	}
 }
 
-func TestABackupOfAClosedSetIsNotTrusted(t *testing.T) {
+func TestBackupOfClosedSetRequiresExplicitMargin(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "b")
@@ -103,7 +103,7 @@ func TestABackupOfAClosedSetIsNotTrusted(t *testing.T) {
 }
 
 // Not parallel: another test could take the cluster's ports while it is stopped.
-func TestANewerBackupExposesARollback(t *testing.T) {
+func TestNewerBackupRevealsRolledBackStore(t *testing.T) {
 	testenv.Long(t)
 	data, image, backups := t.TempDir(), t.TempDir(), t.TempDir()
 	var c *cluster.Cluster

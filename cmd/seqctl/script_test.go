@@ -114,7 +114,7 @@ func ctl(server string, args ...string) (code int, stdout, stderr string) {
 
 // ctlWithTimeout runs a command with --timeout. It reruns the command if a stalled machine made it
 // overshoot the timeout, so the command must be idempotent.
-func timely(server string, timeout time.Duration, args ...string) (code int, stdout, stderr string) {
+func ctlWithTimeout(server string, timeout time.Duration, args ...string) (code int, stdout, stderr string) {
 	for range 5 {
 		began := time.Now()
 		code, stdout, stderr = ctl(server, append(args, "--timeout", timeout.String())...)

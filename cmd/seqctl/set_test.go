@@ -39,7 +39,7 @@ func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 
 // migrationReplies scripts a migration: SetMove returns began, and successive polls return the
 // statuses in then.
-func moving(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replies {
+func migrationReplies(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replies {
 	r := replies{"SetMove": {&seqpb.SetMoveReply{Move: began}}}
 	for _, m := range then {
 		r["SetMoves"] = append(r["SetMoves"], &seqpb.SetMovesReply{Moves: []*seqpb.MoveStatus{m}})
@@ -60,7 +60,7 @@ s2              unreachable     0/2       0     0     0.0  3      uid:0-1000
 	})
 }
 
-func TestSetsOfARealCluster(t *testing.T) {
+func TestSetMoveDryRunResolvesRanges(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1}).Endpoints().RPC
@@ -77,7 +77,7 @@ func TestSetsOfARealCluster(t *testing.T) {
 	}
 }
 
-func TestChangesOfSetsReachTheCluster(t *testing.T) {
+func TestSetCommandsSendExpectedRequests(t *testing.T) {
 	s := scripted(t, replies{
 		"SetCreate": {&seqpb.SetChangeReply{MapVersion: 7}}, "SetRetire": {&seqpb.SetChangeReply{MapVersion: 8}},
 		"SetAbort": {&seqpb.SetMoveReply{Move: moveAt("aborting", 10)}},
@@ -99,10 +99,10 @@ func TestChangesOfSetsReachTheCluster(t *testing.T) {
 	}
 }
 
-func TestAMoveIsFollowedToItsEnd(t *testing.T) {
+func TestSetMoveReportsProgressUntilDone(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
-	s := scripted(t, moving(moveAt("copying", 0), moveAt("frozen", 40), moveAt("committed", 80), moveAt("done", 100)))
+	s := scripted(t, migrationReplies(moveAt("copying", 0), moveAt("frozen", 40), moveAt("committed", 80), moveAt("done", 100)))
 	code, out, errs := ctl(s.addr, strings.Fields("set move --from s1 --to s2 --all --yes --output json")...)
 	want := `{"id":"3","from":"s1","to":"s2","ranges":["uid:0-1000"],"state":"done","keys":100,"keys_total":100,"parts":2,"frozen_ms":31,` +
 		`"frozen_p99_ms":30,"keys_per_second":50,"eta_seconds":0,"seconds":2.5,"checksum":"00ff","moved":["uid:0-1000"]}` + "\n"
@@ -114,17 +114,17 @@ func TestAMoveIsFollowedToItsEnd(t *testing.T) {
 	}
 }
 
-func TestAMoveThatWasAbortedIsAFailure(t *testing.T) {
+func TestSetMoveFailsIfMigrationIsAborted(t *testing.T) {
 	end := moveAt("aborted", 40)
 	end.Reason, end.Moved = "the checksums differ", []string{"uid:0-400"}
-	code, out, errs := ctl(scripted(t, moving(moveAt("copying", 0), end)).addr, strings.Fields("set move --from s1 --to s2 --all --yes --output json")...)
+	code, out, errs := ctl(scripted(t, migrationReplies(moveAt("copying", 0), end)).addr, strings.Fields("set move --from s1 --to s2 --all --yes --output json")...)
 	if code != 1 || !strings.Contains(out, `"state":"aborted"`) || !strings.Contains(errs, "error: move 3 was aborted: the checksums differ: uid:0-400 stays with set s2") {
 		t.Errorf("exit %d, %q, %q", code, out, errs)
 	}
 }
 
-func TestAnInterruptedMoveGoesOn(t *testing.T) {
-	s := scripted(t, moving(moveAt("copying", 0), moveAt("copying", 0)))
+func TestInterruptingSetMoveDoesNotAbortMigration(t *testing.T) {
+	s := scripted(t, migrationReplies(moveAt("copying", 0), moveAt("copying", 0)))
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
@@ -160,7 +160,7 @@ func TestStatusShowsAllSets(t *testing.T) {
 
 // Migrations in progress appear in every Set overview, and a stalled one is shown with its cause
 // and remedy.
-func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
+func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	stuck := moveAt("copying", 40)
@@ -184,7 +184,7 @@ func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 		{"set status", stuck, []string{"copying    40  100      2         31      50     -  uid:0-1000"}},
 		{"set status", aborted, []string{"aborted    40   -      2         31       -     -  uid:0-1000  an operator wanted it"}},
 	} {
-		r := moving(nil, c.moving)
+		r := migrationReplies(nil, c.moving)
 		r["Status"], r["SetList"] = []any{st}, []any{twoSets()}
 		code, out, errs := ctl(scripted(t, r).addr, strings.Fields(c.args)...)
 		for _, want := range c.want {
@@ -196,7 +196,7 @@ func TestMovesUnderWayAreSeenWhereverSetsAre(t *testing.T) {
 }
 
 // A reply lost between two servers is an unknown result, not a refusal by the first server.
-func TestWhatWasLostBetweenServersIsAskedAgainIfThatDoesNoHarm(t *testing.T) {
+func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
 	if !stores.Passing(nil, lost, true) || stores.Passing(nil, lost, false) {
 		t.Error("asked again where it does harm, or not where it does none")
@@ -208,7 +208,7 @@ func TestWhatWasLostBetweenServersIsAskedAgainIfThatDoesNoHarm(t *testing.T) {
 }
 
 // A leaderless directory must not be reported as a version mismatch.
-func TestADirectoryWithoutALeaderIsSaidToBeOne(t *testing.T) {
+func TestLeaderlessDirectoryIsReportedAsRetryable(t *testing.T) {
 	err := app.Explain(&rpc.Error{Answered: true, Code: seqpb.Code_CODE_NOT_READY, Text: "no leader"}, app.AdminCall{})
 	if text := err.Error(); strings.Contains(text, "version") || !strings.Contains(text, "try again") {
 		t.Error(text)

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestANewTokenIsPrintedOnceAndNeverSent(t *testing.T) {
+func TestUserAddPrintsTokenAndSendsOnlyItsHash(t *testing.T) {
 	s := scripted(t, replies{"UserAdd": {&seqpb.UserChangeReply{}}, "UserRemove": {&seqpb.UserChangeReply{}}, "UserList": {&seqpb.UserListReply{Users: []*seqpb.User{
 		{Name: "im", Role: "allocate", Space: "conv", Prefix: "im:", Rate: 50, HasToken: true}, {Name: "ann", Role: "admin", HasToken: true},
 		{Name: "anonymous", Role: "read"}, {Name: "cert", Role: "read"},

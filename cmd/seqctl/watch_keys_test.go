@@ -74,7 +74,7 @@ func (w *watching) want(key string, current int64) {
 
 // provokeMissedValues advances a key without reading the output, until the command prints a line
 // that contains says. It returns that line.
-func (w *watching) miss(cl *client.Client, key client.Key, says string) (missed string) {
+func (w *watching) provokeMissedValues(cl *client.Client, key client.Key, says string) (missed string) {
 	w.t.Helper()
 	for n := int64(1e9); missed == ""; {
 		for range 50 {
@@ -97,7 +97,7 @@ func advance(t *testing.T, cl *client.Client, key client.Key, to int64) {
 	}
 }
 
-func TestWatchedKeysAreLinesOfJSON(t *testing.T) {
+func TestWatchKeysPrintsJSONLines(t *testing.T) {
 	for _, flag := range []string{"--json", "--output=json"} {
 		c := clienttest.Listen(t, 1)
 		cl, ab, odd := c.Client(t), client.Name("conv", "a=b"), client.Name("conv", "-7 \x1b")
@@ -110,12 +110,12 @@ func TestWatchedKeysAreLinesOfJSON(t *testing.T) {
 		w.want("-7 \x1b", 9)
 		advance(t, cl, ab, 1<<62)
 		w.want("a=b", 1<<62)
-		w.miss(cl, odd, `,"missed":true}`)
+		w.provokeMissedValues(cl, odd, `,"missed":true}`)
 		w.interrupt()
 	}
 }
 
-func TestWatchedKeysAreLinesForPeople(t *testing.T) {
+func TestWatchKeysPrintsHumanReadableLines(t *testing.T) {
 	testenv.Slow(t)
 	c := clienttest.Listen(t, 1)
 	cl, server := c.Client(t), c.Addrs()[0]
@@ -130,17 +130,17 @@ func TestWatchedKeysAreLinesForPeople(t *testing.T) {
 	want(w.next(), "42  1")
 	advance(t, cl, client.UID(42), 6)
 	want(w.next(), `42  6  \+5`)
-	want(w.miss(cl, client.UID(42), "missed"), `42  \d+  \+\d+  values in between were missed`)
+	want(w.provokeMissedValues(cl, client.UID(42), "missed"), `42  \d+  \+\d+  values in between were missed`)
 	w.interrupt()
 	advance(t, cl, client.UID(42), 2e9)
-	if code, text, errs := timely(server, 300*time.Millisecond, "watch-keys", "42"); code != 0 || errs != "" || !strings.HasSuffix(text, "  42  2000000000\n") {
+	if code, text, errs := ctlWithTimeout(server, 300*time.Millisecond, "watch-keys", "42"); code != 0 || errs != "" || !strings.HasSuffix(text, "  42  2000000000\n") {
 		t.Errorf("%d %q %q", code, text, errs)
 	}
 }
 
 // The watch keeps retrying these keys, so it does not end. One error line may cover several keys
 // that failed together.
-func TestKeysThatNoNodeTakesAreToldOnStderr(t *testing.T) {
+func TestWatchKeysReportsUnwatchableKeysOnStderr(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := clienttest.Listen(t, 1)
@@ -176,7 +176,7 @@ func TestKeysThatNoNodeTakesAreToldOnStderr(t *testing.T) {
 	}
 }
 
-func TestMoreKeysAreCounted(t *testing.T) {
+func TestAndMoreFormatsKeyCount(t *testing.T) {
 	for n, want := range []string{"", "; and 1 more key", "; and 2 more keys"} {
 		if got := numbers.AndMore(n); got != want {
 			t.Errorf("%d: %q", n, got)
@@ -186,7 +186,7 @@ func TestMoreKeysAreCounted(t *testing.T) {
 
 // If the reader of the output pipe has exited, the watch fails at the next value with an error
 // message.
-func TestAWatchWhoseOutputIsClosedEnds(t *testing.T) {
+func TestWatchKeysExitsWhenOutputIsClosed(t *testing.T) {
 	c := clienttest.Listen(t, 1)
 	r, out := io.Pipe()
 	ended := make(chan int)

@@ -88,7 +88,7 @@ func (d *dev) alloc(t *testing.T) int64 {
 	return r.First
 }
 
-func TestDevServesAndLeavesNothingBehind(t *testing.T) {
+func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	testenv.Slow(t)
 	t.Setenv("TMPDIR", t.TempDir())
 	d := startDev(t, "--step-policy", "adaptive", "--step-min", "7", "--step-max", "500")
@@ -153,7 +153,7 @@ func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 	}
 }
 
-func TestDevKeepsItsStateAndOthersOut(t *testing.T) {
+func TestDevPersistsStateAndLocksDataDirectory(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	for want := int64(1); want <= 3; want++ {
@@ -169,7 +169,7 @@ func TestDevKeepsItsStateAndOthersOut(t *testing.T) {
 	}
 }
 
-func TestDevServesWhereItIsTold(t *testing.T) {
+func TestDevFailsWhenListenAddressIsInUse(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +182,7 @@ func TestDevServesWhereItIsTold(t *testing.T) {
 	}
 }
 
-func TestDevRefusesWhatMakesNoSense(t *testing.T) {
+func TestDevRejectsInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{
 		{"--sets", "0"}, {"--stores", "0"}, {"--allocs", "0"}, {"--lease-ttl", "1ms"}, {"--raft-timeout", "401ms"}, {"--lease-ttl", "x"}, {"--listen", "nonsense"},
 		{"--listen", ""}, {"--listen", "0.0.0.0:0"}, {"--http", ":0"}, {"--redis", "127.0.0.1:99999"}, {"--log-level", "loud"}, {"--step", "0"}, {"--step-policy", "clever"}, {"--step-min", "9", "--step-max", "8"}, {"more"},

@@ -50,7 +50,7 @@ func TestInitFoldersCanBeMovedAndShared(t *testing.T) {
 	expect(t, 0, "run --check-config --tls-dir c/n2", "advertise_host: seq-1.invalid", "is not a setting", "did you mean SEQ_LEASE_TTL?")
 }
 
-func TestJoiningNodesInheritTheFirstOptions(t *testing.T) {
+func TestJoiningNodesInheritOptionsOfFirstInit(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --out c", "user add")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
@@ -91,7 +91,7 @@ func TestInitRefusesBadInput(t *testing.T) {
 	}
 }
 
-func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
+func TestCheckConfigReportsStartupErrors(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expect(t, 0, "init --nodes n1=localhost,n2=localhost:8100 --out c")
 	noError(t, disk.Identity{Format: disk.FormatVersion, Cluster: "seqsvr", Set: "s1", Node: "other"}.Save("c"))
@@ -134,7 +134,7 @@ func TestCheckConfigFindsWhatWouldFailAtStart(t *testing.T) {
 	}
 }
 
-func TestPastedConfigurationNamesTheCause(t *testing.T) {
+func TestCheckConfigReportsCopyAndPasteArtifacts(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for text, want := range map[string]string{
 		"```yaml\ndata: d\n```\n":  "Markdown fence in line 1",

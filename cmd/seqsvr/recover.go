@@ -75,11 +75,11 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if err := r.checkCluster(cmd.Context(), out, source.Meta); err != nil {
 		return false, err
 	}
-	assumed, err := r.assume(source)
+	assumed, err := r.chooseMargin(source)
 	if err != nil {
 		return false, err
 	}
-	journal, err := restores.ReadJournal(r.journalled())
+	journal, err := restores.ReadJournal(r.journalPaths())
 	if err != nil {
 		return false, err
 	}
@@ -195,7 +195,7 @@ func readBackup(path string) (*backup.Summary, error) {
 	return &s, nil
 }
 
-func (r *recovery) assume(source *backup.Summary) (restores.Assumption, error) {
+func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, error) {
 	if r.margin != 0 {
 		return restores.Assumption{Margin: int64(r.margin)}, nil
 	}
@@ -209,7 +209,7 @@ func (r *recovery) assume(source *backup.Summary) (restores.Assumption, error) {
 
 // journalPaths returns a file path in each directory that holds backups older than this recovery.
 // The restore journals are kept in those directories.
-func (r *recovery) journalled() (paths []string) {
+func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
 	}

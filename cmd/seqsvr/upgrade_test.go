@@ -29,7 +29,7 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-func TestDevServesReleasedData(t *testing.T) {
+func TestDevServesDataFromEarlierReleases(t *testing.T) {
 	testenv.Long(t)
 	for _, name := range append(fixtures.Names(t, "*-stopped"), fixtures.Names(t, "*-killed")...) {
 		t.Run(name, func(t *testing.T) {
@@ -63,7 +63,7 @@ func TestDevServesReleasedData(t *testing.T) {
 }
 
 // Format 1 placed uids above 2^32 differently from later formats.
-func TestLargeUIDsOfReleasedDataContinue(t *testing.T) {
+func TestLargeUIDCountersContinueAfterUpgrade(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*-wide") {
 		t.Run(name, func(t *testing.T) {
@@ -118,7 +118,7 @@ func checkUsersAndCutover(ctx context.Context, t *testing.T, d *dev) {
 	}
 }
 
-func TestBackupsOfReleasedData(t *testing.T) {
+func TestBackupsFromEarlierReleasesAreReadable(t *testing.T) {
 	check := func(name string, r io.Reader, uid uint64, want int64) {
 		var got int64
 		_, err := backup.Read(r, func(c backup.Counter) error {

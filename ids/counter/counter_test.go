@@ -14,7 +14,7 @@ import (
 )
 
 // Two clients simulate two processes with the same configuration, each started three times.
-func TestProcessesOfARealClusterShareNoID(t *testing.T) {
+func TestIDsAreUniqueAcrossProcessesOnRealCluster(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)

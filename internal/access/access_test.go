@@ -24,9 +24,9 @@ func listOf(t *testing.T, users ...User) Users {
 	return u
 }
 
-var boss = User{Name: "boss", Role: Admin, Token: HashToken("b")}
+var adminUser = User{Name: "boss", Role: Admin, Token: HashToken("b")}
 
-func TestTheListAlwaysHasAnAdministrator(t *testing.T) {
+func TestUserListAlwaysHasAdministrator(t *testing.T) {
 	var none Users
 	for _, first := range []User{
 		{Name: "app", Role: Operate, Token: HashToken("a")},
@@ -36,7 +36,7 @@ func TestTheListAlwaysHasAnAdministrator(t *testing.T) {
 			t.Errorf("%+v was taken as the first user", first)
 		}
 	}
-	u := listOf(t, boss, User{Name: "app", Role: Read, Token: HashToken("a")})
+	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")})
 	if _, err := u.Remove("boss"); err == nil {
 		t.Error("the last administrator was removed while there are other users")
 	}
@@ -49,8 +49,8 @@ func TestTheListAlwaysHasAnAdministrator(t *testing.T) {
 	}
 }
 
-func TestAListIsNeverChangedInPlace(t *testing.T) {
-	u := listOf(t, boss, User{Name: "zoe", Role: Read})
+func TestAddAndRemoveDoNotModifyOriginalList(t *testing.T) {
+	u := listOf(t, adminUser, User{Name: "zoe", Role: Read})
 	before := append([]User{}, u.List...)
 	if _, err := u.Add(User{Name: "ann", Role: Read}, ""); err != nil {
 		t.Fatal(err)
@@ -63,8 +63,8 @@ func TestAListIsNeverChangedInPlace(t *testing.T) {
 	}
 }
 
-func TestUsersReadBack(t *testing.T) {
-	u := listOf(t, boss, User{Name: "im", Role: Allocate, Space: "conv", Prefix: "im:", Rate: 500, Token: HashToken("i")})
+func TestUsersEncodingRoundTrips(t *testing.T) {
+	u := listOf(t, adminUser, User{Name: "im", Role: Allocate, Space: "conv", Prefix: "im:", Rate: 500, Token: HashToken("i")})
 	b := u.Encode(nil)
 	got, err := DecodeUsers(b)
 	if err != nil || !reflect.DeepEqual(got, u) {
@@ -81,7 +81,7 @@ func TestUsersReadBack(t *testing.T) {
 }
 
 func FuzzDecodeUsers(f *testing.F) {
-	u := Users{Version: 2, Key: "k", List: []User{boss}}
+	u := Users{Version: 2, Key: "k", List: []User{adminUser}}
 	f.Add(u.Encode(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		u, err := DecodeUsers(b)
@@ -93,7 +93,7 @@ func FuzzDecodeUsers(f *testing.F) {
 	})
 }
 
-func TestWithoutUsersEverybodyMayDoEverything(t *testing.T) {
+func TestGuardAllowsEverythingWithoutUsers(t *testing.T) {
 	g := NewGuard()
 	g.Replace(Users{})
 	for name, l := range map[string]*Login{"no guard": nil, "no users": g.Login(Caller{}, ""), "a useless token": g.Login(Caller{}, "x")} {
@@ -105,7 +105,7 @@ func TestWithoutUsersEverybodyMayDoEverything(t *testing.T) {
 
 // Requiring a certificate ensures that only its creators can use a new cluster that is exposed on a
 // network.
-func TestWithoutUsersTLSWantsACertificate(t *testing.T) {
+func TestTLSRequiresClientCertificateWithoutUsers(t *testing.T) {
 	g := NewGuard()
 	g.Replace(Users{})
 	rule := Rule{Role: Read}
@@ -122,9 +122,9 @@ func TestWithoutUsersTLSWantsACertificate(t *testing.T) {
 	}
 }
 
-func TestRolesAndKeys(t *testing.T) {
+func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 	g := NewGuard()
-	g.Learn(listOf(t, boss,
+	g.Learn(listOf(t, adminUser,
 		User{Name: "reader", Role: Read, Token: HashToken("r")},
 		User{Name: "im", Role: Operate, Space: "conv", Prefix: "im:", Token: HashToken("i")},
 		User{Name: "cert", Role: Allocate}))
@@ -173,8 +173,8 @@ func TestRolesAndKeys(t *testing.T) {
 	}
 }
 
-func TestARemovalReachesWhatIsOpen(t *testing.T) {
-	u := listOf(t, boss, User{Name: "app", Role: Read, Token: HashToken("a")})
+func TestRemovingUserRevokesOpenLoginsAndStreams(t *testing.T) {
+	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")})
 	g := NewGuard()
 	l := g.Login(Caller{}, "a") // this login predates the first user
 	g.Learn(u)
@@ -204,10 +204,10 @@ func asDenied(err error, to **DeniedError) bool {
 	return ok
 }
 
-func TestTheRateOfAUserHolds(t *testing.T) {
+func TestUserRateLimitAppliesAcrossConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
-		g.Learn(listOf(t, boss, User{Name: "app", Role: Read, Rate: 100, Token: HashToken("a")}))
+		g.Learn(listOf(t, adminUser, User{Name: "app", Role: Read, Rate: 100, Token: HashToken("a")}))
 		one, two := g.Login(Caller{}, "a"), g.Login(Caller{}, "a")
 		had := 0
 		for range 2000 { // runs for 10 simulated seconds
@@ -234,15 +234,15 @@ func TestTokensAreRandom(t *testing.T) {
 	}
 }
 
-func TestEveryRuleNamesItsDoor(t *testing.T) {
+func TestEveryRuleHasProtocolPrefix(t *testing.T) {
 	if n := len(Names(RPC)) + len(Names(Redis)) + len(Names(HTTP)); n != len(rules) {
 		t.Errorf("%d of %d rules are of a door", n, len(rules))
 	}
 }
 
-func TestATicketIsOfOneUserForAWhile(t *testing.T) {
+func TestTicketIsBoundToUserAndExpires(t *testing.T) {
 	g, now := NewGuard(), time.Unix(1_800_000_000, 0)
-	u := listOf(t, boss, User{Name: "app", Role: Read, Token: HashToken("a")}, User{Name: Anonymous, Role: Read})
+	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")}, User{Name: Anonymous, Role: Read})
 	g.Learn(u)
 	app := g.Login(Caller{}, "a").Ticket(now)
 	for name, l := range map[string]*Login{"nobody": g.Login(Caller{}, ""), "a wrong token": g.Login(Caller{}, "x"), "a node": g.Login(Caller{}, "key")} {
@@ -274,7 +274,7 @@ func TestATicketIsOfOneUserForAWhile(t *testing.T) {
 	}
 }
 
-func TestKeysOfACutoverAreForNodesAlone(t *testing.T) {
+func TestGuardTracksCutoverKeysAndIdentifiesNodes(t *testing.T) {
 	u, err := Users{}.Begin(Cutover{ID: "1", Addr: "h:6379", Password: "p", Pattern: "seq:*", Names: "conv"}, "key")
 	if err != nil {
 		t.Fatal(err)
@@ -286,7 +286,7 @@ func TestKeysOfACutoverAreForNodesAlone(t *testing.T) {
 	if err != nil || u.Cutover.Password != "p" {
 		t.Fatalf("%+v, %v", u, err)
 	}
-	if u, err = u.Add(boss, "other"); err != nil || u.Cutover == nil {
+	if u, err = u.Add(adminUser, "other"); err != nil || u.Cutover == nil {
 		t.Fatalf("a new user ends the cut-over: %v", err)
 	}
 	g := NewGuard()
@@ -309,7 +309,7 @@ func TestKeysOfACutoverAreForNodesAlone(t *testing.T) {
 	}
 }
 
-func TestKeysOfACutoverAreWhereTheRedisPortHasThem(t *testing.T) {
+func TestCutoverMapsKeysToSameSpacesAsRedisPort(t *testing.T) {
 	c := Cutover{Pattern: "*", Names: "conv"}
 	for key, space := range map[string]string{
 		"0": "uid", "42": "uid", "18446744073709551615": "uid",
@@ -321,7 +321,7 @@ func TestKeysOfACutoverAreWhereTheRedisPortHasThem(t *testing.T) {
 	}
 }
 
-func TestPatternsMatchAsInRedis(t *testing.T) {
+func TestCutoverPatternsMatchLikeRedisGlobs(t *testing.T) {
 	for _, c := range []struct {
 		pattern, key string
 		want         bool

@@ -59,11 +59,11 @@ func (c *Cutover) SpaceOf(key string) string {
 // Matches reports whether a key in the Redis server matches the pattern and is not a bookkeeping
 // key.
 func (c *Cutover) Matches(key string) bool {
-	return globs(c.Pattern, key) && !strings.HasPrefix(key, cutoverPrefix)
+	return globMatch(c.Pattern, key) && !strings.HasPrefix(key, cutoverPrefix)
 }
 
 // globMatch matches text against a Redis glob pattern. It does not support character classes.
-func globs(pattern, text string) bool {
+func globMatch(pattern, text string) bool {
 	star, mark := -1, 0
 	p, t := 0, 0
 	for t < len(text) {
@@ -142,11 +142,11 @@ func (g *Guard) Cutover() *Cutover {
 	if g == nil {
 		return nil
 	}
-	return g.known.Load().users.Cutover
+	return g.index.Load().users.Cutover
 }
 
 // ProvenNode reports whether the caller is in this process or has shown a node's credentials.
 // Unlike IsNode, it is false for other callers even in a cluster without users.
 func (l *Login) ProvenNode() bool {
-	return l == nil || l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.known.Load().key
+	return l == nil || l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.index.Load().key
 }

@@ -19,7 +19,7 @@ type Guard struct {
 	// Starting, if set before the ports open, is closed when Await should stop waiting.
 	Starting <-chan struct{}
 
-	known atomic.Pointer[known]
+	index atomic.Pointer[userIndex]
 
 	mu sync.Mutex
 	// holds contains the long-running operations, such as streams, that are canceled when they lose
@@ -30,7 +30,7 @@ type Guard struct {
 }
 
 // userIndex is a user list indexed by token and by name.
-type known struct {
+type userIndex struct {
 	source  source
 	users   Users
 	key     TokenHash
@@ -54,18 +54,18 @@ const (
 // member is a user together with the user's rate limiter on this node.
 type member struct {
 	User
-	pace pace
+	limiter rateLimiter
 }
 
 // NewGuard returns a Guard that has no user list yet.
 func NewGuard() *Guard {
 	g := &Guard{holds: map[*hold]struct{}{}, changed: make(chan struct{})}
-	g.known.Store(&known{})
+	g.index.Store(&userIndex{})
 	return g
 }
 
 // Users returns the user list that the node currently enforces.
-func (g *Guard) Users() Users { return g.known.Load().users }
+func (g *Guard) Users() Users { return g.index.Load().users }
 
 // Changed returns a channel that is closed the next time the user list is replaced.
 func (g *Guard) Changed() <-chan struct{} {
@@ -80,7 +80,7 @@ func (g *Guard) Key() string {
 	if g == nil {
 		return ""
 	}
-	return g.known.Load().users.Key
+	return g.index.Load().users.Key
 }
 
 // Learn installs a user list from the stores unless the Guard already has a confirmed list that is
@@ -88,7 +88,7 @@ func (g *Guard) Key() string {
 func (g *Guard) Learn(u Users) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if k := g.known.Load(); k.source != confirmed || u.Version > k.users.Version {
+	if k := g.index.Load(); k.source != confirmed || u.Version > k.users.Version {
 		g.replace(u, confirmed)
 	}
 }
@@ -104,7 +104,7 @@ func (g *Guard) Recall(u Users) { g.set(u, recalled) }
 func (g *Guard) set(u Users, from source) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	k := g.known.Load()
+	k := g.index.Load()
 	if was := &k.users; from != k.source || u.Version != was.Version || u.Key != was.Key || !slices.Equal(u.List, was.List) {
 		g.replace(u, from)
 	}
@@ -114,7 +114,7 @@ var errNotReady = &DeniedError{Code: seqpb.Code_CODE_NOT_READY, Text: "this node
 
 // Ready returns a retryable error until the stores have confirmed the user list.
 func (g *Guard) Ready() error {
-	if g != nil && g.known.Load().source != confirmed {
+	if g != nil && g.index.Load().source != confirmed {
 		return errNotReady
 	}
 	return nil
@@ -142,8 +142,8 @@ func (g *Guard) Await(ctx context.Context) {
 }
 
 func (g *Guard) replace(u Users, from source) {
-	old := g.known.Load()
-	k := &known{source: from, users: u, key: HashToken(u.Key), byToken: map[TokenHash]*member{}, byName: map[string]*member{}}
+	old := g.index.Load()
+	k := &userIndex{source: from, users: u, key: HashToken(u.Key), byToken: map[TokenHash]*member{}, byName: map[string]*member{}}
 	for _, user := range u.List {
 		m := old.byName[user.Name]
 		if m == nil || m.User != user {
@@ -154,7 +154,7 @@ func (g *Guard) replace(u Users, from source) {
 			k.byToken[user.Token] = m
 		}
 	}
-	g.known.Store(k)
+	g.index.Store(k)
 	close(g.changed)
 	g.changed = make(chan struct{})
 	for h := range g.holds {
@@ -166,7 +166,7 @@ func (g *Guard) replace(u Users, from source) {
 }
 
 // HasUsers reports whether any user exists, which means that authentication is enabled.
-func (g *Guard) HasUsers() bool { return g != nil && len(g.known.Load().users.List) > 0 }
+func (g *Guard) HasUsers() bool { return g != nil && len(g.index.Load().users.List) > 0 }
 
 // Login holds the credentials of a connection's peer. Its permissions follow the current user list,
 // so a change also applies to open connections. A nil Login may do everything.
@@ -175,12 +175,12 @@ type Login struct {
 	// caller is the identity that was proven without a token.
 	caller Caller
 	token  TokenHash
-	seen   atomic.Pointer[standing]
+	cached atomic.Pointer[identity]
 }
 
 // identity is the result of resolving a login against one version of the user list.
-type standing struct {
-	by     *known
+type identity struct {
+	by     *userIndex
 	caller Caller
 	role   Role
 	// user is nil if the caller is a node or if the cluster has no users.
@@ -205,12 +205,12 @@ func (l *Login) WithToken(token string) *Login {
 	return l.guard.Login(l.caller, token)
 }
 
-func (l *Login) standing() *standing {
-	k := l.guard.known.Load()
-	if s := l.seen.Load(); s != nil && s.by == k {
+func (l *Login) resolve() *identity {
+	k := l.guard.index.Load()
+	if s := l.cached.Load(); s != nil && s.by == k {
 		return s
 	}
-	s := &standing{by: k, caller: l.caller}
+	s := &identity{by: k, caller: l.caller}
 	switch m := l.member(k); {
 	case k.source == missing:
 	case len(k.users.List) == 0 && (!l.caller.TLS || l.caller.Node != "" || l.caller.User != ""):
@@ -223,13 +223,13 @@ func (l *Login) standing() *standing {
 		s.unknown = l.token != (TokenHash{}) || l.caller.User != ""
 		s.caller.User = ""
 	}
-	l.seen.Store(s)
+	l.cached.Store(s)
 	return s
 }
 
 // member returns the user that the credentials identify. A token takes precedence over a
 // certificate, because the caller presented the token deliberately.
-func (l *Login) member(k *known) *member {
+func (l *Login) member(k *userIndex) *member {
 	switch {
 	case l.token != (TokenHash{}):
 		return k.byToken[l.token]
@@ -244,19 +244,19 @@ func (l *Login) Caller() Caller {
 	if l == nil {
 		return Caller{}
 	}
-	return l.standing().caller
+	return l.resolve().caller
 }
 
 // IsNode reports whether the caller is a node of the cluster. In a cluster without users, callers
 // do not have to prove that they are nodes.
-func (l *Login) IsNode() bool { return l == nil || l.standing().role == Node }
+func (l *Login) IsNode() bool { return l == nil || l.resolve().role == Node }
 
 // User returns the name of the logged-in user, or "" for anonymous callers and nodes.
 func (l *Login) User() string {
 	if l == nil {
 		return ""
 	}
-	if u := l.standing().user; u != nil && u.Name != Anonymous {
+	if u := l.resolve().user; u != nil && u.Name != Anonymous {
 		return u.Name
 	}
 	return ""
@@ -268,8 +268,8 @@ func (l *Login) Narrow() bool {
 	if l == nil {
 		return false
 	}
-	u := l.standing().user
-	return u != nil && u.narrow()
+	u := l.resolve().user
+	return u != nil && u.restricted()
 }
 
 // May returns nil if the rule admits the caller, and a *DeniedError otherwise.
@@ -277,7 +277,7 @@ func (l *Login) May(r Rule) error {
 	if l == nil {
 		return nil
 	}
-	s := l.standing()
+	s := l.resolve()
 	switch {
 	case r.Role == Node:
 		// Nodes are authenticated by certificate before this check. Without certificates, the
@@ -287,7 +287,7 @@ func (l *Login) May(r Rule) error {
 		return nil
 	case s.by.source != confirmed && (r != Rule{Read, Any} || s.role < Read):
 		return errNotReady
-	case s.role >= r.Role && (r.Scope != Whole || s.user == nil || !s.user.narrow()):
+	case s.role >= r.Role && (r.Scope != Whole || s.user == nil || !s.user.restricted()):
 		return nil
 	case len(s.by.users.List) == 0:
 		return &DeniedError{Code: seqpb.Code_CODE_UNAUTHORIZED, NeedsLogin: true, Text: "there are no users yet, so this needs a certificate (seqctl certs client makes one)"}
@@ -306,17 +306,17 @@ func (l *Login) Key(space string, name []byte) error {
 	if l == nil {
 		return nil
 	}
-	u := l.standing().user
-	if u == nil || !u.narrow() || space == u.Space && len(name) >= len(u.Prefix) && string(name[:len(u.Prefix)]) == u.Prefix {
+	u := l.resolve().user
+	if u == nil || !u.restricted() || space == u.Space && len(name) >= len(u.Prefix) && string(name[:len(u.Prefix)]) == u.Prefix {
 		return nil
 	}
-	return u.notYours()
+	return u.restrictionError()
 }
 
 // Spent returns the quota units that this node has charged to a user who has a rate.
 func (g *Guard) Spent(user string) uint64 {
-	if m := g.known.Load().byName[user]; m != nil {
-		return m.pace.spent.Load()
+	if m := g.index.Load().byName[user]; m != nil {
+		return m.limiter.spent.Load()
 	}
 	return 0
 }
@@ -326,14 +326,14 @@ func (l *Login) Spend(n uint64) error {
 	if l == nil {
 		return nil
 	}
-	u := l.standing().user
-	if u == nil || u.Rate == 0 || u.pace.take(time.Now(), u.Rate, n) {
+	u := l.resolve().user
+	if u == nil || u.Rate == 0 || u.limiter.take(time.Now(), u.Rate, n) {
 		return nil
 	}
 	return &DeniedError{Code: seqpb.Code_CODE_BUSY, Text: fmt.Sprintf("user %s is over the rate of %d per second: call less often", u.Name, u.Rate)}
 }
 
-func (u *member) notYours() error {
+func (u *member) restrictionError() error {
 	if u.Prefix == "" {
 		return denied("user %s is restricted to space %s", u.Name, u.Space)
 	}
@@ -342,7 +342,7 @@ func (u *member) notYours() error {
 
 // rateLimiter enforces a user's rate. Its until field is the time, in Unix nanoseconds, up to which
 // the user has already consumed the quota.
-type pace struct {
+type rateLimiter struct {
 	until atomic.Int64
 	spent atomic.Uint64
 }
@@ -351,7 +351,7 @@ type pace struct {
 // paceMost; later calls are rejected until the excess has elapsed.
 const paceAhead, paceMost = time.Second, time.Minute
 
-func (p *pace) take(now time.Time, rate uint32, n uint64) bool {
+func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
 	lasts := int64(min(float64(n)/float64(rate)*float64(time.Second), float64(paceMost)))
 	for {
 		was, at := p.until.Load(), now.UnixNano()

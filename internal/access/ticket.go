@@ -22,7 +22,7 @@ func (l *Login) Ticket(now time.Time) string {
 	if l.User() == "" {
 		return ""
 	}
-	s := l.standing()
+	s := l.resolve()
 	return s.by.ticket(&s.user.User, now.Add(TicketLasts).Unix())
 }
 
@@ -33,7 +33,7 @@ func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	}
 	name, rest, _ := strings.Cut(ticket, ":")
 	until, _, _ := strings.Cut(rest, ":")
-	k := g.known.Load()
+	k := g.index.Load()
 	m, there := k.byName[name]
 	end, err := strconv.ParseInt(until, 10, 64)
 	if there && err == nil && now.Unix() < end && hmac.Equal([]byte(ticket), []byte(k.ticket(&m.User, end))) {
@@ -42,7 +42,7 @@ func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	return g.Login(c, "")
 }
 
-func (k *known) ticket(u *User, until int64) string {
+func (k *userIndex) ticket(u *User, until int64) string {
 	text := fmt.Sprintf("%s:%d", u.Name, until)
 	h := hmac.New(sha256.New, k.key[:])
 	fmt.Fprintf(h, "ticket %s ", text)

@@ -40,7 +40,7 @@ func (u Users) Update(name string, change func(*User)) (Users, error) {
 	case now.Token != was.Token && was.Token != (TokenHash{}):
 		next.List = slices.Insert(next.List, oldAt, old)
 	}
-	if !next.administered() {
+	if !next.hasAdmin() {
 		return u, fmt.Errorf("user %q is the last administrator: add another one first", name)
 	}
 	if err := next.Check(); err != nil {

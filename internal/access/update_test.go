@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUpdateKeepsTokensAndRotationOverlaps(t *testing.T) {
+func TestUpdateKeepsOldTokenValidDuringRotation(t *testing.T) {
 	var users Users
 	step := func(next Users, err error) {
 		t.Helper()
@@ -17,7 +17,7 @@ func TestUpdateKeepsTokensAndRotationOverlaps(t *testing.T) {
 	roleOf := func(token string) Role {
 		g := NewGuard()
 		g.Replace(users)
-		return g.Login(Caller{}, token).standing().role
+		return g.Login(Caller{}, token).resolve().role
 	}
 	step(users.Add(User{Name: "root", Role: Admin}, "key"))
 	step(users.Add(User{Name: "app", Role: Read, Token: HashToken("first")}, ""))

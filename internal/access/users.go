@@ -36,7 +36,7 @@ type User struct {
 
 // restricted reports whether the user is limited to some keys, and therefore may not run operations
 // that concern all keys.
-func (u *User) narrow() bool { return u.Space != "" }
+func (u *User) restricted() bool { return u.Space != "" }
 
 // Users is the cluster's user list. While it is empty, every caller may do everything. The list is
 // never changed in place, so a copy of the struct is a snapshot.
@@ -73,7 +73,7 @@ func (u Users) Add(user User, key string) (Users, error) {
 	if next.Key == "" {
 		return u, errors.New("the first user comes without a key for the nodes")
 	}
-	if !next.administered() {
+	if !next.hasAdmin() {
 		return u, fmt.Errorf("the first user must be an administrator, because it turns authentication on: add one " +
 			"with the role admin, or first a user anonymous with the role admin, and remove that one once all " +
 			"clients log in")
@@ -88,7 +88,7 @@ func (u Users) Remove(name string) (Users, error) {
 		return u, fmt.Errorf("there is no user %q", name)
 	}
 	next := Users{Version: u.Version + 1, Key: u.Key, List: slices.Delete(slices.Clone(u.List), at, at+1), Cutover: u.Cutover}
-	if len(next.List) > 0 && !next.administered() {
+	if len(next.List) > 0 && !next.hasAdmin() {
 		return u, fmt.Errorf("user %q is the last administrator: add another one first, or remove the other users first", name)
 	}
 	return next, nil
@@ -98,8 +98,8 @@ func (u *Users) find(name string) (int, bool) {
 	return slices.BinarySearchFunc(u.List, name, func(o User, name string) int { return strings.Compare(o.Name, name) })
 }
 
-func (u *Users) administered() bool {
-	return slices.ContainsFunc(u.List, func(o User) bool { return o.Role == Admin && !o.narrow() })
+func (u *Users) hasAdmin() bool {
+	return slices.ContainsFunc(u.List, func(o User) bool { return o.Role == Admin && !o.restricted() })
 }
 
 // Check returns an error if the list violates an invariant that Add and Remove maintain.
@@ -115,7 +115,7 @@ func (u *Users) Check() error {
 			return fmt.Errorf("user %q is not in order", u.List[i].Name)
 		}
 	}
-	if len(u.List) > 0 && (u.Key == "" || !u.administered()) {
+	if len(u.List) > 0 && (u.Key == "" || !u.hasAdmin()) {
 		return fmt.Errorf("%d users without an administrator, or a key for the nodes", len(u.List))
 	}
 	if u.Cutover != nil {

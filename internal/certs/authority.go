@@ -19,7 +19,7 @@ import (
 type PEM struct{ Cert, Key []byte }
 
 // backdate is how far in the past a new certificate becomes valid, to tolerate slow clocks.
-const early = time.Hour
+const backdate = time.Hour
 
 // NewAuthority creates a cluster's certificate authority.
 func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
@@ -30,7 +30,7 @@ func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
 	c := &x509.Certificate{
 		// The CA's common name is the cluster's name.
 		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: cluster},
-		NotBefore: time.Now().Add(-early), NotAfter: time.Now().Add(valid),
+		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(valid),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
@@ -66,7 +66,7 @@ func (a *Authority) For(cluster string) *Authority { return &Authority{a.pair, c
 // Node issues a node certificate. hosts lists the DNS names and IP addresses at which clients reach
 // the node.
 func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM, error) {
-	c := a.blank(Name{Cluster: a.cluster, Node: name}, valid)
+	c := a.template(Name{Cluster: a.cluster, Node: name}, valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
@@ -80,16 +80,16 @@ func (a *Authority) Node(name string, hosts []string, valid time.Duration) (PEM,
 
 // User issues a client certificate with which a user logs in.
 func (a *Authority) User(name string, valid time.Duration) (PEM, error) {
-	c := a.blank(Name{Cluster: a.cluster, User: name}, valid)
+	c := a.template(Name{Cluster: a.cluster, User: name}, valid)
 	c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	return a.sign(c)
 }
 
-func (a *Authority) blank(n Name, valid time.Duration) *x509.Certificate {
+func (a *Authority) template(n Name, valid time.Duration) *x509.Certificate {
 	return &x509.Certificate{
 		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: n.Node + n.User},
 		URIs:      []*url.URL{n.url()},
-		NotBefore: time.Now().Add(-early), NotAfter: time.Now().Add(valid),
+		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(valid),
 		KeyUsage: x509.KeyUsageDigitalSignature,
 	}
 }

@@ -7,5 +7,5 @@ import "time"
 func (o *Own) LookAgain() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.looked = time.Time{}
+	o.lastPoll = time.Time{}
 }

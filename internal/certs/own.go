@@ -25,10 +25,10 @@ type Own struct {
 	// problem is called when changed files turn out to be invalid.
 	problem func(error)
 
-	mu     sync.Mutex // guards the fields below
-	looked time.Time
-	seen   [3]stamp
-	now    *loaded
+	mu       sync.Mutex // guards the fields below
+	lastPoll time.Time
+	seen     [3]stamp
+	now      *loaded
 	// hosts lists the hosts of the advertised addresses. refused is the reason why the files on
 	// disk are not in use.
 	hosts   []string
@@ -49,12 +49,12 @@ type stamp struct {
 }
 
 // pollInterval is the minimum time between checks of the files.
-const lookEvery = time.Second
+const pollInterval = time.Second
 
 // Open loads a node's certificate files. If a later reload fails, problem is called, from any
 // goroutine.
 func Open(f Files, cluster, node string, problem func(error)) (*Own, error) {
-	o := &Own{files: f, name: Name{Cluster: cluster, Node: node}, problem: problem, looked: time.Now()}
+	o := &Own{files: f, name: Name{Cluster: cluster, Node: node}, problem: problem, lastPoll: time.Now()}
 	var err error
 	if o.seen, err = f.stamps(); err != nil {
 		return nil, err
@@ -84,14 +84,14 @@ func (o *Own) load() (*loaded, error) {
 		return nil, err
 	}
 	l := &loaded{cert: cert, roots: roots, at: time.Now()}
-	if err := o.fits(l); err != nil {
+	if err := o.validate(l); err != nil {
 		return nil, fmt.Errorf("certificate %s: %w", o.files.Cert, err)
 	}
 	return l, nil
 }
 
 // validate checks that peers would accept the certificate as this node's.
-func (o *Own) fits(l *loaded) error {
+func (o *Own) validate(l *loaded) error {
 	var chain []*x509.Certificate
 	for _, der := range l.cert.Certificate {
 		c, err := x509.ParseCertificate(der)
@@ -129,10 +129,10 @@ func Roots(file string) (*x509.CertPool, error) {
 func (o *Own) current() *loaded {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if time.Since(o.looked) < lookEvery {
+	if time.Since(o.lastPoll) < pollInterval {
 		return o.now
 	}
-	o.looked = time.Now()
+	o.lastPoll = time.Now()
 	seen, err := o.files.stamps()
 	if err == nil && seen == o.seen {
 		return o.now

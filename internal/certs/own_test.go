@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
-func TestANodeRefusesToStartWithACertificateThatOthersWouldRefuse(t *testing.T) {
+func TestOpenRejectsCertificatesThatPeersWouldReject(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	good := ca.Files("a1")
 	for _, f := range []*string{&good.Cert, &good.Key} { // rename the files, because the cases below overwrite them
@@ -58,7 +58,7 @@ func serial(t *testing.T, own *certs.Own, by *tls.Config) string {
 	return c.(*tls.Conn).ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-func TestFilesThatChangeAreForNewConnections(t *testing.T) {
+func TestChangedCertificateFilesApplyToNewConnections(t *testing.T) {
 	ca := certstest.New(t, "prod")
 	files := ca.Files("a1")
 	var told []error

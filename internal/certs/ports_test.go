@@ -13,7 +13,7 @@ import (
 
 // tryHandshake connects a TLS client to a TLS server, and returns an error if either rejects the
 // other.
-func meet(t *testing.T, server, client *tls.Config) error {
+func tryHandshake(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // on an unbuffered pipe, both ends would block sending their alerts
 	if err != nil {
@@ -53,7 +53,7 @@ func meet(t *testing.T, server, client *tls.Config) error {
 }
 
 // Each certificate is tried both as the client of a node port and as the server that a node dials.
-func TestNodesMeetNodesOfTheirClusterOnly(t *testing.T) {
+func TestNodeConnectionsAcceptOnlyNodesOfSameCluster(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	own := ca.Own("a1")
 	node := func(a *certs.Authority, valid time.Duration) *certs.PEM {
@@ -84,10 +84,10 @@ func TestNodesMeetNodesOfTheirClusterOnly(t *testing.T) {
 			caller.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 			server.Certificates = []tls.Certificate{pair}
 		}
-		if err := meet(t, own.ForNodes(), caller); (err == nil) != c.ok {
+		if err := tryHandshake(t, own.ForNodes(), caller); (err == nil) != c.ok {
 			t.Errorf("%s, calling: %v", name, err)
 		}
-		if err := meet(t, server, own.ToNodes()); (err == nil) != c.ok {
+		if err := tryHandshake(t, server, own.ToNodes()); (err == nil) != c.ok {
 			t.Errorf("%s, called: %v", name, err)
 		}
 	}

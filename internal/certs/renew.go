@@ -69,7 +69,7 @@ func (a *Authority) Renew(old *x509.Certificate, hosts []string, valid time.Dura
 	if old.IsCA || len(old.URIs) != 1 || old.URIs[0].Scheme != scheme || old.URIs[0].Host != a.cluster {
 		return PEM{}, errors.New("it is not the certificate of a node or user of this cluster")
 	}
-	c := a.blank(Name{}, valid)
+	c := a.template(Name{}, valid)
 	c.Subject, c.URIs, c.ExtKeyUsage = old.Subject, old.URIs, old.ExtKeyUsage
 	c.DNSNames, c.IPAddresses = slices.Clone(old.DNSNames), slices.Clone(old.IPAddresses)
 	for _, host := range hosts {

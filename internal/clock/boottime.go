@@ -32,14 +32,14 @@ var probedVDSO = sync.OnceValue(func() uintptr {
 // probes is the number of readings that probe checks.
 const probes = 16
 
-var errUnlike = errors.New("clock: the vDSO's CLOCK_BOOTTIME is not that of the system call")
+var errClockMismatch = errors.New("clock: the vDSO's CLOCK_BOOTTIME is not that of the system call")
 
 // probe checks that each value from read lies between two readings of the system call.
 func probe(read func() time.Duration) error {
 	for range probes {
 		before, now, after := bySystemCall(), read(), bySystemCall()
 		if now < before || now > after {
-			return errUnlike
+			return errClockMismatch
 		}
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestBoottimeGoesForward(t *testing.T) {
+func TestBoottimeIsMonotonic(t *testing.T) {
 	c := Boottime()
 	last := c.Now()
 	if last <= 0 {
@@ -21,7 +21,7 @@ func TestBoottimeGoesForward(t *testing.T) {
 	}
 }
 
-func TestGoClockFollowsTheBubble(t *testing.T) {
+func TestGoClockUsesSynctestTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Go()
 		time.Sleep(3 * time.Second)

@@ -38,7 +38,7 @@ func open(conns []*fakeConn) (n int) {
 	return n
 }
 
-func TestSilentConnectionsMakeRoomForThoseThatWork(t *testing.T) {
+func TestNeverActiveConnectionsAreEvictedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(Limits{All: 100, Strangers: 40}, zap.NewNop())
 		clients, guests := enter(c, 30, "10.0.0.1")
@@ -59,7 +59,7 @@ func TestSilentConnectionsMakeRoomForThoseThatWork(t *testing.T) {
 	})
 }
 
-func TestWhenAllHaveWorkedThoseGoThatWereSilentForLongest(t *testing.T) {
+func TestLongestIdleConnectionsAreEvictedAtLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(Limits{All: 64, Strangers: 64}, zap.NewNop())
 		idle, g1 := enter(c, 32, "10.0.0.1")
@@ -99,7 +99,7 @@ func TestWhenAllHaveWorkedThoseGoThatWereSilentForLongest(t *testing.T) {
 	})
 }
 
-func TestAListenersConnectionsAreCountedInAndOut(t *testing.T) {
+func TestListenerTracksAcceptedAndClosedConnections(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -138,7 +138,7 @@ func TestAListenersConnectionsAreCountedInAndOut(t *testing.T) {
 	}
 }
 
-func TestAFloodIsOneLineAMinute(t *testing.T) {
+func TestEvictionsAreLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, lines := observer.New(zap.InfoLevel)
 		c := New(Limits{All: 10, Strangers: 10}, zap.New(core))

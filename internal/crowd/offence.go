@@ -8,7 +8,7 @@ import (
 
 const (
 	// suspectDuration is how long a host stays suspect after one of its connections was cut off.
-	offenceLasts = time.Minute
+	suspectDuration = time.Minute
 	// offendersMax is the maximum number of suspect hosts that are remembered.
 	offendersMax = 4096
 )
@@ -20,7 +20,7 @@ func (g *Guest) CutOff(why error) {
 	c.mu.Lock()
 	if len(c.offenders) >= offendersMax {
 		for host, at := range c.offenders {
-			if now.Sub(at) >= offenceLasts || len(c.offenders) >= offendersMax {
+			if now.Sub(at) >= suspectDuration || len(c.offenders) >= offendersMax {
 				delete(c.offenders, host)
 			}
 		}
@@ -38,5 +38,5 @@ func (g *Guest) Suspect() bool {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()
 	at, known := g.crowd.offenders[g.host]
-	return known && time.Since(at) < offenceLasts
+	return known && time.Since(at) < suspectDuration
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // logInterval is the minimum time between two log lines for one Tally.
-const tellEvery = time.Minute
+const logInterval = time.Minute
 
 // Tally rate-limits the logging of an event that peers can trigger at will. It allows one line per
 // minute, with the number of occurrences. The zero value is ready to use.
@@ -22,7 +22,7 @@ func (t *Tally) Count(n int) (since int, say bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.n += n
-	if !t.last.IsZero() && time.Since(t.last) < tellEvery {
+	if !t.last.IsZero() && time.Since(t.last) < logInterval {
 		return 0, false
 	}
 	since, t.n, t.last = t.n, 0, time.Now()

@@ -110,18 +110,18 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	return false, nil
 }
 
-var errOvertaken = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
+var errCutoverStarted = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
 
 // failCutoverRaces withholds the numbers of keys for which a cutover started during the allocation.
 // Redis may already have continued from the counter's earlier value.
-func (r *Request) dropOvertaken(items []Item) {
+func (r *Request) failCutoverRaces(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {
 		return
 	}
 	for i := range items {
 		if divert, err := r.cutoverPolicy(items[i : i+1]); (divert || err != nil) && items[i].Err == nil && !items[i].Pending() {
-			items[i].Finish(errOvertaken)
+			items[i].Finish(errCutoverStarted)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func failWith(code seqpb.Code) func(*Request) {
 	return func(r *Request) { r.Items[0].Finish(status.Refusef(code, "no")) }
 }
 
-func TestMistakesInWiringPanic(t *testing.T) {
+func TestMisconfiguredOperationsPanic(t *testing.T) {
 	for want, mistake := range map[string]func(){
 		"no access rule":    func() { register(Operation{name: "reset", check: checkRead}) },
 		"no check function": func() { register(Operation{name: "alloc"}) },
@@ -124,7 +124,7 @@ func TestForwardingAfterALocalTimeout(t *testing.T) {
 	})
 }
 
-func TestLargeRequestsTakeTurns(t *testing.T) {
+func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var working, waiting atomic.Int32
 		work, arrive := make(chan struct{}), make(chan struct{})

@@ -50,7 +50,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 			rep := &seqpb.AllocReply{Index: make([]uint32, len(answered)), More: !done}
 			for j, i := range answered {
 				rep.Index[j] = uint32(i)
-				r.dropOvertaken(r.Items[i : i+1])
+				r.failCutoverRaces(r.Items[i : i+1])
 			}
 			s.encodeAlloc(rep, r.Items, callerMap, callerSet)
 			if done {

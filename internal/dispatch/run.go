@@ -30,7 +30,7 @@ func (r *Request) TryRun() (done bool) {
 			return false
 		}
 	}
-	r.dropOvertaken(r.Items)
+	r.failCutoverRaces(r.Items)
 	return true
 }
 
@@ -58,7 +58,7 @@ func (r *Request) run(op *Operation) error {
 		if r.Forwards() {
 			r.forward(op)
 		}
-		r.dropOvertaken(r.Items)
+		r.failCutoverRaces(r.Items)
 	}
 	r.releaseSlot()
 	return r.err

@@ -38,9 +38,9 @@ type Cluster struct {
 
 	Counters map[string]uint64
 	// Holes holds the gap that each key's next allocation will report.
-	Holes map[string]*seqpb.Gap
-	Gaps  map[string][]*seqpb.Gap
-	given map[string]given
+	Holes       map[string]*seqpb.Gap
+	Gaps        map[string][]*seqpb.Gap
+	byRequestID map[string]allocation
 
 	// Quiet omits route updates from replies.
 	Quiet bool
@@ -52,7 +52,7 @@ type Cluster struct {
 }
 
 // allocation is the result recorded for a request ID.
-type given struct {
+type allocation struct {
 	first uint64
 	count uint32
 }
@@ -70,7 +70,7 @@ func New(name string, sections int) *Cluster {
 	return &Cluster{
 		Name: name, ID: name, Set: "s1", Map: sets.Single("s1", terms.DefaultSpaces()),
 		Sections: make([]router.Section, sections), Version: 1,
-		Counters: map[string]uint64{}, Holes: map[string]*seqpb.Gap{}, Gaps: map[string][]*seqpb.Gap{}, given: map[string]given{},
+		Counters: map[string]uint64{}, Holes: map[string]*seqpb.Gap{}, Gaps: map[string][]*seqpb.Gap{}, byRequestID: map[string]allocation{},
 		hub: router.NewHub(nil), changed: make(chan struct{}),
 	}
 }

@@ -62,7 +62,7 @@ func (n *Node) serve(keys []key, refuses func(key) *seqpb.Failure, one func(i in
 }
 
 // routeDelta returns the route changes that a caller has not seen.
-func (n *Node) behind(mapVersion, setVersion uint64) *seqpb.RouteTable {
+func (n *Node) routeDelta(mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if n.c.Quiet {
 		return nil
 	}
@@ -95,19 +95,19 @@ func (n *Node) Alloc(_ context.Context, q *seqpb.AllocRequest) (*seqpb.AllocRepl
 				id += n.Addr
 			}
 		}
-		return n.give(rep, uint32(i), key, count, id)
+		return n.allocate(rep, uint32(i), key, count, id)
 	})
-	rep.Routes = n.behind(q.MapVersion, q.SetVersion)
+	rep.Routes = n.routeDelta(q.MapVersion, q.SetVersion)
 	c.changedLocked()
 	return rep, nil
 }
 
 // allocate writes a key's next numbers into a reply, or returns the failure.
-func (n *Node) give(rep *seqpb.AllocReply, i uint32, key string, count uint32, id string) *seqpb.Failure {
+func (n *Node) allocate(rep *seqpb.AllocReply, i uint32, key string, count uint32, id string) *seqpb.Failure {
 	c := n.c
 	if id != "" {
 		rep.WindowSinceMs = windowSince
-		if g, ok := c.given[id]; ok && g.count != count {
+		if g, ok := c.byRequestID[id]; ok && g.count != count {
 			return &seqpb.Failure{Code: seqpb.Code_CODE_INVALID_ARGUMENT, Message: fmt.Sprintf("this request id got %d numbers before, not %d", g.count, count)}
 		} else if ok {
 			rep.First[i] = g.first
@@ -130,7 +130,7 @@ func (n *Node) give(rep *seqpb.AllocReply, i uint32, key string, count uint32, i
 	rep.First[i] = last + 1
 	c.Counters[key] = last + uint64(count)
 	if id != "" {
-		c.given[id] = given{rep.First[i], count}
+		c.byRequestID[id] = allocation{rep.First[i], count}
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (n *Node) Current(_ context.Context, q *seqpb.CurrentRequest) (*seqpb.Curre
 		terms.PresenceOf(exists, terms.Seq(last)).Record(&rep.Presence, i, len(keys))
 		return nil
 	})
-	rep.Routes = n.behind(q.MapVersion, q.SetVersion)
+	rep.Routes = n.routeDelta(q.MapVersion, q.SetVersion)
 	return rep, nil
 }
 
@@ -231,7 +231,7 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 }
 
 // keepaliveInterval is the maximum time between messages on a WatchKeys stream.
-const showLife = time.Second
+const keepaliveInterval = time.Second
 
 func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
 	keys, err := keysOf(q.Space, q.Uids, q.Names)
@@ -242,10 +242,10 @@ func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysSe
 	for i := range keys {
 		told[i] = -1
 	}
-	alive := time.NewTicker(showLife)
+	alive := time.NewTicker(keepaliveInterval)
 	defer alive.Stop()
 	for idle := false; len(told) > 0; {
-		m, changed := n.news(keys, told)
+		m, changed := n.updates(keys, told)
 		if idle || len(m.Index)+len(m.Failures) > 0 {
 			if err := stream.Send(m); err != nil {
 				return err
@@ -265,7 +265,7 @@ func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysSe
 
 // updates returns the next message for the watched keys, and a channel that is closed on the next
 // change.
-func (n *Node) news(keys []key, told map[int]int64) (m *seqpb.KeyValues, changed <-chan struct{}) {
+func (n *Node) updates(keys []key, told map[int]int64) (m *seqpb.KeyValues, changed <-chan struct{}) {
 	c := n.c
 	c.mu.Lock()
 	defer c.mu.Unlock()

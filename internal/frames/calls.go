@@ -16,12 +16,12 @@ type Call struct {
 	request, reply message
 	// done receives the outcome exactly once, from the goroutine that removed the call from
 	// conn.waiters.
-	told func(error)
+	done func(error)
 	// message handles one message of a stream. It is nil for a unary call.
 	message func(body []byte) error
 	// partial handles a reply that is not the last one. It is nil unless the request is
 	// incremental.
-	part func(body []byte) error
+	partial func(body []byte) error
 
 	// conn and number are set when the call is sent.
 	conn   *conn
@@ -67,17 +67,17 @@ type hotReply[R any] interface {
 
 func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q message, incremental bool, told func(*R, error)) *Call {
 	last := P(new(R))
-	k := &Call{kind: kind, request: q, reply: last, told: func(err error) {
+	k := &Call{kind: kind, request: q, reply: last, done: func(err error) {
 		if err == nil && last.GetMore() {
 			err = &MalformedError{Reason: "the last reply announces another"}
 		}
-		told(orNone((*R)(last), err), err)
+		told(replyOrNil((*R)(last), err), err)
 	}}
 	if incremental {
-		k.part = func(body []byte) error {
+		k.partial = func(body []byte) error {
 			rep := P(new(R))
 			if err := parseMessage(body, rep); err != nil {
-				return notItsMessage(err)
+				return malformedReply(err)
 			}
 			if !rep.GetMore() {
 				return &MalformedError{Reason: "a reply that is not the last announces no other"}
@@ -91,7 +91,7 @@ func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q 
 }
 
 // replyOrNil returns rep if err is nil, and nil otherwise.
-func orNone[R any](rep *R, err error) *R {
+func replyOrNil[R any](rep *R, err error) *R {
 	if err != nil {
 		return nil
 	}
@@ -99,7 +99,7 @@ func orNone[R any](rep *R, err error) *R {
 }
 
 func (c *Client) start(kind Kind, deadline time.Time, q, rep message, told func(error)) *Call {
-	k := &Call{kind: kind, request: q, reply: rep, told: told}
+	k := &Call{kind: kind, request: q, reply: rep, done: told}
 	c.begin(deadline, k)
 	return k
 }
@@ -107,7 +107,7 @@ func (c *Client) start(kind Kind, deadline time.Time, q, rep message, told func(
 // begin sends a call immediately if a connection can accept it. Otherwise it starts a goroutine
 // that waits for one.
 func (c *Client) begin(deadline time.Time, k *Call) {
-	if up := c.up(); up != nil && up.trySend(deadline, k) {
+	if up := c.usableConn(); up != nil && up.trySend(deadline, k) {
 		return
 	}
 	ctx, stop := context.WithCancelCause(context.Background())
@@ -116,8 +116,8 @@ func (c *Client) begin(deadline time.Time, k *Call) {
 		ctx, release = context.WithDeadline(ctx, deadline)
 	}
 	k.stop = stop
-	told := k.told
-	k.told = func(err error) {
+	told := k.done
+	k.done = func(err error) {
 		release()
 		stop(nil)
 		told(err)
@@ -135,12 +135,12 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 		case err == nil:
 			context.AfterFunc(ctx, func() { up.abandon(k, context.Cause(ctx)) })
 			return
-		case errors.Is(err, errOver): // nothing was sent, so retry on a new connection
+		case errors.Is(err, errConnClosed): // nothing was sent, so retry on a new connection
 		case status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED: // from negotiate; a retry would not help
-			k.told(err)
+			k.done(err)
 			return
 		default:
-			k.told(&status.NotSent{Err: err})
+			k.done(&status.NotSent{Err: err})
 			return
 		}
 	}
@@ -168,20 +168,20 @@ func (c *Client) call(ctx context.Context, kind Kind, q, rep message) error {
 func (c *Client) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
 	rep := &seqpb.AdvanceReply{}
 	err := c.call(ctx, Advance, q, rep)
-	return orNone(rep, err), err
+	return replyOrNil(rep, err), err
 }
 
 // Gaps calls Seq.Gaps. See Advance for errors.
 func (c *Client) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	rep := &seqpb.GapsReply{}
 	err := c.call(ctx, Gaps, q, rep)
-	return orNone(rep, err), err
+	return replyOrNil(rep, err), err
 }
 
 func (c *Client) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
 	rep := &seqpb.RouteTable{}
 	err := c.call(ctx, GetRoutes, q, rep)
-	return orNone(rep, err), err
+	return replyOrNil(rep, err), err
 }
 
 func (c *Client) WatchRoutes(ctx context.Context, q *seqpb.RoutesRequest) *Stream[seqpb.RouteTable] {
@@ -207,11 +207,11 @@ func open[M any](ctx context.Context, c *Client, kind Kind, q message, parse fun
 	s := &Stream[M]{in: make(chan *M, streamWindow), over: make(chan struct{})}
 	s.call = &Call{
 		kind: kind, request: q,
-		told: func(err error) { s.err = err; close(s.over) },
+		done: func(err error) { s.err = err; close(s.over) },
 		message: func(body []byte) error {
 			m := new(M)
 			if err := parse(m, body); err != nil {
-				return notItsMessage(err)
+				return malformedReply(err)
 			}
 			select {
 			case s.in <- m:

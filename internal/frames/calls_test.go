@@ -12,17 +12,17 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-type toldEnd struct {
+type allocOutcome struct {
 	rep *seqpb.AllocReply
 	err error
 }
 
-func startAlloc(c *Client, q *seqpb.AllocRequest) (*Call, chan toldEnd) {
-	ends := make(chan toldEnd, 2)
-	return c.StartAlloc(time.Now().Add(time.Minute), q, func(rep *seqpb.AllocReply, err error) { ends <- toldEnd{rep, err} }), ends
+func startAlloc(c *Client, q *seqpb.AllocRequest) (*Call, chan allocOutcome) {
+	ends := make(chan allocOutcome, 2)
+	return c.StartAlloc(time.Now().Add(time.Minute), q, func(rep *seqpb.AllocReply, err error) { ends <- allocOutcome{rep, err} }), ends
 }
 
-func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
+func TestStartAllocDeliversOutcomeOnce(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	for _, connection := range []string{"that is to be opened", "that is up"} {
@@ -51,7 +51,7 @@ func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
 	// A blocked call has an unknown outcome when the connection is lost.
 	_, lost := startAlloc(c, &seqpb.AllocRequest{Space: "wait"})
 	<-seq.entered
-	c.up().close()
+	c.usableConn().close()
 	if l := <-lost; !unknown(l.err) {
 		t.Errorf("%+v", l)
 	}
@@ -60,7 +60,7 @@ func TestAStartedCallTellsItsOutcomeOnce(t *testing.T) {
 	}
 }
 
-func TestACallThatFindsNoConnectionIsNotSent(t *testing.T) {
+func TestCallWithoutConnectionFailsWithNotSent(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // the listener never accepts
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestACallThatFindsNoConnectionIsNotSent(t *testing.T) {
 	}
 }
 
-func TestAllOfSeqGoesOverLeanFrames(t *testing.T) {
+func TestGapsAndRouteCallsWorkOverFrames(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx := timeout(t, 10*time.Second)
@@ -108,7 +108,7 @@ func TestAllOfSeqGoesOverLeanFrames(t *testing.T) {
 	}
 }
 
-func TestAStreamEndsWhenItsClientGoes(t *testing.T) {
+func TestStreamEndsWhenClientCancelsOrCloses(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	for name, end := range map[string]func(c *Client, w *Stream[seqpb.RouteTable], cancel func()){
 		"its context":    func(_ *Client, _ *Stream[seqpb.RouteTable], cancel func()) { cancel() },
@@ -132,7 +132,7 @@ func TestAStreamEndsWhenItsClientGoes(t *testing.T) {
 	}
 }
 
-func TestAStoppingServerEndsItsStreams(t *testing.T) {
+func TestDrainEndsStreams(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	w := c.WatchRoutes(context.Background(), &seqpb.RoutesRequest{})
@@ -151,7 +151,7 @@ func TestAStoppingServerEndsItsStreams(t *testing.T) {
 }
 
 // An unread stream must neither grow the server's memory nor block other calls on the connection.
-func TestAStreamThatIsNotTakenHoldsUpNothingElse(t *testing.T) {
+func TestUnreadStreamDoesNotBlockOtherCalls(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	w := c.WatchKeys(context.Background(), &seqpb.WatchKeysRequest{})

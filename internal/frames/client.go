@@ -22,7 +22,7 @@ var errClosed = errors.New("the connection was closed by this process")
 // connection, and later calls reopen it if it is lost.
 type Client struct {
 	// dial opens a connection. With TLS, it also returns the connection beneath the TLS layer.
-	dial func() (net.Conn, *under, error)
+	dial func() (net.Conn, *tlsBaseConn, error)
 	// token returns the login token. It is nil if the client does not log in.
 	token func() string
 	// cluster returns the expected cluster ID; nil for any.
@@ -31,12 +31,12 @@ type Client struct {
 	mu      sync.Mutex // guards the fields below
 	closed  bool
 	conn    *conn          // nil until the first connection is open
-	dialing *dialling      // nil unless a dial is in progress
+	dialing *pendingDial   // nil unless a dial is in progress
 	wg      sync.WaitGroup // counts the dial and connection goroutines
 }
 
 // pendingDial is a dial in progress, shared by all calls that wait for it.
-type dialling struct {
+type pendingDial struct {
 	done chan struct{} // closed once conn and err are set
 	conn *conn
 	err  error
@@ -53,12 +53,12 @@ func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) 
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, err
 	}
-	return &Client{dial: func() (net.Conn, *under, error) {
+	return &Client{dial: func() (net.Conn, *tlsBaseConn, error) {
 		c, err := d.Dial(addr, connectTimeout)
 		if err != nil || secure == nil {
 			return c, nil, err
 		}
-		u := &under{Conn: c}
+		u := &tlsBaseConn{Conn: c}
 		c, err = secure(u, addr)
 		return c, u, err
 	}}, nil
@@ -66,7 +66,7 @@ func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) 
 
 // DialBy is like Dial, but opens connections with the given function.
 func DialBy(dial func() (net.Conn, error)) *Client {
-	return &Client{dial: func() (net.Conn, *under, error) {
+	return &Client{dial: func() (net.Conn, *tlsBaseConn, error) {
 		c, err := dial()
 		return c, nil, err
 	}}
@@ -77,7 +77,7 @@ func DialBy(dial func() (net.Conn, error)) *Client {
 func (c *Client) LogIn(token func() string) { c.token = token }
 
 // usableConn returns the current connection if it accepts calls, and nil otherwise.
-func (c *Client) up() *conn {
+func (c *Client) usableConn() *conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conn == nil || !c.conn.usable.Load() {
@@ -99,7 +99,7 @@ func (c *Client) get(ctx context.Context) (*conn, error) {
 	}
 	d := c.dialing
 	if d == nil {
-		d = &dialling{done: make(chan struct{})}
+		d = &pendingDial{done: make(chan struct{})}
 		c.dialing = d
 		c.wg.Go(func() { c.connect(d) })
 	}
@@ -112,7 +112,7 @@ func (c *Client) get(ctx context.Context) (*conn, error) {
 	}
 }
 
-func (c *Client) connect(d *dialling) {
+func (c *Client) connect(d *pendingDial) {
 	defer close(d.done)
 	nc, u, err := c.dial()
 	if err == nil {

@@ -21,7 +21,7 @@ const (
 	// unwrittenBytesMax is the amount of buffered output above which new calls wait.
 	unwrittenBytesMax = 4 << 20
 	// writeStallTimeout is how long a write may block before the connection is closed.
-	stuckWrite = keepalive + keepaliveTimeout
+	writeStallTimeout = keepalive + keepaliveTimeout
 	// A peer that has been silent for keepalive is pinged, and must answer within keepaliveTimeout.
 	keepalive        = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
@@ -32,7 +32,7 @@ const (
 var (
 	// errConnClosed means that the connection accepts no more calls, and that the call was not
 	// sent.
-	errOver = errors.New("the connection is closed")
+	errConnClosed = errors.New("the connection is closed")
 	// errPeerSilent means that the peer did not answer a ping.
 	errPeerSilent = errors.New("the peer is unresponsive")
 )
@@ -51,28 +51,28 @@ type conn struct {
 	number  uint64     // number of the last request sent
 	waiters map[uint64]*Call
 	// token returns the login token, and is nil without a login. sentToken is the last token sent.
-	token  func() string
-	shown  string
-	expect expectation
+	token     func() string
+	sentToken string
+	expect    expectation
 	// out holds the unwritten frames. writing is set while a goroutine is writing them.
 	out     []byte
 	writing bool
-	room    chan struct{} // closed when out is drained; nil if no call is waiting
+	drained chan struct{} // closed when out is drained; nil if no call is waiting
 
-	spare []byte // buffer that the writer reuses as the next out
-	now   writeNow
-	under *under // the connection beneath TLS; nil without TLS
+	spare    []byte // buffer that the writer reuses as the next out
+	now      nonblockingWriter
+	belowTLS *tlsBaseConn // the connection beneath TLS; nil without TLS
 
-	heard atomic.Uint64 // number of frames read
-	alive *time.Timer
+	framesRead atomic.Uint64 // number of frames read
+	alive      *time.Timer
 	// checked is the value of framesRead at the last keepalive check. pinged is set while a ping is
 	// unanswered.
 	checked uint64
 	pinged  bool
 }
 
-func startConn(c net.Conn, u *under, token func() string, expect expectation, wg *sync.WaitGroup) *conn {
-	f := &conn{c: c, under: u, wg: wg, waiters: make(map[uint64]*Call), token: token, expect: expect}
+func startConn(c net.Conn, u *tlsBaseConn, token func() string, expect expectation, wg *sync.WaitGroup) *conn {
+	f := &conn{c: c, belowTLS: u, wg: wg, waiters: make(map[uint64]*Call), token: token, expect: expect}
 	if u == nil {
 		f.now.init(c)
 	} else {
@@ -108,12 +108,12 @@ func (f *conn) send(ctx context.Context, k *Call) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for len(f.out) > unwrittenBytesMax && !f.over {
-		if err := f.awaitRoomLocked(ctx); err != nil {
+		if err := f.awaitDrainLocked(ctx); err != nil {
 			return err
 		}
 	}
 	if f.over {
-		return errOver
+		return errConnClosed
 	}
 	left := time.Duration(0)
 	if d, ok := ctx.Deadline(); ok {
@@ -135,7 +135,7 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	if err := f.expectClusterLocked(k.kind); err != nil {
 		return err
 	}
-	f.showTokenLocked()
+	f.sendTokenLocked()
 	at := len(f.out)
 	out, err := appendMessage(Begin(f.out, k.kind, arg, f.number+1), k.request)
 	if err != nil {
@@ -151,20 +151,20 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 }
 
 // sendTokenLocked sends a Login frame if the token has changed.
-func (f *conn) showTokenLocked() {
+func (f *conn) sendTokenLocked() {
 	if f.token == nil {
 		return
 	}
-	if t := f.token(); t != f.shown {
-		f.out, f.shown = appendText(f.out, Login, t), t
+	if t := f.token(); t != f.sentToken {
+		f.out, f.sentToken = appendText(f.out, Login, t), t
 	}
 }
 
-func (f *conn) awaitRoomLocked(ctx context.Context) error {
-	if f.room == nil {
-		f.room = make(chan struct{})
+func (f *conn) awaitDrainLocked(ctx context.Context) error {
+	if f.drained == nil {
+		f.drained = make(chan struct{})
 	}
-	room := f.room
+	room := f.drained
 	f.mu.Unlock()
 	defer f.mu.Lock()
 	select {
@@ -181,11 +181,11 @@ func (f *conn) abandon(k *Call, why error) {
 	under := f.waiters[k.number] == k
 	if under {
 		delete(f.waiters, k.number)
-		f.tellLocked(Cancel, k.number)
+		f.sendControlLocked(Cancel, k.number)
 	}
 	f.mu.Unlock()
 	if under {
-		k.told(why)
+		k.done(why)
 	}
 }
 
@@ -194,13 +194,13 @@ func (f *conn) taken(number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.waiters[number] != nil {
-		f.tellLocked(Taken, number)
+		f.sendControlLocked(Taken, number)
 	}
 }
 
 // sendControlLocked sends a frame without a body. It drops the frame if the output buffer is full,
 // so that a peer that does not read cannot grow the buffer.
-func (f *conn) tellLocked(kind Kind, number uint64) {
+func (f *conn) sendControlLocked(kind Kind, number uint64) {
 	if !f.over && len(f.out) <= unwrittenBytesMax {
 		f.out = Append(f.out, kind, number)
 		f.writeLocked()
@@ -238,19 +238,19 @@ func (f *conn) writeLocked() {
 // write writes as much as the kernel accepts at once. If all is false, the caller must finish with
 // writeBlocking.
 func (f *conn) write(b []byte) (rest []byte, all bool, err error) {
-	if f.under == nil {
+	if f.belowTLS == nil {
 		rest, err = f.now.write(b)
 		return rest, len(rest) == 0, err
 	}
 	_, err = f.c.Write(b)
-	return nil, !f.under.waits(), err
+	return nil, !f.belowTLS.hasPending(), err
 }
 
 // writeBlocking writes all of b, blocking if necessary.
-func (f *conn) writeOn(b []byte) error {
+func (f *conn) writeBlocking(b []byte) error {
 	_, err := f.c.Write(b)
-	if err == nil && f.under != nil {
-		err = f.under.finish()
+	if err == nil && f.belowTLS != nil {
+		err = f.belowTLS.finish()
 	}
 	return err
 }
@@ -259,9 +259,9 @@ func (f *conn) writeOn(b []byte) error {
 func (f *conn) takeLocked() []byte {
 	b := f.out
 	f.out, f.spare = f.spare[:0], nil
-	if f.room != nil {
-		close(f.room)
-		f.room = nil
+	if f.drained != nil {
+		close(f.drained)
+		f.drained = nil
 	}
 	return b
 }
@@ -275,8 +275,8 @@ func (f *conn) wroteLocked(b []byte) {
 // writeRest writes what the kernel did not accept at once, and then any frames buffered since.
 func (f *conn) writeRest(b, rest []byte) {
 	for {
-		_ = f.c.SetWriteDeadline(time.Now().Add(stuckWrite))
-		err := f.writeOn(rest)
+		_ = f.c.SetWriteDeadline(time.Now().Add(writeStallTimeout))
+		err := f.writeBlocking(rest)
 		f.mu.Lock()
 		if err != nil {
 			f.writeFailedLocked()
@@ -306,9 +306,9 @@ func (f *conn) writeFailedLocked() {
 func (f *conn) overLocked() {
 	f.over = true
 	f.usable.Store(false)
-	if f.room != nil {
-		close(f.room)
-		f.room = nil
+	if f.drained != nil {
+		close(f.drained)
+		f.drained = nil
 	}
 }
 
@@ -327,7 +327,7 @@ func (f *conn) read() {
 	f.mu.Unlock()
 	f.c.Close()
 	for _, k := range waiters {
-		k.told(err)
+		k.done(err)
 	}
 }
 
@@ -338,7 +338,7 @@ func (f *conn) readFrom(r *Reader) error {
 		if err != nil {
 			return fmt.Errorf("connection lost: %w", err)
 		}
-		f.heard.Store(f.heard.Load() + 1) // only this goroutine writes the counter
+		f.framesRead.Store(f.framesRead.Load() + 1) // only this goroutine writes the counter
 		switch h.Kind {
 		case Reply, Status, Unprocessed:
 			f.mu.Lock()
@@ -360,7 +360,7 @@ func (f *conn) readFrom(r *Reader) error {
 			case k != nil:
 				err := k.outcome(h, body)
 				f.noteCluster(k.reply)
-				k.told(err)
+				k.done(err)
 			}
 		case Pong:
 		case End:
@@ -378,7 +378,7 @@ func (k *Call) continuation(h Head) func([]byte) error {
 	case k == nil || h.Kind != Reply:
 		return nil
 	case k.message == nil && h.Arg == moreFollows:
-		return k.part
+		return k.partial
 	}
 	return k.message
 }
@@ -404,12 +404,12 @@ func (k *Call) outcome(h Head, body []byte) error {
 		return io.EOF
 	}
 	if err := parseMessage(body, k.reply); err != nil {
-		return notItsMessage(err)
+		return malformedReply(err)
 	}
 	return nil
 }
 
-func notItsMessage(err error) error {
+func malformedReply(err error) error {
 	return &MalformedError{Reason: "malformed reply: " + err.Error()}
 }
 
@@ -421,7 +421,7 @@ func (f *conn) check() {
 	if f.over {
 		return
 	}
-	heard := f.heard.Load()
+	heard := f.framesRead.Load()
 	switch {
 	case heard != f.checked:
 		f.checked, f.pinged = heard, false

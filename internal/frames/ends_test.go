@@ -20,16 +20,16 @@ import (
 )
 
 // headerOnly returns a frame header that announces a body of the given size.
-func frameAnnounced(k Kind, number uint64, size uint32) []byte {
+func headerOnly(k Kind, number uint64, size uint32) []byte {
 	b := Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)
 	return b
 }
 
 // overFrames reports whether the client has a usable connection.
-func (c *Client) overFrames() bool { return c.up() != nil }
+func (c *Client) overFrames() bool { return c.usableConn() != nil }
 
-func TestHotCallsGoOverLeanFrames(t *testing.T) {
+func TestAllocAndCurrentWorkOverFrames(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx := timeout(t, 5*time.Second)
@@ -52,7 +52,7 @@ func TestHotCallsGoOverLeanFrames(t *testing.T) {
 	}
 }
 
-func TestNothingIsSentToAServerThatDoesNotGreet(t *testing.T) {
+func TestCallIsNotSentWhenHandshakeFails(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestNothingIsSentToAServerThatDoesNotGreet(t *testing.T) {
 	}
 }
 
-func TestACallThatWaitsHoldsUpNoOther(t *testing.T) {
+func TestBlockedCallDoesNotDelayOtherCalls(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx := timeout(t, 10*time.Second)
@@ -123,7 +123,7 @@ func TestManyCallersShareAConnection(t *testing.T) {
 	wg.Wait()
 }
 
-func TestACancelledCallEndsInItsHandler(t *testing.T) {
+func TestCancellationReachesHandler(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -143,7 +143,7 @@ func TestACancelledCallEndsInItsHandler(t *testing.T) {
 	serves(t, s.addr)
 }
 
-func TestALostConnectionEndsItsCallsOnBothSides(t *testing.T) {
+func TestLostConnectionEndsCallsOnClientAndServer(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	got := make(chan error, 1)
@@ -167,7 +167,7 @@ func TestALostConnectionEndsItsCallsOnBothSides(t *testing.T) {
 	}
 }
 
-func TestACallWhoseTimeIsOverIsNotSent(t *testing.T) {
+func TestCallWithCanceledContextIsNotSent(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -177,7 +177,7 @@ func TestACallWhoseTimeIsOverIsNotSent(t *testing.T) {
 	}
 }
 
-func TestALeanFrameAboveTheLimitCostsItsCallOnly(t *testing.T) {
+func TestOversizedFrameFailsOnlyItsCall(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{MaxMessageBytes: 100_000})
 	c := dialTo(t, s.addr)
 	large := make([]uint64, 200_000)
@@ -194,7 +194,7 @@ func TestALeanFrameAboveTheLimitCostsItsCallOnly(t *testing.T) {
 	}
 }
 
-func TestPromisedLeanFramesTakeLittleMemory(t *testing.T) {
+func TestAnnouncedButUnsentBodiesUseLittleMemory(t *testing.T) {
 	const most, size = 64, 4 << 20
 	var promised atomic.Int64
 	s, _ := startServer(t, ServiceOptions{
@@ -211,7 +211,7 @@ func TestPromisedLeanFramesTakeLittleMemory(t *testing.T) {
 	var crowded int
 	for i := range 200 {
 		c := rawDial(t, s.addr)
-		c.Write(append([]byte(Preface), frameAnnounced(Alloc, uint64(i), size)...))
+		c.Write(append([]byte(Preface), headerOnly(Alloc, uint64(i), size)...))
 		if i < most {
 			for promised.Load() < int64(i+1)*size { // wait until the server has reserved memory for this frame
 				time.Sleep(time.Millisecond)
@@ -235,11 +235,11 @@ func TestPromisedLeanFramesTakeLittleMemory(t *testing.T) {
 	serves(t, s.addr)
 }
 
-func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
+func TestServerClosesConnectionOnIncompleteFrame(t *testing.T) {
 	testenv.Slow(t)
 	s, _ := startServer(t, ServiceOptions{Slow: 200 * time.Millisecond})
 	if !closesOn(t, s.addr, func(c net.Conn) {
-		c.Write(append([]byte(Preface), frameAnnounced(Alloc, 1, 100)...))
+		c.Write(append([]byte(Preface), headerOnly(Alloc, 1, 100)...))
 	}) {
 		t.Error("it was left open")
 	}
@@ -256,7 +256,7 @@ func TestAFrameThatDoesNotComeToItsEndCostsItsConnection(t *testing.T) {
 }
 
 // The server stops reading from a peer that reads no replies, and eventually disconnects it.
-func TestAPeerThatTakesNoAnswersCostsItsConnection(t *testing.T) {
+func TestServerDisconnectsPeerThatReadsNoReplies(t *testing.T) {
 	testenv.Slow(t)
 	s, seq := startServer(t, ServiceOptions{Slow: 500 * time.Millisecond})
 	c := rawDial(t, s.addr)
@@ -281,7 +281,7 @@ func TestAPeerThatTakesNoAnswersCostsItsConnection(t *testing.T) {
 
 // startScriptedServer starts a server that completes the handshake and passes each connection to
 // then. It returns the server's address.
-func silent(t *testing.T, then func(c net.Conn)) string {
+func startScriptedServer(t *testing.T, then func(c net.Conn)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -307,11 +307,11 @@ func silent(t *testing.T, then func(c net.Conn)) string {
 	return ln.Addr().String()
 }
 
-func TestCallsEndInTimeAtAServerThatTakesNothing(t *testing.T) {
+func TestCallsTimeOutWhenServerStopsReading(t *testing.T) {
 	testenv.Slow(t)
 	release := make(chan struct{})
 	defer close(release)
-	addr := silent(t, func(net.Conn) { <-release })
+	addr := startScriptedServer(t, func(net.Conn) { <-release })
 	c := dialTo(t, addr)
 	uids := make([]uint64, 100_000)
 	for i := range uids {
@@ -337,9 +337,9 @@ func TestCallsEndInTimeAtAServerThatTakesNothing(t *testing.T) {
 	}
 }
 
-func TestAPeerThatFallsSilentIsGivenUp(t *testing.T) {
+func TestKeepaliveClosesConnectionToUnresponsivePeer(t *testing.T) {
 	release := make(chan struct{})
-	addr := silent(t, func(net.Conn) { <-release })
+	addr := startScriptedServer(t, func(net.Conn) { <-release })
 	defer close(release)
 	c := dialTo(t, addr)
 	got := make(chan error, 1)
@@ -373,9 +373,9 @@ func TestAPeerThatFallsSilentIsGivenUp(t *testing.T) {
 	}
 	conn = c.conn
 	conn.check()
-	heard := conn.heard.Load()
+	heard := conn.framesRead.Load()
 	conn.check()
-	for conn.heard.Load() == heard { // wait for the Pong
+	for conn.framesRead.Load() == heard { // wait for the Pong
 		time.Sleep(time.Millisecond)
 	}
 	conn.check()
@@ -384,7 +384,7 @@ func TestAPeerThatFallsSilentIsGivenUp(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotAnAnswerCostsTheConnection(t *testing.T) {
+func TestInvalidReplyFailsCallWithUnknownResult(t *testing.T) {
 	reply, err := AppendAllocReply(nil, &seqpb.AllocReply{First: []uint64{1}})
 	if err != nil {
 		t.Fatal(err)
@@ -394,12 +394,12 @@ func TestWhatIsNotAnAnswerCostsTheConnection(t *testing.T) {
 		"a client's frame":           frameOf(Alloc, 0, 1, nil),
 		"a reply cut off":            frameOf(Reply, 0, 1, reply)[:HeadBytes+1],
 		"a reply of another message": frameOf(Reply, 0, 1, []byte{0xff, 0xff, 0xff}),
-		"a reply of 4 GB":            frameAnnounced(Reply, 1, 1<<32-1),
+		"a reply of 4 GB":            headerOnly(Reply, 1, 1<<32-1),
 		"a failure with status OK":   frameOf(Status, 0, 1, []byte("fine")),
 		"an answer to nobody":        frameOf(Reply, 0, 99, reply),
 		"nothing":                    nil,
 	} {
-		addr := silent(t, func(c net.Conn) {
+		addr := startScriptedServer(t, func(c net.Conn) {
 			io.ReadFull(c, make([]byte, HeadBytes))
 			c.Write(b)
 		})
@@ -409,12 +409,12 @@ func TestWhatIsNotAnAnswerCostsTheConnection(t *testing.T) {
 	}
 }
 
-func TestWhatAStoppingServerDidNotBeginIsNotSent(t *testing.T) {
+func TestCallUnprocessedByStoppingServerFailsWithNotSent(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"one by one":   frameOf(Unprocessed, 0, 1, nil),
 		"all together": frameOf(End, 0, 0, nil),
 	} {
-		addr := silent(t, func(c net.Conn) {
+		addr := startScriptedServer(t, func(c net.Conn) {
 			io.ReadFull(c, make([]byte, HeadBytes))
 			c.Write(b)
 			io.Copy(io.Discard, c)
@@ -436,7 +436,7 @@ func TestWhatAStoppingServerDidNotBeginIsNotSent(t *testing.T) {
 }
 
 // The count covers both the client and the server, which must reuse their connection buffers.
-func TestALeanCallAllocatesLittle(t *testing.T) {
+func TestWarmCallMakesFewHeapAllocations(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	q := &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1}, TimeoutMs: 90}

@@ -104,7 +104,7 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 	for f.ok && f.next() {
 		switch {
 		case f.field == 1 && f.wire == wireBytes:
-			q.Space = same(space, f.bytes)
+			q.Space = reuseString(space, f.bytes)
 		case f.field == 2 && f.wire == wireBytes:
 			q.Uids, f.ok = packed(q.Uids, f.bytes)
 		case f.field == 3 && f.wire == wireBytes:
@@ -177,7 +177,7 @@ func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 }
 
 // reuseString returns b as a string. If b equals last, it returns last to avoid an allocation.
-func same(last string, b []byte) string {
+func reuseString(last string, b []byte) string {
 	if last == string(b) {
 		return last
 	}

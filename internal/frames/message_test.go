@@ -101,7 +101,7 @@ func equalDeep[M any](a, b *M) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-func TestMessagesAreThoseOfTheGeneratedCodec(t *testing.T) {
+func TestHandWrittenCodecMatchesGeneratedCodec(t *testing.T) {
 	for _, m := range allocRequests {
 		agrees(t, allocRequestCodec, m)
 	}
@@ -149,7 +149,7 @@ func FuzzMessages(f *testing.F) {
 	})
 }
 
-func TestReadingAWarmRequestAllocatesNothing(t *testing.T) {
+func TestParsingIntoReusedRequestDoesNotAllocate(t *testing.T) {
 	b := AppendAllocRequest(nil, &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1, 2, 3}, MapVersion: 1, SetVersion: 2, TimeoutMs: 90})
 	q := &seqpb.AllocRequest{}
 	if n := testing.AllocsPerRun(100, func() {

@@ -11,7 +11,7 @@ import (
 )
 
 // The example in docs/reference/frames.md must match the actual bytes on the wire.
-func TestTheExampleOfThePageIsWhatIsSent(t *testing.T) {
+func TestDocumentedExampleMatchesWireFormat(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/frames.md")
 	if err != nil {
 		t.Fatal(err)

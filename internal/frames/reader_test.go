@@ -14,7 +14,7 @@ func frameOf(k Kind, arg uint32, number uint64, body []byte) []byte {
 	return b
 }
 
-func TestFramesComeOutAsTheyWentIn(t *testing.T) {
+func TestReaderRoundTripsFrames(t *testing.T) {
 	sizes := []int{0, 1, 100, firstBufferBytes - HeadBytes, firstBufferBytes, keptBufferBytes - HeadBytes, keptBufferBytes, 300_000}
 	var stream []byte
 	for i, n := range sizes {
@@ -50,7 +50,7 @@ func TestFramesComeOutAsTheyWentIn(t *testing.T) {
 	}
 }
 
-func TestABodyThatIsRefusedCostsNothingElse(t *testing.T) {
+func TestReaderSkipsRejectedBodyAndContinues(t *testing.T) {
 	large, next := frameOf(Alloc, 0, 1, make([]byte, 200_000)), frameOf(Current, 0, 2, []byte("x"))
 	for name, r := range map[string]*Reader{
 		"too large": {Max: 100_000},
@@ -71,7 +71,7 @@ func TestABodyThatIsRefusedCostsNothingElse(t *testing.T) {
 	}
 }
 
-func TestMemoryIsNotTakenOnAPromise(t *testing.T) {
+func TestReaderReservesMemoryBeforeReadingLargeBody(t *testing.T) {
 	reserved := 0
 	r := Reader{
 		Src: bytes.NewReader(Begin(nil, Alloc, 0, 1)), Max: 4 << 20,
@@ -84,7 +84,7 @@ func TestMemoryIsNotTakenOnAPromise(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotAFrameIsMalformed(t *testing.T) {
+func TestReaderRejectsMalformedAndTruncatedFrames(t *testing.T) {
 	bad := map[string]func(b []byte){
 		"kind 0":               func(b []byte) { b[4] = 0 },
 		"an unknown kind":      func(b []byte) { b[4] = 0x60 },
@@ -109,7 +109,7 @@ func TestWhatIsNotAFrameIsMalformed(t *testing.T) {
 	}
 }
 
-func TestTheReaderSaysBeforeItMayBlock(t *testing.T) {
+func TestReaderCallsBeforeReadOnlyWhenItMayBlock(t *testing.T) {
 	b := frameOf(Alloc, 0, 1, []byte("abc"))
 	stream := append(append(bytes.Clone(b), b...), b[:4]...)
 	var calls []bool

@@ -126,9 +126,9 @@ type ServerConn struct {
 	// out buffers the unwritten replies.
 	out []byte
 	// writeDeadline is the connection's current write deadline.
-	takenBy time.Time
-	failed  bool // set after a write error; later output is discarded
-	running int  // calls that have begun and have no final reply in out
+	writeDeadline time.Time
+	failed        bool // set after a write error; later output is discarded
+	running       int  // calls that have begun and have no final reply in out
 	// draining is set once no new call may begin. idle is closed when, in addition, no call is
 	// running.
 	draining bool
@@ -249,9 +249,9 @@ func (c *ServerConn) flushLocked() {
 		return
 	}
 	if !c.failed {
-		if now := time.Now(); c.takenBy.Sub(now) < c.Slow/2 {
-			c.takenBy = now.Add(c.Slow)
-			_ = c.c.SetWriteDeadline(c.takenBy)
+		if now := time.Now(); c.writeDeadline.Sub(now) < c.Slow/2 {
+			c.writeDeadline = now.Add(c.Slow)
+			_ = c.c.SetWriteDeadline(c.writeDeadline)
 		}
 		if _, err := c.c.Write(c.out); err != nil {
 			c.failed = true
@@ -282,7 +282,7 @@ func (c *ServerConn) read() {
 			}
 		}
 		if err != nil || h.Kind.FromServer() {
-			c.over()
+			c.shutdown()
 			return
 		}
 		switch h.Kind {
@@ -309,7 +309,7 @@ func (c *ServerConn) read() {
 }
 
 // shutdown flushes the replies, cancels the remaining calls and closes the connection.
-func (c *ServerConn) over() {
+func (c *ServerConn) shutdown() {
 	c.mu.Lock()
 	c.flushLocked()
 	c.mu.Unlock()

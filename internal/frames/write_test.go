@@ -29,7 +29,7 @@ func pair(t *testing.T) (ours, theirs net.Conn) {
 
 func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	ours, theirs := pair(t)
-	u := &under{Conn: ours}
+	u := &tlsBaseConn{Conn: ours}
 	u.start()
 	var want []byte
 	write := func(b byte) {
@@ -42,7 +42,7 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	for i := range byte(16) {
 		write(i)
 	}
-	if !u.waits() {
+	if !u.hasPending() {
 		t.Fatal("the kernel took it all")
 	}
 	var wg sync.WaitGroup
@@ -68,22 +68,22 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 
 // deadlineRecorder records the write deadline. It hides the socket, so that every write takes the
 // blocking path.
-type dated struct {
+type deadlineRecorder struct {
 	net.Conn
 	mu sync.Mutex
 	by time.Time
 }
 
-func (d *dated) SetWriteDeadline(by time.Time) error {
+func (d *deadlineRecorder) SetWriteDeadline(by time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.by = by
 	return d.Conn.SetWriteDeadline(by)
 }
 
-func TestAWriteThatWaitedLeavesNoDeadline(t *testing.T) {
+func TestWriteDeadlineIsClearedAfterBlockingWrite(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
-	d := &dated{Conn: rawDial(t, s.addr)}
+	d := &deadlineRecorder{Conn: rawDial(t, s.addr)}
 	c := DialBy(func() (net.Conn, error) { return d, nil })
 	defer c.Close()
 	ctx := timeout(t, 5*time.Second)

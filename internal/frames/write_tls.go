@@ -7,9 +7,9 @@ import (
 
 // tlsBaseConn is the connection beneath TLS. It sends as much as the kernel accepts at once and
 // buffers the rest for finish, so that writes through TLS do not block on the peer either.
-type under struct {
+type tlsBaseConn struct {
 	net.Conn
-	now writeNow
+	now nonblockingWriter
 
 	mu sync.Mutex // guards the fields below
 	// eager enables non-blocking writes. It is false during the handshake, when writes block.
@@ -18,7 +18,7 @@ type under struct {
 }
 
 // start switches to non-blocking writes.
-func (u *under) start() {
+func (u *tlsBaseConn) start() {
 	u.now.init(u.Conn)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -27,7 +27,7 @@ func (u *under) start() {
 
 // Write is called by the TLS layer, both for callers' data and, on the reader's goroutine, to
 // answer a key update.
-func (u *under) Write(b []byte) (int, error) {
+func (u *tlsBaseConn) Write(b []byte) (int, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.eager {
@@ -45,14 +45,14 @@ func (u *under) Write(b []byte) (int, error) {
 }
 
 // hasPending reports whether there is buffered output for finish to write.
-func (u *under) waits() bool {
+func (u *tlsBaseConn) hasPending() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.rest) > 0
 }
 
 // finish writes the buffered output, including anything added meanwhile. It may block.
-func (u *under) finish() error {
+func (u *tlsBaseConn) finish() error {
 	for {
 		u.mu.Lock()
 		b := u.rest

@@ -9,7 +9,7 @@ import (
 )
 
 // nonblockingWriter writes as much to a connection as the kernel accepts without blocking.
-type writeNow struct {
+type nonblockingWriter struct {
 	raw syscall.RawConn // nil if the connection does not support non-blocking writes
 	// b, written and err hold the state of the current write.
 	b       []byte
@@ -18,7 +18,7 @@ type writeNow struct {
 	try     func(fd uintptr) bool // method value of attempt, cached to avoid allocations
 }
 
-func (w *writeNow) init(c net.Conn) {
+func (w *nonblockingWriter) init(c net.Conn) {
 	w.try = w.attempt
 	if sc, ok := c.(syscall.Conn); ok {
 		if raw, err := sc.SyscallConn(); err == nil {
@@ -28,7 +28,7 @@ func (w *writeNow) init(c net.Conn) {
 }
 
 // write writes without blocking, and returns the unwritten remainder of b.
-func (w *writeNow) write(b []byte) (rest []byte, err error) {
+func (w *nonblockingWriter) write(b []byte) (rest []byte, err error) {
 	if w.raw == nil {
 		return b, nil
 	}
@@ -40,7 +40,7 @@ func (w *writeNow) write(b []byte) (rest []byte, err error) {
 	return b[w.written:], w.err
 }
 
-func (w *writeNow) attempt(fd uintptr) bool {
+func (w *nonblockingWriter) attempt(fd uintptr) bool {
 	for w.written < len(w.b) {
 		n, err := syscall.Write(int(fd), w.b[w.written:])
 		switch {

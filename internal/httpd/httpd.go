@@ -88,7 +88,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 		ln = tls.NewListener(ln, secure)
 	}
 	s := &Server{addr: ln.Addr(), conns: conns, done: make(chan struct{}), http: &http.Server{
-		Handler: named(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
+		Handler: withCaller(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return context.WithValue(ctx, guestKey{}, crowd.GuestOf(c))
 		},
@@ -107,7 +107,7 @@ type guestKey struct{}
 
 // markAuthorized records that a request passed authorization, so that its connection counts as
 // active for eviction.
-func letIn(ctx context.Context) {
+func markAuthorized(ctx context.Context) {
 	if g, _ := ctx.Value(guestKey{}).(*crowd.Guest); g != nil {
 		g.Active()
 	}
@@ -117,7 +117,7 @@ func letIn(ctx context.Context) {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Handler.ServeHTTP(w, r) }
 
 // withCaller adds the caller's identity to each request's context.
-func named(h http.Handler) http.Handler {
+func withCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r.WithContext(access.With(r.Context(), certs.CallerOf(r.TLS, r.RemoteAddr))))
 	})

@@ -48,7 +48,7 @@ func start(t *testing.T, cfg Config) func(path string) (int, string) {
 	}
 }
 
-func TestReadinessSaysWhyNot(t *testing.T) {
+func TestReadyzReportsReasonWhenNotReady(t *testing.T) {
 	var ready atomic.Bool
 	get := start(t, Config{Ready: func() error {
 		if ready.Load() {
@@ -83,7 +83,7 @@ func TestMetricsAndVersion(t *testing.T) {
 	}
 }
 
-func TestProfilesAreOffUnlessAskedFor(t *testing.T) {
+func TestPprofIsDisabledByDefault(t *testing.T) {
 	if code, _ := start(t, Config{})("/debug/pprof/"); code != 404 {
 		t.Errorf("off: %d", code)
 	}
@@ -92,7 +92,7 @@ func TestProfilesAreOffUnlessAskedFor(t *testing.T) {
 	}
 }
 
-func TestAMetricTwiceIsRefused(t *testing.T) {
+func TestDuplicateCollectorIsRejected(t *testing.T) {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "x", Help: "x"})
 	if _, err := Handler(Config{Collectors: []prometheus.Collector{c, c}}); err == nil {
 		t.Error("accepted")
@@ -101,7 +101,7 @@ func TestAMetricTwiceIsRefused(t *testing.T) {
 
 // With DNS rebinding, a web page whose name resolves to the node could otherwise read metrics and
 // profiles.
-func TestStrangersWebPagesReadNoMetrics(t *testing.T) {
+func TestMetricsAndProfilesRejectUnknownHostNames(t *testing.T) {
 	h, err := Handler(Config{Pprof: true, Hosts: Hosts{Advertised: "seq1.example.com:7180"}})
 	if err != nil {
 		t.Fatal(err)

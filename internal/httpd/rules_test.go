@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-func TestEveryRouteHasARule(t *testing.T) {
+func TestEveryRouteHasAccessRule(t *testing.T) {
 	for _, r := range routes(Config{Pprof: true}, nil) {
 		if access.RuleOf(access.HTTP, r.pattern) == access.RuleOf(access.HTTP, "GET /nowhere") {
 			t.Errorf("%s has no rule", r.pattern)

@@ -50,7 +50,7 @@ func (b *Book) Heard(id terms.SessionID, incarnation terms.Incarnation, now time
 	if ok && incarnation < d.incarnation {
 		return false
 	}
-	b.deadlines[id] = deadline{incarnation: incarnation, at: max(d.at, b.unheard(), now+b.ttl)}
+	b.deadlines[id] = deadline{incarnation: incarnation, at: max(d.at, b.initialDeadline(), now+b.ttl)}
 	return true
 }
 
@@ -62,12 +62,12 @@ func (b *Book) Deadline(id terms.SessionID) time.Duration {
 	if d, ok := b.deadlines[id]; ok {
 		return d.at
 	}
-	return b.unheard()
+	return b.initialDeadline()
 }
 
 // initialDeadline is the deadline of sessions that this leader has not heard from. Any lease
 // granted by an earlier leader has expired by then.
-func (b *Book) unheard() time.Duration {
+func (b *Book) initialDeadline() time.Duration {
 	if b.Bugs.SkipLeaderWait {
 		return b.led
 	}
@@ -82,7 +82,7 @@ func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {
 		if d, ok := b.deadlines[s.ID]; !ok || d.incarnation < s.Incarnation {
-			b.meet(s, now)
+			b.track(s, now)
 		}
 		if now >= b.deadlines[s.ID].at {
 			out = append(out, s)
@@ -91,7 +91,7 @@ func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	return out
 }
 
-func (b *Book) meet(s Session, now time.Duration) {
+func (b *Book) track(s Session, now time.Duration) {
 	if b.Bugs.SkipLeaderWait {
 		b.deadlines[s.ID] = deadline{incarnation: s.Incarnation, at: max(b.deadlines[s.ID].at, b.led)}
 		return

@@ -92,7 +92,7 @@ func TestSkippingTheLeaderWaitExpiresAtOnce(t *testing.T) {
 	}
 }
 
-func TestBook(t *testing.T) {
+func TestBookExpiresSessionsAtTheirDeadlines(t *testing.T) {
 	s1, s1resumed := Session{1, 1}, Session{1, 2}
 	tests := []struct {
 		name string
@@ -145,7 +145,7 @@ func TestBookNextIsTheEarliestDeadline(t *testing.T) {
 	}
 }
 
-func TestHolder(t *testing.T) {
+func TestHolderRenewsOnlyOnAcknowledgedHeartbeats(t *testing.T) {
 	h := NewHolder(ttl, margin)
 	if h.Valid(0) {
 		t.Fatal("valid before anything was acknowledged")
@@ -188,7 +188,7 @@ func TestHolder(t *testing.T) {
 	}
 }
 
-func TestHolderKeepsFewHeartbeats(t *testing.T) {
+func TestHolderLimitsUnacknowledgedHeartbeats(t *testing.T) {
 	h := NewHolder(ttl, margin)
 	for n := uint64(1); n <= 10*sentMax; n++ {
 		h.Sent(n, time.Duration(n))

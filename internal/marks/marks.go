@@ -83,7 +83,7 @@ type Number struct {
 }
 
 // confirmRetryDelay is the delay before Confirm retries after a failure.
-const confirmAgain = 100 * time.Millisecond
+const confirmRetryDelay = 100 * time.Millisecond
 
 // Confirm records numbers in Redis before they are returned to clients. It is idempotent, and
 // retries until ctx ends, because an unconfirmed number is skipped forever.
@@ -94,9 +94,9 @@ func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error 
 		keys, args = append(keys, numbers[i].Key), append(args, numbers[i].Last)
 	}
 	out, err := confirmScript.Run(ctx, m.c, keys, args...).Int64Slice()
-	for err != nil && ctx.Err() == nil && !says(err, "LOSTMARKS", "READONLY", "NOPERM") {
+	for err != nil && ctx.Err() == nil && !errorContains(err, "LOSTMARKS", "READONLY", "NOPERM") {
 		select {
-		case <-time.After(confirmAgain):
+		case <-time.After(confirmRetryDelay):
 		case <-ctx.Done():
 		}
 		out, err = confirmScript.Run(ctx, m.c, keys, args...).Int64Slice()
@@ -139,7 +139,7 @@ func (e *Error) Unwrap() error { return e.Err }
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
 // errorContains reports whether the error's message contains any of the words.
-func says(err error, words ...string) bool {
+func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
@@ -151,11 +151,11 @@ func (m *Marks) failed(err error, counts bool) *Error {
 	case err == nil:
 		e.Err = errors.New("the reply has an unexpected length")
 		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT
-	case says(err, "STARTING"):
+	case errorContains(err, "STARTING"):
 		e.Err = ErrStarting
-	case says(err, "READONLY"):
+	case errorContains(err, "READONLY"):
 		e.Err = errors.New("it is a read-only replica: run seqctl cutover start with the address of the primary")
-	case errors.Is(err, ErrLost), says(err, "LOSTMARKS"):
+	case errors.Is(err, ErrLost), errorContains(err, "LOSTMARKS"):
 		e.Err, e.Code = ErrLost, seqpb.Code_CODE_INVALID_ARGUMENT
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrClosed):
 		// The command was never sent.

@@ -19,9 +19,9 @@ func (m *Marks) CheckServer(ctx context.Context) error {
 	switch {
 	case err == nil:
 		return nil
-	case says(err, "CROSSSLOT", "CLUSTERDOWN", "MOVED", "cluster mode"):
+	case errorContains(err, "CROSSSLOT", "CLUSTERDOWN", "MOVED", "cluster mode"):
 		return m.failed(errors.New("it is part of a Redis Cluster, and a cutover needs a single server: pause the writers and use seqctl import"), false)
-	case says(err, "READONLY", "LOADING"):
+	case errorContains(err, "READONLY", "LOADING"):
 		return m.failed(err, false)
 	}
 	return fmt.Errorf("%w: check --redis, --db, --user and REDIS_PASSWORD; it needs Redis 6 or later, and permission for scripts and for the keys %s",

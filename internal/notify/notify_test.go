@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestASignalWakesAllThatWaitedBeforeIt(t *testing.T) {
+func TestSignalWakesOnlyEarlierWaiters(t *testing.T) {
 	s := NewSignal()
 	a, b := s.Wait(), s.Wait()
 	s.Give()
@@ -21,7 +21,7 @@ func TestASignalWakesAllThatWaitedBeforeIt(t *testing.T) {
 	}
 }
 
-func TestAClosedGateLetsNobodyInAndWaitsForThoseInside(t *testing.T) {
+func TestGateCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGate()
 		if !g.Enter() {
@@ -44,7 +44,7 @@ func TestAClosedGateLetsNobodyInAndWaitsForThoseInside(t *testing.T) {
 	})
 }
 
-func TestTheFirstFailureStays(t *testing.T) {
+func TestFailureKeepsFirstError(t *testing.T) {
 	f, first := NewFailure(), errors.New("first")
 	if f.Err() != nil {
 		t.Error("it is set already")
@@ -57,7 +57,7 @@ func TestTheFirstFailureStays(t *testing.T) {
 	}
 }
 
-func TestAPauseEndsWithItsContext(t *testing.T) {
+func TestPauseReturnsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -29,7 +29,7 @@ func (s switching) current() net.Conn {
 func (s switching) Read(b []byte) (int, error)  { return s.current().Read(b) }
 func (s switching) Write(b []byte) (int, error) { return s.current().Write(b) }
 
-func TestAProxyThatSwitchesServersFailsTheScan(t *testing.T) {
+func TestScanFailsWhenProxySwitchesServers(t *testing.T) {
 	var moved atomic.Bool
 	second, err := net.Dial("tcp", redistest.Start(t).Addr)
 	if err != nil {
@@ -52,7 +52,7 @@ func TestAProxyThatSwitchesServersFailsTheScan(t *testing.T) {
 	}
 }
 
-func TestARestartFailsTheScanEvenWithoutINFO(t *testing.T) {
+func TestScanFailsAfterRestartEvenWithoutINFO(t *testing.T) {
 	server := redistest.Start(t, "--rename-command", "INFO", "")
 	c := redis.NewClient(&redis.Options{Addr: server.Addr}) // the client retries by default
 	defer c.Close()

@@ -62,7 +62,7 @@ func (s *Server) run() bool {
 		case <-s.over:
 			return false
 		case <-time.After(10 * time.Millisecond):
-			if s.answers() {
+			if s.isReady() {
 				return true
 			}
 		}
@@ -70,7 +70,7 @@ func (s *Server) run() bool {
 }
 
 // isReady is false while the server is loading data, and if another server has the port.
-func (s *Server) answers() bool {
+func (s *Server) isReady() bool {
 	c, err := net.Dial("tcp", s.Addr)
 	if err != nil {
 		return false

@@ -14,7 +14,7 @@ import (
 )
 
 // A caller that knows only the client port must be redirected to the admin port.
-func TestAdministrationIsFoundByTheClientsPort(t *testing.T) {
+func TestAdminPortIsDiscoveredThroughClientPort(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	for name, o := range map[string]struct {
@@ -48,7 +48,7 @@ func TestAdministrationIsFoundByTheClientsPort(t *testing.T) {
 	}
 }
 
-func TestAnUnreachableAdministrationIsNamed(t *testing.T) {
+func TestErrorNamesUnreachableAdminPort(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func TestAnUnreachableAdministrationIsNamed(t *testing.T) {
 }
 
 // The length byte may have any value, because the port could belong to an unrelated service.
-func TestALongAnswerAboutAdministrationIsRead(t *testing.T) {
+func TestAdminAddressReplyOfAnyLengthIsRead(t *testing.T) {
 	for n := range 256 {
 		asks, answers := net.Pipe()
 		go func() {

@@ -35,7 +35,7 @@ func frameOf(k frames.Kind, number uint64, body []byte) []byte {
 }
 
 // headerOnly returns a frame header that announces a body of the given size.
-func frameAnnounced(k frames.Kind, number uint64, size uint32) []byte {
+func headerOnly(k frames.Kind, number uint64, size uint32) []byte {
 	b := frames.Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)
 	return b
@@ -43,7 +43,7 @@ func frameAnnounced(k frames.Kind, number uint64, size uint32) []byte {
 
 func be(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
 
-func TestBadInputCostsItsConnectionOnly(t *testing.T) {
+func TestBadInputClosesOnlyItsConnection(t *testing.T) {
 	testenv.Slow(t)
 	f := start(t, Options{HandshakeTimeout: 300 * time.Millisecond})
 	random := make([]byte, 4096)
@@ -72,7 +72,7 @@ func TestBadInputCostsItsConnectionOnly(t *testing.T) {
 		"lean frames and a server's frame":    frames.Append([]byte(frames.Preface), frames.End, 0),
 		"a lean frame's head cut off":         append([]byte(frames.Preface), 1, 0, 0),
 		"a lean frame cut off":                append([]byte(frames.Preface), frameOf(frames.Alloc, 1, make([]byte, 100))[:50]...),
-		"a lean frame of 4 GB":                append([]byte(frames.Preface), frameAnnounced(frames.Alloc, 1, 1<<32-1)...),
+		"a lean frame of 4 GB":                append([]byte(frames.Preface), headerOnly(frames.Alloc, 1, 1<<32-1)...),
 		"a later version of lean frames":      []byte("seqlean\x02"),
 		"telnet's interrupt":                  {0xff, 0xf4, 0xff, 0xfd, 0x06, 0, 0, 0},
 	}
@@ -197,7 +197,7 @@ func grpcMessage(b []byte) []byte {
 	return append(append([]byte{0}, be(uint32(len(b)))...), b...)
 }
 
-func TestBadGRPCCallsAreRefusedWithAReason(t *testing.T) {
+func TestInvalidGRPCCallsAreRejectedWithStatusAndMessage(t *testing.T) {
 	testenv.Slow(t)
 	f := start(t, Options{})
 	const alloc = "/seqsvr.v1.Seq/Alloc"
@@ -252,7 +252,7 @@ func TestBadGRPCCallsAreRefusedWithAReason(t *testing.T) {
 	}
 }
 
-func TestAFrameAboveTheFlowControlWindowIsNotBuffered(t *testing.T) {
+func TestDataBeyondFlowControlWindowIsNotBuffered(t *testing.T) {
 	f := start(t, Options{})
 	h := dialH2(t, f.addr)
 	id := h.open(t, "/seqsvr.v1.Seq/Alloc")
@@ -282,7 +282,7 @@ func FuzzServerBytes(f *testing.F) {
 	f.Add(append(be(100), be(0x90010001)...))
 	f.Add([]byte(frames.Preface))
 	f.Add(append([]byte(frames.Preface), frameOf(frames.Alloc, 1, []byte{0x12, 1, 5})...))
-	f.Add(append([]byte(frames.Preface), frameAnnounced(frames.Current, 1, 1<<31)...))
+	f.Add(append([]byte(frames.Preface), headerOnly(frames.Current, 1, 1<<31)...))
 	f.Add([]byte{0, 0, 0, 100, 0x10, 0x00, 0, 0, 0, 0, 0, 1, 0, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := net.Dial("tcp", s.Addr().String())

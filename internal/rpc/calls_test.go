@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestSetsAreCalledAndAdministered(t *testing.T) {
+func TestSetsAndSetAdminCallsRoundTrip(t *testing.T) {
 	f := start(t, Options{})
 	c, err := Dialer{}.Sets(f.addr)
 	if err != nil {
@@ -34,7 +34,7 @@ func TestSetsAreCalledAndAdministered(t *testing.T) {
 	}
 }
 
-func TestAPeerIsGivenAWindow(t *testing.T) {
+func TestPeerServiceAcceptsLargeDeduplicationCache(t *testing.T) {
 	f := start(t, Options{})
 	c, err := Dialer{}.Peer(f.addr)
 	if err != nil {
@@ -119,11 +119,11 @@ func testDeadlineReachesTheHandler(t *testing.T, dial func(*testing.T, string) c
 	}
 }
 
-func TestAnExpiredCallIsOfUnknownOutcome(t *testing.T) {
-	overEach(t, testAnExpiredCallIsOfUnknownOutcome)
+func TestTimedOutCallHasUnknownOutcome(t *testing.T) {
+	overEach(t, testTimedOutCallHasUnknownOutcome)
 }
 
-func testAnExpiredCallIsOfUnknownOutcome(t *testing.T, dial func(*testing.T, string) caller) {
+func testTimedOutCallHasUnknownOutcome(t *testing.T, dial func(*testing.T, string) caller) {
 	f := start(t, Options{})
 	_, err := dial(t, f.addr).Alloc(timeout(t, 50*time.Millisecond), &seqpb.AllocRequest{Space: "wait"})
 	var e *Error
@@ -132,11 +132,11 @@ func testAnExpiredCallIsOfUnknownOutcome(t *testing.T, dial func(*testing.T, str
 	}
 }
 
-func TestARefusedDialIsNotSent(t *testing.T) {
-	overEach(t, testARefusedDialIsNotSent)
+func TestConnectionRefusedIsReportedAsNotSent(t *testing.T) {
+	overEach(t, testConnectionRefusedIsReportedAsNotSent)
 }
 
-func testARefusedDialIsNotSent(t *testing.T, dial func(*testing.T, string) caller) {
+func testConnectionRefusedIsReportedAsNotSent(t *testing.T, dial func(*testing.T, string) caller) {
 	f := start(t, Options{})
 	if err := f.Stop(timeout(t, time.Second)); err != nil {
 		t.Fatal(err)

@@ -150,11 +150,11 @@ func (c carrier) Call(ctx context.Context, method string, request, response any)
 	}
 	defer c.calls.Done()
 	var header metadata.MD
-	pin := c.learner()
+	pin := c.unsetPin()
 	if pin != nil {
 		ctx = nphttp2.GRPCHeader(ctx, &header)
 	}
-	err := c.kitexClient.Call(c.identified(ctx), method, request, response)
+	err := c.kitexClient.Call(c.withCredentials(ctx), method, request, response)
 	if err == nil && pin != nil {
 		pin.Learn(clusterOf(header))
 	}
@@ -170,7 +170,7 @@ func openStream[S any](ctx context.Context, l *link, method string, open func(co
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	unhook := context.AfterFunc(l.base, cancel)
-	s, err := open(l.identified(ctx))
+	s, err := open(l.withCredentials(ctx))
 	if err != nil {
 		defer l.calls.Done()
 		unhook()
@@ -239,7 +239,7 @@ func watch[Q, T any, S serverStream[T]](ctx context.Context, l *link, method str
 	life.resetWhenDone(func() error { _, err := s.Recv(); return err })
 	return &Watch[T]{life: life, recv: func() (*T, error) {
 		m, err := s.Recv()
-		if pin := l.learner(); pin != nil && err == nil {
+		if pin := l.unsetPin(); pin != nil && err == nil {
 			header, _ := s.Header() // does not block, because the header precedes the first message
 			pin.Learn(clusterOf(header))
 		}

@@ -39,7 +39,7 @@ func (p *FirstCluster) Learn(id string) {
 
 // unsetPin returns the link's FirstCluster if it has not learned a cluster ID yet, and nil
 // otherwise.
-func (l *link) learner() *FirstCluster {
+func (l *link) unsetPin() *FirstCluster {
 	if p, ok := l.cluster.(*FirstCluster); ok && p.ClusterID() == "" {
 		return p
 	}

@@ -24,7 +24,7 @@ func (c *StoreConn) CommitStream() commitstream.Stream {
 // the Store service, and each batch identifies its cluster and session.
 func (s *Server) serveCommits(leader commitstream.Executor, lim *limits) func(context.Context, *guestConn, *time.Timer, func()) {
 	return func(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
-		if s.forNodes(ctx, "Store") != nil {
+		if s.requireNode(ctx, "Store") != nil {
 			return
 		}
 		slow.Stop()

@@ -52,7 +52,7 @@ func (s *conns) DialTimeout(_, address string, timeout time.Duration) (net.Conn,
 	if s.open == nil {
 		s.open = make(map[*conn]struct{})
 	}
-	k := &conn{Conn: c, of: s, heard: make(chan struct{}), patience: timeout}
+	k := &conn{Conn: c, of: s, firstRead: make(chan struct{}), timeout: timeout}
 	s.open[k] = struct{}{}
 	return k, nil
 }
@@ -123,7 +123,7 @@ func askAdmin(c net.Conn, addr string, within time.Duration) (string, error) {
 }
 
 // replyAdminAddr answers a whereIsAdmin request, and reports whether the connection continues.
-func tellAdmin(c net.Conn, at string) bool {
+func replyAdminAddr(c net.Conn, at string) bool {
 	_, err := c.Write(append([]byte{byte(len(at))}, at...))
 	return err == nil && at == ""
 }
@@ -152,11 +152,11 @@ type conn struct {
 	// goroutine at a time.
 	begun bool
 	// firstRead is closed after the first read, and firstReadErr is that read's error.
-	first sync.Once
-	heard chan struct{}
-	ended error
+	first        sync.Once
+	firstRead    chan struct{}
+	firstReadErr error
 	// timeout limits the wait for the server's first bytes.
-	patience time.Duration
+	timeout time.Duration
 }
 
 var errNotServed = errors.New("the server did not serve the connection")
@@ -164,8 +164,8 @@ var errNotServed = errors.New("the server did not serve the connection")
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.first.Do(func() {
-		c.ended = err
-		close(c.heard)
+		c.firstReadErr = err
+		close(c.firstRead)
 	})
 	return n, err
 }
@@ -175,27 +175,27 @@ func (c *conn) Write(b []byte) (int, error) {
 		c.begun = true
 		return c.Conn.Write(b)
 	}
-	if err := c.served(); err != nil {
+	if err := c.awaitServer(); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(b)
 }
 
 // awaitServer waits for the server's first bytes.
-func (c *conn) served() error {
+func (c *conn) awaitServer() error {
 	select {
-	case <-c.heard:
+	case <-c.firstRead:
 	default:
-		t := time.NewTimer(c.patience)
+		t := time.NewTimer(c.timeout)
 		defer t.Stop()
 		select {
-		case <-c.heard:
+		case <-c.firstRead:
 		case <-t.C:
-			return fmt.Errorf("%w: it said nothing for %v", errNotServed, c.patience)
+			return fmt.Errorf("%w: it said nothing for %v", errNotServed, c.timeout)
 		}
 	}
-	if c.ended != nil {
-		return fmt.Errorf("%w: %w", errNotServed, c.ended)
+	if c.firstReadErr != nil {
+		return fmt.Errorf("%w: %w", errNotServed, c.firstReadErr)
 	}
 	return nil
 }

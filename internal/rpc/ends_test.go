@@ -48,11 +48,11 @@ func testStopAnswersCallsInFlight(t *testing.T, dial func(*testing.T, string) ca
 	}
 }
 
-func TestStopUnderLoadLeavesNoCallUnknown(t *testing.T) {
-	overEach(t, testStopUnderLoadLeavesNoCallUnknown)
+func TestStopUnderLoadCausesNoUnknownOutcomes(t *testing.T) {
+	overEach(t, testStopUnderLoadCausesNoUnknownOutcomes)
 }
 
-func testStopUnderLoadLeavesNoCallUnknown(t *testing.T, dial func(*testing.T, string) caller) {
+func testStopUnderLoadCausesNoUnknownOutcomes(t *testing.T, dial func(*testing.T, string) caller) {
 	f := start(t, Options{})
 	const callers = 16
 	var ok, notSent, unknown atomic.Int64
@@ -144,7 +144,7 @@ func testStopGivesUpOnAStuckHandlerWhenItsContextEnds(t *testing.T, dial func(*t
 	}
 }
 
-func TestAStreamKeepsLittleForAConsumerThatDoesNotTake(t *testing.T) {
+func TestUnreadStreamAppliesBackpressure(t *testing.T) {
 	testenv.Slow(t)
 	f := start(t, Options{})
 	w, err := dialSeq(t, f.addr).WatchKeys(context.Background(), &seqpb.WatchKeysRequest{})
@@ -175,7 +175,7 @@ func TestAStreamKeepsLittleForAConsumerThatDoesNotTake(t *testing.T) {
 	}
 }
 
-func TestAStreamEndsWhenItsClientGoes(t *testing.T) {
+func TestStreamHandlerEndsWhenClientCloses(t *testing.T) {
 	t.Run("by closing the watch", func(t *testing.T) {
 		f := start(t, Options{})
 		w, err := dialSeq(t, f.addr).WatchRoutes(context.Background(), &seqpb.RoutesRequest{})
@@ -245,7 +245,7 @@ func TestSessionStream(t *testing.T) {
 	}
 }
 
-func TestASessionEndsOnBothSidesWhenCancelled(t *testing.T) {
+func TestCanceledSessionEndsOnClientAndServer(t *testing.T) {
 	f := start(t, Options{})
 	c, err := Dialer{}.Store(f.addr)
 	if err != nil {
@@ -276,7 +276,7 @@ func TestASessionEndsOnBothSidesWhenCancelled(t *testing.T) {
 	}
 }
 
-func TestTheClientReconnects(t *testing.T) {
+func TestClientReconnectsAfterServerRestart(t *testing.T) {
 	f := start(t, Options{})
 	c := dialSeq(t, f.addr)
 	if _, err := c.GetRoutes(timeout(t, time.Second), &seqpb.RoutesRequest{}); err != nil {

@@ -35,18 +35,20 @@ var (
 type allowance struct{ first, most, perSecond int }
 
 // tokenBucket holds the remaining tokens of an allowance.
-type purse struct {
+type tokenBucket struct {
 	allowance
 	left  int
 	since time.Time
 }
 
-func (a allowance) begin() purse { return purse{allowance: a, left: a.first, since: time.Now()} }
+func (a allowance) begin() tokenBucket {
+	return tokenBucket{allowance: a, left: a.first, since: time.Now()}
+}
 
-func (p *purse) earn() { p.left = min(p.left+1, p.most) }
+func (p *tokenBucket) earn() { p.left = min(p.left+1, p.most) }
 
 // spend takes n tokens, and returns false if there are not enough.
-func (p *purse) spend(n int) bool {
+func (p *tokenBucket) spend(n int) bool {
 	if p.left < n {
 		now := time.Now()
 		p.left = int(min(now.Sub(p.since).Seconds()*float64(p.perSecond), float64(p.most)))
@@ -94,7 +96,7 @@ type http2Scan struct {
 	// block is the size so far of the current header block.
 	block int
 
-	resets, idle purse
+	resets, idle tokenBucket
 	// unended holds the streams that may still send data. It is tracked because Kitex buffers even
 	// data that follows the end of a stream.
 	unended map[uint32]struct{}
@@ -103,7 +105,7 @@ type http2Scan struct {
 }
 
 // scan must be called with all bytes read from the connection, in order.
-func (s *http2Scan) take(b []byte) error {
+func (s *http2Scan) scan(b []byte) error {
 	for len(b) > 0 {
 		if n := min(s.skip, len(b)); n > 0 {
 			s.skip -= n

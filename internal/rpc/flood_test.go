@@ -88,7 +88,7 @@ func TestFloodsAreCutOff(t *testing.T) {
 	}
 }
 
-func TestAClientMayTakeCallsBackAndPing(t *testing.T) {
+func TestModerateResetsAndPingsAreAllowed(t *testing.T) {
 	f := start(t, Options{})
 	h := dialH2(t, f.addr)
 	h.AllowIllegalWrites = true
@@ -113,7 +113,7 @@ func TestAClientMayTakeCallsBackAndPing(t *testing.T) {
 	}
 }
 
-func TestOneConnectionHasOnlySoManyCallsAtOnce(t *testing.T) {
+func TestConcurrentCallsPerConnectionAreLimited(t *testing.T) {
 	f := start(t, Options{})
 	h := dialH2(t, f.addr)
 	for range maxStreamsPerConn {
@@ -135,7 +135,7 @@ func TestOneConnectionHasOnlySoManyCallsAtOnce(t *testing.T) {
 	serves(t, f.addr)
 }
 
-func TestWhatIsLeftOfAnAllowanceGrowsWithTime(t *testing.T) {
+func TestTokenBucketRefillsOverTime(t *testing.T) {
 	p := allowance{first: 3, most: 3, perSecond: 100}.begin()
 	for i := range 3 {
 		if !p.spend(1) {
@@ -154,7 +154,7 @@ func TestWhatIsLeftOfAnAllowanceGrowsWithTime(t *testing.T) {
 	}
 }
 
-func TestFramesAreFoundHoweverTheyAreCut(t *testing.T) {
+func TestHTTP2ScanHandlesAnyReadSize(t *testing.T) {
 	var all bytes.Buffer
 	h := http2.NewFramer(&all, nil)
 	h.AllowIllegalWrites = true
@@ -170,7 +170,7 @@ func TestFramesAreFoundHoweverTheyAreCut(t *testing.T) {
 		s := &http2Scan{skip: prefaceRest, unended: map[uint32]struct{}{}, active: func() { active++ }, resets: allowance{first: 5, most: 9}.begin(), idle: allowance{first: 5 * settingsCost, most: 9 * settingsCost}.begin()}
 		for b := all.Bytes(); len(b) > 0; {
 			n := min(size, len(b))
-			if err := s.take(b[:n]); err != nil {
+			if err := s.scan(b[:n]); err != nil {
 				t.Fatalf("in pieces of %d: %v", size, err)
 			}
 			b = b[n:]
@@ -181,7 +181,7 @@ func TestFramesAreFoundHoweverTheyAreCut(t *testing.T) {
 	}
 }
 
-func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
+func TestIdleConnectionsDoNotLockOutClients(t *testing.T) {
 	f := start(t, Options{MaxConns: 40})
 	busy := dialSeq(t, f.addr)
 	call := func() {
@@ -207,7 +207,7 @@ func TestConnectionsThatSayNothingKeepNobodyOut(t *testing.T) {
 }
 
 // A flooding client must not be able to resume at once by reconnecting.
-func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
+func TestReconnectAfterFloodIsDelayed(t *testing.T) {
 	testenv.Slow(t)
 	pause := suspectPause
 	suspectPause = 300 * time.Millisecond
@@ -247,7 +247,7 @@ func TestWhoWasCutOffWaitsToBeServedAgain(t *testing.T) {
 }
 
 // A connection whose calls are all rejected counts as idle for eviction.
-func TestRefusedCallersMakeRoomForThoseWhoWereLetIn(t *testing.T) {
+func TestUnauthorizedConnectionsAreEvictedBeforeAuthorizedOnes(t *testing.T) {
 	token, guard := access.NewToken(), access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Read, Token: access.HashToken(token)}}})
 	f := start(t, Options{MaxConns: 40, Guard: guard})
@@ -275,7 +275,7 @@ func TestRefusedCallersMakeRoomForThoseWhoWereLetIn(t *testing.T) {
 }
 
 // A large request without a login is rejected as unauthorized, and its body is discarded.
-func TestLongRequestsNeedALogin(t *testing.T) {
+func TestLargeRequestsRequireLogin(t *testing.T) {
 	token, guard := access.NewToken(), access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Allocate, Token: access.HashToken(token)}}})
 	f := start(t, Options{Guard: guard})

@@ -75,7 +75,7 @@ func (c *guestConn) CloseWrite() error {
 func (c *guestConn) NetConn() net.Conn { return c.Conn }
 
 // trackFrames counts incoming bytes as activity while the client has an authorized login.
-func (c *guestConn) speaksFrames(fc *frames.ServerConn) {
+func (c *guestConn) trackFrames(fc *frames.ServerConn) {
 	c.watch = func([]byte) error {
 		if fc.LetIn() {
 			c.guest.Active()
@@ -86,9 +86,9 @@ func (c *guestConn) speaksFrames(fc *frames.ServerConn) {
 
 // trackHTTP2 enables flood detection. Once a call has been authorized, each request and message
 // counts as activity.
-func (c *guestConn) speaksHTTP2() {
+func (c *guestConn) trackHTTP2() {
 	s := &http2Scan{skip: prefaceRest, unended: map[uint32]struct{}{}, active: c.guest.Heard, resets: resetsAllowed.begin(), idle: idleAllowed.begin()}
-	c.watch = s.take
+	c.watch = s.scan
 }
 
 // connCalls counts one connection's calls in flight. routes counts the route streams, open the
@@ -121,7 +121,7 @@ func withCalls(ctx context.Context, g *crowd.Guest) context.Context {
 
 // markAuthorized records that a call was authorized, so that its connection counts as active for
 // eviction.
-func letIn(ctx context.Context) {
+func markAuthorized(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil {
 		c.guest.Active()
 		c.refused.Store(0)
@@ -129,7 +129,7 @@ func letIn(ctx context.Context) {
 }
 
 // markRejected records a rejected call, and cuts the connection off after refusedCallsMax in a row.
-func notLetIn(ctx context.Context) {
+func markRejected(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil && c.refused.Add(1) == refusedCallsMax {
 		c.guest.CutOff(&FloodError{"calls that are refused"})
 	}
@@ -137,7 +137,7 @@ func notLetIn(ctx context.Context) {
 
 // delaySuspect delays a connection from a suspect host. It returns false if the connection ends
 // meanwhile.
-func (t *transport) awaitTurn(c *guestConn) bool {
+func (t *transport) delaySuspect(c *guestConn) bool {
 	if !c.guest.Suspect() {
 		return true
 	}

@@ -95,7 +95,7 @@ func TestHealthFollowsReadiness(t *testing.T) {
 	}
 }
 
-func TestStopEndsAWatchOfHealth(t *testing.T) {
+func TestStopEndsHealthWatch(t *testing.T) {
 	s, err := Listen("127.0.0.1:0", Services{Seq: newFakeSeq()}, Options{})
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func SetLogger(l *zap.Logger) {
 
 // routineMessages lists the prefixes of Kitex warnings and errors that are demoted to debug level.
 // They only report a disconnected peer, or repeat an error that the caller receives anyway.
-var everyday = []string{
+var routineMessages = []string{
 	"KITEX: processing gRPC request error",
 	"KITEX: processing request error",
 	"KITEX: grpc client loopyWriter.run returning",
@@ -52,7 +52,7 @@ func logAt(level zapcore.Level, format string, v []any) {
 	if format != "" {
 		text = fmt.Sprintf(format, v...)
 	}
-	for _, prefix := range everyday {
+	for _, prefix := range routineMessages {
 		if strings.HasPrefix(text, prefix) && !strings.Contains(text, "panic") {
 			level = zapcore.DebugLevel
 			break

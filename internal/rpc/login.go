@@ -25,7 +25,7 @@ const (
 
 // withCredentials adds the token, the original caller and the expected cluster ID to a call's
 // metadata.
-func (l *link) identified(ctx context.Context) context.Context {
+func (l *link) withCredentials(ctx context.Context) context.Context {
 	t := access.TokenOf(ctx)
 	if l.token != nil {
 		t = cmp.Or(l.token(), t)
@@ -40,7 +40,7 @@ func (l *link) identified(ctx context.Context) context.Context {
 }
 
 // incomingToken returns the token that the caller presented, or "".
-func shownToken(ctx context.Context) string {
+func incomingToken(ctx context.Context) string {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if v := md.Get(tokenHeader); len(v) > 0 {
 		return strings.TrimPrefix(v[0], bearer)
@@ -51,7 +51,7 @@ func shownToken(ctx context.Context) string {
 // loginOf authenticates the caller. For a call that a node forwarded, it returns the original
 // client's login.
 func loginOf(ctx context.Context, g *access.Guard) *access.Login {
-	l := g.Login(access.From(ctx), shownToken(ctx))
+	l := g.Login(access.From(ctx), incomingToken(ctx))
 	md, _ := metadata.FromIncomingContext(ctx)
 	if v := md.Get(forHeader); len(v) > 0 && l.IsNode() {
 		addr, user, _ := strings.Cut(v[0], " ")
@@ -72,7 +72,7 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 	l := loginOf(ctx, g)
 	allowed = func() error { return l.May(rule) }
 	if !g.HasUsers() { // forward the token, because other nodes may already know of the first users
-		ctx = access.WithToken(ctx, shownToken(ctx))
+		ctx = access.WithToken(ctx, incomingToken(ctx))
 	}
 	return access.WithLogin(ctx, l), allowed, allowed()
 }
@@ -84,7 +84,7 @@ func endpointOf(ri rpcinfo.RPCInfo) string {
 
 // cancelReason returns the reason if the server canceled the call, because it is stopping or access
 // was revoked. Otherwise it returns err.
-func endedFor(ctx context.Context, err error) error {
+func cancelReason(ctx context.Context, err error) error {
 	var denied *access.DeniedError
 	switch cause := context.Cause(ctx); {
 	case errors.Is(cause, ErrStopping):
@@ -100,8 +100,8 @@ var betweenNodes = map[string]bool{"Store": true, "Sets": true, "Peer": true}
 
 // requireNode rejects a call to a node-to-node service that has no node certificate, if the port
 // uses TLS or the connection is relayed.
-func (s *Server) forNodes(ctx context.Context, service string) error {
-	if betweenNodes[service] && (s.proven || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
+func (s *Server) requireNode(ctx context.Context, service string) error {
+	if betweenNodes[service] && (s.hasNodeCerts || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
 		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "%s is for nodes of the cluster: the caller presented no node certificate", service)
 	}
 	return nil

@@ -95,7 +95,7 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 		case <-stopping.Done():
 			return encodeStatus(ErrStopping).Err()
 		}
-		reply, err := r.answer(req)
+		reply, err := r.applyStatus(req)
 		if err != nil {
 			return status.Errorf(codes.InvalidArgument, "reflection request: %v", err)
 		}
@@ -120,8 +120,8 @@ const (
 	tellError    = 7
 )
 
-// answer makes the response to a request.
-func (r *reflection) answer(req []byte) ([]byte, error) {
+// applyStatus makes the response to a request.
+func (r *reflection) applyStatus(req []byte) ([]byte, error) {
 	// As in any oneof, the last field that is set wins.
 	field, value := uint64(0), []byte(nil)
 	for rest := req; len(rest) > 0; {

@@ -17,7 +17,7 @@ import (
 func ask(field uint64, value string) []byte { return appendField(nil, field, []byte(value)) }
 
 // fieldValues returns all values of one field in a message.
-func told(t *testing.T, m []byte, field uint64) (values [][]byte) {
+func fieldValues(t *testing.T, m []byte, field uint64) (values [][]byte) {
 	t.Helper()
 	for len(m) > 0 {
 		no, v, rest, err := nextField(m)
@@ -32,29 +32,29 @@ func told(t *testing.T, m []byte, field uint64) (values [][]byte) {
 	return values
 }
 
-func TestReflectionListsWhatIsServed(t *testing.T) {
+func TestReflectionListsRegisteredServices(t *testing.T) {
 	r := newReflection(Services{Seq: newFakeSeq()})
-	rep, err := r.answer(ask(askServices, "*"))
+	rep, err := r.applyStatus(ask(askServices, "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	services := told(t, told(t, rep, tellServices)[0], 1)
-	if len(services) != 1 || string(told(t, services[0], 1)[0]) != "seqsvr.v1.Seq" {
+	services := fieldValues(t, fieldValues(t, rep, tellServices)[0], 1)
+	if len(services) != 1 || string(fieldValues(t, services[0], 1)[0]) != "seqsvr.v1.Seq" {
 		t.Fatalf("%q", services)
 	}
 }
 
 // Each reply must contain the requested file and all its imports.
-func TestReflectionGivesWholeFiles(t *testing.T) {
+func TestReflectionReturnsFilesWithAllImports(t *testing.T) {
 	r := newReflection(Services{})
 	for _, f := range descriptors.Files {
 		for _, q := range append([][]byte{ask(askFileByName, f.Name)}, asks(f.Symbols)...) {
-			rep, err := r.answer(q)
+			rep, err := r.applyStatus(q)
 			if err != nil {
 				t.Fatal(err)
 			}
 			set := &descriptorpb.FileDescriptorSet{}
-			for _, raw := range told(t, told(t, rep, tellFiles)[0], 1) {
+			for _, raw := range fieldValues(t, fieldValues(t, rep, tellFiles)[0], 1) {
 				d := &descriptorpb.FileDescriptorProto{}
 				if err := proto.Unmarshal(raw, d); err != nil {
 					t.Fatal(err)
@@ -90,16 +90,16 @@ func TestReflectionKnowsEveryService(t *testing.T) {
 	}
 }
 
-func TestReflectionRefusesWhatItDoesNotKnow(t *testing.T) {
+func TestReflectionRejectsUnknownSymbolsAndMalformedRequests(t *testing.T) {
 	r := newReflection(Services{})
 	for _, q := range [][]byte{ask(askFileByName, "nope.proto"), ask(askFileOfSymbol, "seqsvr.v1.Nope"), ask(askExtensions, "x"), ask(askExtension, "")} {
-		rep, err := r.answer(q)
-		if err != nil || len(told(t, rep, tellError)) != 1 || len(told(t, rep, tellFiles)) != 0 {
+		rep, err := r.applyStatus(q)
+		if err != nil || len(fieldValues(t, rep, tellError)) != 1 || len(fieldValues(t, rep, tellFiles)) != 0 {
 			t.Errorf("%q: %q %v", q, rep, err)
 		}
 	}
 	for _, q := range []string{"", "\x80", "\x1a\x7f", "\x1b", "\x0a\x01h"} {
-		if rep, err := r.answer([]byte(q)); err == nil {
+		if rep, err := r.applyStatus([]byte(q)); err == nil {
 			t.Errorf("%q: answered %q", q, rep)
 		}
 	}
@@ -109,7 +109,7 @@ func FuzzReflection(f *testing.F) {
 	f.Add(ask(askServices, "*"))
 	f.Add(ask(askFileByName, "seq.proto"))
 	r := newReflection(Services{})
-	f.Fuzz(func(t *testing.T, b []byte) { _, _ = r.answer(b) })
+	f.Fuzz(func(t *testing.T, b []byte) { _, _ = r.applyStatus(b) })
 }
 
 func TestGrpcurlListsAndDescribes(t *testing.T) {

@@ -62,7 +62,7 @@ func TestReflectionIsServedInBothVersions(t *testing.T) {
 			t.Fatalf("%s: services %q", version, got)
 		}
 		_, _ = in.Write(framed(ask(askFileOfSymbol, "seqsvr.v1.Seq.Alloc")))
-		if got := readFramed(t, rep.Body); len(told(t, told(t, got, tellFiles)[0], 1)) == 0 {
+		if got := readFramed(t, rep.Body); len(fieldValues(t, fieldValues(t, got, tellFiles)[0], 1)) == 0 {
 			t.Fatalf("%s: no file for a method", version)
 		}
 		in.Close()
@@ -75,7 +75,7 @@ func TestReflectionIsServedInBothVersions(t *testing.T) {
 	}
 }
 
-func TestReflectionTakesNoLargeRequest(t *testing.T) {
+func TestReflectionRejectsOversizedRequest(t *testing.T) {
 	s, err := Listen("127.0.0.1:0", Services{Seq: newFakeSeq()}, Options{})
 	if err != nil {
 		t.Fatal(err)

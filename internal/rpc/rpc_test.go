@@ -196,12 +196,12 @@ type caller interface {
 }
 
 // framesCaller makes calls over the frames protocol, and converts their errors to *Error.
-type leanConn struct {
+type framesCaller struct {
 	*frames.Client
 	addr string
 }
 
-func (c leanConn) Alloc(ctx context.Context, q *seqpb.AllocRequest) (rep *seqpb.AllocReply, err error) {
+func (c framesCaller) Alloc(ctx context.Context, q *seqpb.AllocRequest) (rep *seqpb.AllocReply, err error) {
 	done := make(chan struct{})
 	deadline, _ := ctx.Deadline()
 	call := c.StartAlloc(deadline, q, func(r *seqpb.AllocReply, e error) { rep, err = r, e; close(done) })
@@ -234,7 +234,7 @@ func overEach(t *testing.T, test func(t *testing.T, dial func(*testing.T, string
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { c.Close() })
-			return leanConn{c, addr}
+			return framesCaller{c, addr}
 		})
 	})
 	t.Run("gRPC", func(t *testing.T) {

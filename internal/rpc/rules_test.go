@@ -12,7 +12,7 @@ import (
 
 // The list of methods comes from the protobuf descriptors, so new methods are covered
 // automatically.
-func TestEveryCallHasARule(t *testing.T) {
+func TestEveryMethodHasAccessRule(t *testing.T) {
 	served := []string{"ServerReflection/" + reflectionMethod, healthService + "/Check", healthService + "/Watch"}
 	for _, f := range descriptors.Files {
 		d := &descriptorpb.FileDescriptorProto{}

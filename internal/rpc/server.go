@@ -89,9 +89,9 @@ type Server struct {
 	trans *transport
 	log   *zap.Logger
 	// hasNodeCerts is set if the port uses TLS, so that nodes must present certificates.
-	proven   bool
-	ready    func() error
-	identity frames.Identity
+	hasNodeCerts bool
+	ready        func() error
+	identity     frames.Identity
 
 	exit chan error    // ends Kitex's Run
 	ran  chan struct{} // closed when Run has returned
@@ -127,7 +127,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		ln = tls.NewListener(ln, o.TLS)
 	}
 	s := &Server{
-		addr: ln.Addr(), log: o.Logger, proven: o.TLS != nil, ready: o.Ready, identity: o.Identity,
+		addr: ln.Addr(), log: o.Logger, hasNodeCerts: o.TLS != nil, ready: o.Ready, identity: o.Identity,
 		trans: newTransport(o.MaxConns, o.HandshakeTimeout, o.Logger),
 		exit:  make(chan error, 1), ran: make(chan struct{}),
 	}
@@ -271,7 +271,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 				return err
 			}
 			defer end()
-			if err := s.forNodes(ctx, ri.Invocation().ServiceName()); err != nil {
+			if err := s.requireNode(ctx, ri.Invocation().ServiceName()); err != nil {
 				return encodeStatus(err).Err()
 			}
 			args, ok := req.(*streaming.Args) // Kitex passes every gRPC call as a stream
@@ -282,16 +282,16 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			if err != nil {
 				return encodeStatus(err).Err()
 			}
-			answerInKind(ri)
+			matchCompression(ri)
 			ctx, allowed, err := admit(ctx, guard, ri)
 			// A wrong cluster takes precedence over a login error, which would only mislead the
 			// caller.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
-				notLetIn(ctx)
+				markRejected(ctx)
 				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqstatus.CodeOf(err))
 				return encodeStatus(err).Err()
 			}
-			letIn(ctx)
+			markAuthorized(ctx)
 			mode := ri.Invocation().MethodInfo().StreamingMode()
 			once := mode != serviceinfo.StreamingClient && mode != serviceinfo.StreamingBidirectional
 			args.Stream = &limitedStream{Stream: args.Stream, conn: conn, ri: ri, limits: lim, once: once}
@@ -310,7 +310,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			if err == nil {
 				return nil
 			}
-			err = endedFor(ctx, err)
+			err = cancelReason(ctx, err)
 			s.logFailure(ri, err)
 			return encodeStatus(err).Err()
 		}
@@ -319,7 +319,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 
 // matchCompression compresses a reply only if the request was compressed. Kitex would otherwise
 // compress for every client that accepts compression.
-func answerInKind(ri rpcinfo.RPCInfo) {
+func matchCompression(ri rpcinfo.RPCInfo) {
 	if remote.GetRecvCompressor(ri) == "" {
 		if ink, ok := ri.Invocation().(rpcinfo.InvocationSetter); ok {
 			ink.SetExtra("send-compressor", "")
@@ -350,16 +350,16 @@ func (s *Server) unregistered(r *reflection, guard *access.Guard) func(context.C
 		if err != nil {
 			return encodeStatus(err).Err()
 		}
-		answerInKind(ri)
+		matchCompression(ri)
 		limited := &limitedStream{Stream: stream, conn: conn, ri: ri, limits: lim, once: health}
 		if health {
 			return s.serveHealth(ctx, method, r.services, limited)
 		}
 		if ctx, _, err = admit(ctx, guard, ri); err != nil {
-			notLetIn(ctx)
+			markRejected(ctx)
 			return encodeStatus(err).Err()
 		}
-		letIn(ctx)
+		markAuthorized(ctx)
 		return r.serve(ctx, s.streams, limited)
 	}
 }

@@ -114,7 +114,7 @@ func classify(method, addr string, err, ctxErr error) error {
 		return e
 	}
 	if _, _, ours := failure(st).Ours(); ours {
-		e.answer(st)
+		e.applyStatus(st)
 		return e
 	}
 	for _, text := range unprocessed {
@@ -124,13 +124,13 @@ func classify(method, addr string, err, ctxErr error) error {
 		}
 	}
 	if !strings.HasPrefix(st.Message(), reset) {
-		e.answer(st)
+		e.applyStatus(st)
 	}
 	return e
 }
 
 // applyStatus fills in e from a status that the server sent.
-func (e *Error) answer(st *status.Status) {
+func (e *Error) applyStatus(st *status.Status) {
 	f := failure(st)
 	if r := f.Refusal(); r != nil {
 		e.Answered, e.Code, e.Text = true, r.Code, r.Message

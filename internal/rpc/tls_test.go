@@ -18,9 +18,9 @@ import (
 )
 
 // callerEchoSeq returns the caller's identity in the Cluster field of GetRoutes.
-type whoAsks struct{ seqpb.Seq }
+type callerEchoSeq struct{ seqpb.Seq }
 
-func (whoAsks) GetRoutes(ctx context.Context, _ *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
+func (callerEchoSeq) GetRoutes(ctx context.Context, _ *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
 	c := access.From(ctx)
 	if c.Addr == "" {
 		c.Addr = "nowhere"
@@ -30,7 +30,7 @@ func (whoAsks) GetRoutes(ctx context.Context, _ *seqpb.RoutesRequest) (*seqpb.Ro
 
 func startTLS(t *testing.T, own *certs.Own) string {
 	t.Helper()
-	s, err := Listen("127.0.0.1:0", Services{Seq: &whoAsks{}, Store: &fakeStore{done: make(chan error, 10)}}, Options{TLS: own.ForClients(ALPN)})
+	s, err := Listen("127.0.0.1:0", Services{Seq: &callerEchoSeq{}, Store: &fakeStore{done: make(chan error, 10)}}, Options{TLS: own.ForClients(ALPN)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func routes(t *testing.T, addr string, c *tls.Config, byFrames bool) (*seqpb.Rou
 	return conn.GetRoutes(t.Context(), &seqpb.RoutesRequest{})
 }
 
-func TestAServerLearnsWhoCallsByTheCertificate(t *testing.T) {
+func TestServerIdentifiesCallerByCertificate(t *testing.T) {
 	ca := certstest.New(t, "prod")
 	addr := startTLS(t, ca.Own("a1"))
 	for want, c := range map[string]*tls.Config{
@@ -138,7 +138,7 @@ func heartbeat(t *testing.T, conn *StoreConn) error {
 	return err
 }
 
-func TestOnlyNodesCallWhatIsForNodes(t *testing.T) {
+func TestNodeServicesRequireNodeCertificate(t *testing.T) {
 	ca := certstest.New(t, "prod")
 	addr := startTLS(t, ca.Own("s1"))
 	for name, c := range map[string]struct {
@@ -167,7 +167,7 @@ func TestOnlyNodesCallWhatIsForNodes(t *testing.T) {
 
 // Kitex closes the connection when its client is garbage-collected, which could happen while the
 // client's last stream is being opened.
-func TestASessionOpensWhileMemoryIsCollected(t *testing.T) {
+func TestSessionOpensDuringGarbageCollection(t *testing.T) {
 	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	ca := certstest.New(t, "prod")

@@ -175,7 +175,7 @@ func (t *transport) serve(c *guestConn) {
 	caller := certs.Caller(c)
 	if caller.Node != "" {
 		c.guest.Keep()
-	} else if !t.awaitTurn(c) {
+	} else if !t.delaySuspect(c) {
 		return
 	}
 	ctx := access.With(c.life, caller)
@@ -195,7 +195,7 @@ func (t *transport) serve(c *guestConn) {
 		return
 	}
 	if bytes.HasPrefix(grpc.ClientPreface, head) {
-		c.speaksHTTP2()
+		c.trackHTTP2()
 		t.serveGRPC(withCalls(ctx, c.guest), &prefixedConn{Conn: c, head: head}, slow, activate)
 	}
 }
@@ -213,7 +213,7 @@ func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
 		relayed, ok = true, read()
 	}
 	if ok && string(head) == whereIsAdmin {
-		ok = tellAdmin(c, t.admin) && read()
+		ok = replyAdminAddr(c, t.admin) && read()
 	}
 	return head, relayed, ok
 }
@@ -238,7 +238,7 @@ func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Ti
 	defer t.framesConns.Add(-1)
 	t.frames.Guard.Await(ctx)
 	fc := t.frames.Conn(ctx, c)
-	c.speaksFrames(fc)
+	c.trackFrames(fc)
 	t.mu.Lock()
 	t.conns[c] = fc
 	if t.stopping {

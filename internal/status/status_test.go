@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestGapsCrossTheWire(t *testing.T) {
+func TestParseGapsAcceptsValidAndRejectsMalformedLists(t *testing.T) {
 	want := []Gap{{From: 58, To: 10000, Cause: "machine loss"}, {From: 20001, To: 20001}}
 	got, err := ParseGaps([]*seqpb.Gap{{From: 58, To: 10000, Cause: "machine loss"}, {From: 20001, To: 20001}})
 	if err != nil || !reflect.DeepEqual(got, want) {
@@ -30,7 +30,7 @@ func TestGapsCrossTheWire(t *testing.T) {
 	}
 }
 
-func TestErrorsSayTheirCode(t *testing.T) {
+func TestCodeOfReturnsErrorCode(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want seqpb.Code

@@ -70,7 +70,7 @@ var errNone = &status.NotSent{Err: errors.New("no store is known")}
 func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Refusal, error)) (*seqpb.Refusal, error) {
 	var r *seqpb.Refusal
 	var err error = errNone
-	for _, addr := range s.likely(addrs) {
+	for _, addr := range s.leaderFirst(addrs) {
 		for hints := 0; ; hints++ {
 			var c C
 			if c, err = s.To(addr); err == nil {
@@ -93,7 +93,7 @@ func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Re
 }
 
 // leaderFirst returns addrs with the last known leader moved to the front.
-func (s *Conns[C]) likely(addrs []string) []string {
+func (s *Conns[C]) leaderFirst(addrs []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(addrs, func(addr string) bool { return s.leads[addr] })

@@ -14,7 +14,7 @@ type store string
 
 func (store) Close() error { return nil }
 
-func TestACallGoesToWhoeverLeads(t *testing.T) {
+func TestCallFindsLeader(t *testing.T) {
 	code := func(c seqpb.RefusalCode, leader string) func() (*seqpb.Refusal, error) {
 		return func() (*seqpb.Refusal, error) { return &seqpb.Refusal{Code: c, Leader: leader}, nil }
 	}
@@ -56,7 +56,7 @@ func TestACallGoesToWhoeverLeads(t *testing.T) {
 	}
 }
 
-func TestNothingIsSentOnceTheConnectionsAreClosed(t *testing.T) {
+func TestCallFailsWithoutSendingAfterClose(t *testing.T) {
 	conns := New(func(addr string) (store, error) { return store(addr), nil })
 	conns.Close()
 	_, err := conns.Call([]string{"a"}, false, func(store) (*seqpb.Refusal, error) { t.Error("it was"); return nil, nil })

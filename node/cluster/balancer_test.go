@@ -18,7 +18,7 @@ import (
 
 // This test runs the HAProxy configuration from docs/reference/redis.md, with only the addresses
 // changed.
-func TestAPlainRedisClientGoesOnBehindTheBalancer(t *testing.T) {
+func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 	testenv.Long(t)
 	program, err := exec.LookPath("haproxy")
 	if err != nil {

@@ -63,7 +63,7 @@ func (a *application) run(ctx context.Context) {
 
 // withApplications runs the applications while do runs, and waits for all of them to make progress
 // before and after. It returns the number of failed calls.
-func applications(t *testing.T, apps []*application, do func()) (failed int64) {
+func withApplications(t *testing.T, apps []*application, do func()) (failed int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -72,9 +72,9 @@ func applications(t *testing.T, apps []*application, do func()) (failed int64) {
 	for _, a := range apps {
 		wg.Go(func() { a.run(ctx) })
 	}
-	getOn(apps)
+	awaitProgress(apps)
 	do()
-	getOn(apps)
+	awaitProgress(apps)
 	cancel()
 	wg.Wait()
 	for _, a := range apps {
@@ -83,7 +83,7 @@ func applications(t *testing.T, apps []*application, do func()) (failed int64) {
 	return failed
 }
 
-func getOn(apps []*application) {
+func awaitProgress(apps []*application) {
 	for _, a := range apps {
 		awaitMore(&a.calls, 5)
 	}
@@ -107,7 +107,7 @@ func numbersOf(apps []*application) map[string][]int64 {
 
 // countMissing returns how many numbers were skipped, and fails the test if a number was issued
 // twice.
-func holes(t *testing.T, apps []*application) (missing int64) {
+func countMissing(t *testing.T, apps []*application) (missing int64) {
 	t.Helper()
 	for key, got := range numbersOf(apps) {
 		slices.Sort(got)
@@ -122,7 +122,7 @@ func holes(t *testing.T, apps []*application) (missing int64) {
 	return missing
 }
 
-func TestACutoverUnderLoadThereAndBack(t *testing.T) {
+func TestCutoverAndRollbackUnderLoad(t *testing.T) {
 	testenv.Long(t)
 	old := redistest.Start(t, "--appendonly", "yes")
 	// Use a long lease, so that a killed node restarts before its keys are reassigned, which would
@@ -154,36 +154,36 @@ func TestACutoverUnderLoadThereAndBack(t *testing.T) {
 	}
 	straggler := apps[5]
 
-	failed := applications(t, apps, func() {
+	failed := withApplications(t, apps, func() {
 		seqctl("start --redis 10.0.0.5:6379 --pattern 'im:seq:*'")
 		for i, a := range apps[:5] {
 			a.use(p.Allocs[i%2].RedisAddr)
-			getOn(apps)
+			awaitProgress(apps)
 		}
 		for range 2 {
 			refused := straggler.refused.Load()
 			seqctl("here --yes")
-			if getOn(apps); straggler.refused.Load() == refused {
+			if awaitProgress(apps); straggler.refused.Load() == refused {
 				t.Error("the old server still counts")
 			}
 			seqctl("back")
 		}
 	})
-	if missing := holes(t, apps); missing != 0 || failed != 0 {
+	if missing := countMissing(t, apps); missing != 0 || failed != 0 {
 		t.Fatalf("%d numbers are missing, %d calls failed", missing, failed)
 	}
 
-	failed = applications(t, apps, func() {
+	failed = withApplications(t, apps, func() {
 		ctx := t.Context()
 		seqctl("here --yes")
 		if err := p.Allocs[1].Restart(ctx); err != nil { // kills with SIGKILL
 			t.Fatal(err)
 		}
-		getOn(apps)
+		awaitProgress(apps)
 		old.Stop()
 		time.Sleep(time.Second)
 		old.Again()
-		getOn(apps)
+		awaitProgress(apps)
 		seqctl("back")
 		restarted := make(chan error)
 		go func() { restarted <- p.Allocs[0].Restart(ctx) }()
@@ -192,18 +192,18 @@ func TestACutoverUnderLoadThereAndBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	missing := holes(t, apps)
+	missing := countMissing(t, apps)
 	t.Logf("%d numbers are missing, %d calls failed", missing, failed)
 	if missing > failed {
 		t.Errorf("more numbers are missing than calls failed")
 	}
 
-	failed = applications(t, apps[:5], func() {
+	failed = withApplications(t, apps[:5], func() {
 		seqctl("end --yes")
 		old.Kill()
-		getOn(apps[:5])
+		awaitProgress(apps[:5])
 	})
-	if now := holes(t, apps); now != missing || failed != 0 {
+	if now := countMissing(t, apps); now != missing || failed != 0 {
 		t.Errorf("%d numbers more are missing, %d calls failed", now-missing, failed)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // BenchmarkRedisPort runs 50 connections that each write a pipeline and read the replies. cpu-ns/op
 // includes the clients' CPU time.
-func BenchmarkRedisDoor(b *testing.B) {
+func BenchmarkRedisPort(b *testing.B) {
 	const uids, conns = 10_000, 50
 	_, c := warmCluster(b, uids)
 	addr := c.Endpoints().Redis

@@ -69,7 +69,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 // A gRPC client knows one address and does not route keys to their owners.
 func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, unhurried(3))
+	c := start(t, tolerantOptions(3))
 	cl := dial(t, c)
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
@@ -170,9 +170,9 @@ func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 }
 
 // Clients in any language must be able to handle an error by its standard gRPC status code.
-func TestGRPCFailsACallForOneKeyWithAStatus(t *testing.T) {
+func TestGRPCSingleKeyFailureReturnsStatusCode(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, unhurried(1))
+	c := start(t, tolerantOptions(1))
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
 	if err != nil {
@@ -213,7 +213,7 @@ func TestAdminHTTP(t *testing.T) {
 }
 
 // An AllocSvr forwards admin calls to the current leader, also after a leader change.
-func TestAdministrationFollowsTheLeader(t *testing.T) {
+func TestAdminCallsAreForwardedToNewLeader(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{})
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
@@ -249,14 +249,14 @@ func TestAdministrationFollowsTheLeader(t *testing.T) {
 
 // tolerantOptions returns options with long timeouts, so that the cluster keeps its leader and
 // leases on a busy machine.
-func unhurried(allocs int) Options {
+func tolerantOptions(allocs int) Options {
 	return Options{Allocs: allocs, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second}
 }
 
 // Allocations stay consecutive while nodes are drained one after the other.
-func TestADrainUnderLoadFailsNoCall(t *testing.T) {
+func TestDrainUnderLoadFailsNoCalls(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, unhurried(3))
+	c := start(t, tolerantOptions(3))
 	cl := dial(t, c)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -292,7 +292,7 @@ func TestADrainUnderLoadFailsNoCall(t *testing.T) {
 // between the two calls.
 func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, unhurried(3))
+	c := start(t, tolerantOptions(3))
 	cl := dial(t, c)
 	type request struct {
 		uid   uint64
@@ -383,19 +383,19 @@ func drainOnce(t *testing.T, conn *rpc.AdminConn, node string) (lost uint64) {
 		}
 		lost += last.GetLost()
 		done = last.GetDone() && last.GetRefusal() == nil
-		again(t, ctx, done, "drain of "+node, last.GetRefusal(), err)
+		pauseBeforeRetry(t, ctx, done, "drain of "+node, last.GetRefusal(), err)
 	}
 	for done := false; !done; {
 		rep, err := conn.Undrain(ctx, &seqpb.DrainRequest{Node: node})
 		done = err == nil && rep.GetRefusal() == nil
-		again(t, ctx, done, "undrain of "+node, rep.GetRefusal(), err)
+		pauseBeforeRetry(t, ctx, done, "undrain of "+node, rep.GetRefusal(), err)
 	}
 	return lost
 }
 
 // pauseBeforeRetry waits before the next attempt unless done is set, and fails the test if ctx has
 // expired.
-func again(t *testing.T, ctx context.Context, done bool, what string, r *seqpb.Refusal, err error) {
+func pauseBeforeRetry(t *testing.T, ctx context.Context, done bool, what string, r *seqpb.Refusal, err error) {
 	t.Helper()
 	switch {
 	case done:

@@ -66,7 +66,7 @@ func guide(t *testing.T) string {
 	return string(b)
 }
 
-func TestEveryDrillOfTheGuideIsRun(t *testing.T) {
+func TestEveryRecoveryProcedureHasATest(t *testing.T) {
 	text := guide(t)
 	var titles []string
 	for _, at := range pageTitle.FindAllStringSubmatchIndex(text, -1) {
@@ -203,7 +203,7 @@ func (d *drill) awaitOwners() {
 	}
 }
 
-func TestDrillsOfLostStores(t *testing.T) {
+func TestRecoveryProceduresForLostStores(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
@@ -225,7 +225,7 @@ func TestDrillsOfLostStores(t *testing.T) {
 	d.issue(90, 3000)
 }
 
-func TestDrillOfANewDisk(t *testing.T) {
+func TestRecoveryProcedureForReplacedDisk(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
@@ -244,7 +244,7 @@ func TestDrillOfANewDisk(t *testing.T) {
 	d.issue(60, 30_000)
 }
 
-func TestDrillOfOldCopies(t *testing.T) {
+func TestRecoveryProcedureForStaleReplicas(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{})
 	d.issue(50, 100)
@@ -285,7 +285,7 @@ func (d *drill) awaitClosed() {
 	}
 }
 
-func TestDrillOfALostSet(t *testing.T) {
+func TestRecoveryProceduresForLostSet(t *testing.T) {
 	testenv.Long(t)
 	d := newDrill(t, ProcessOptions{Sets: 2, Stores: 1, Allocs: 1})
 	d.command("seqctl set move --from s1 --to s2 --range 0-30000 --yes")

@@ -186,7 +186,7 @@ func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, inva
 				want = valid
 			}
 			wg.Go(func() {
-				if got := call(within(t, patience), at, token); !slices.Contains(want, got) {
+				if got := call(within(t, waitTimeout), at, token); !slices.Contains(want, got) {
 					t.Errorf("%s with %s token: %q, want one of %q", protocol, name, got, want)
 				}
 			})
@@ -196,7 +196,7 @@ func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, inva
 
 func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 	testenv.Long(t)
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Redis, o.HTTP, o.Sections, o.LeaseTTL = "127.0.0.1:0", "127.0.0.1:0", 16, 30*time.Second
 	var noStores bool
 	o.Alloc = func(cfg *node.AllocConfig) {
@@ -222,8 +222,8 @@ func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 		return len(cached.List) == 2 && stored == 2
 	})
 	cachedBeforeRevocation := mustRead(t, cacheFile)
-	must(t, stopAll(within(t, patience), "store", c.stores[2:]))
-	eventually(t, "the other stores have a leader", func() bool { return probeAdmin(within(t, patience), c.Endpoints(), u.token) == admitted })
+	must(t, stopAll(within(t, waitTimeout), "store", c.stores[2:]))
+	eventually(t, "the other stores have a leader", func() bool { return probeAdmin(within(t, waitTimeout), c.Endpoints(), u.token) == admitted })
 	u.remove("former")
 	l.valid = u.add(&seqpb.User{Name: "new", Role: "admin"})
 
@@ -246,7 +246,7 @@ func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 			m.kill()
 		}
 	}
-	storeReady := func() { must(t, store.node.WaitReady(within(t, 3*patience))) }
+	storeReady := func() { must(t, store.node.WaitReady(within(t, 3*waitTimeout))) }
 	allocReady := func() { eventually(t, "the AllocSvr serves", func() bool { return alloc.node.Ready() == nil }) }
 	closed, changing, open := [2][]answer{{retryable}, {retryable}},
 		[2][]answer{{retryable, rejected, noAnswer}, {retryable, admitted, noAnswer}}, [2][]answer{{rejected}, {admitted}}
@@ -289,7 +289,7 @@ func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 // An additional Set must not serve before it has received the user list from the directory.
 func TestANewSetStartsWithTheClustersUsers(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Stores = 1
 	c := start(t, o)
 	usersOf(t, c.Endpoints().RPC).add(&seqpb.User{Name: "boss", Role: "admin"})
@@ -299,7 +299,7 @@ func TestANewSetStartsWithTheClustersUsers(t *testing.T) {
 	for changed := guard.Changed(); guard.Ready() != nil; changed = guard.Changed() {
 		select {
 		case <-changed:
-		case <-within(t, 3*patience).Done():
+		case <-within(t, 3*waitTimeout).Done():
 			t.Fatal("the new Set's AllocSvr has no session")
 		}
 	}

@@ -16,22 +16,22 @@ import (
 
 // replicationStall is how long replication is blocked before the allocating machine is lost. It
 // applies to the Redis replica, and to a majority of seqsvr's stores.
-const deaf = 200 * time.Millisecond
+const replicationStall = 200 * time.Millisecond
 
 // This test runs the same INCR clients against redis-server and against seqsvr, kills the
 // allocating machine, and counts duplicate numbers. The results are in
 // docs/reference/performance.md.
-func TestALostMachineBesideRedis(t *testing.T) {
+func TestMachineLossRepeatsNumbersInRedisButNotInSeqsvr(t *testing.T) {
 	testenv.Long(t)
 	twice, numbers := loseRedisMaster(t, false)
 	t.Logf("redis-server, its replica kept up: %d of %d numbers given twice", twice, numbers)
 	twice, numbers = loseRedisMaster(t, true)
-	t.Logf("redis-server, its replica %v behind: %d of %d numbers given twice", deaf, twice, numbers)
+	t.Logf("redis-server, its replica %v behind: %d of %d numbers given twice", replicationStall, twice, numbers)
 	if twice == 0 {
 		t.Error("this test does not see numbers that are given twice")
 	}
 	twice, numbers = loseAllocSvr(t)
-	t.Logf("seqsvr, its stores deaf for %v: %d of %d numbers given twice", deaf, twice, numbers)
+	t.Logf("seqsvr, its stores deaf for %v: %d of %d numbers given twice", replicationStall, twice, numbers)
 	if twice > 0 {
 		t.Error("numbers were given twice")
 	}
@@ -39,14 +39,14 @@ func TestALostMachineBesideRedis(t *testing.T) {
 
 // countDuplicates injects a fault under clients that use the first address and fail over to the
 // next. It returns the number of duplicates and the total number of allocations.
-func countedBy(t *testing.T, addrs []string, fault func(apps []*application)) (twice, numbers int) {
+func countDuplicates(t *testing.T, addrs []string, fault func(apps []*application)) (twice, numbers int) {
 	t.Helper()
 	apps := make([]*application, 16)
 	for i := range apps {
 		apps[i] = &application{got: map[string][]int64{}, others: addrs}
 		apps[i].use(addrs[0])
 	}
-	applications(t, apps, func() {
+	withApplications(t, apps, func() {
 		time.Sleep(time.Second)
 		fault(apps)
 		for _, a := range apps {
@@ -72,11 +72,11 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 	for r.InfoMap(t.Context(), "replication").Item("Replication", "master_link_status") != "up" {
 		time.Sleep(10 * time.Millisecond)
 	}
-	return countedBy(t, []string{master.Addr, replica.Addr}, func(apps []*application) {
+	return countDuplicates(t, []string{master.Addr, replica.Addr}, func(apps []*application) {
 		if lags {
 			link.cut()
-			time.Sleep(deaf)
-			getOn(apps)
+			time.Sleep(replicationStall)
+			awaitProgress(apps)
 		}
 		master.Kill()
 		if err := r.ReplicaOf(t.Context(), "NO", "ONE").Err(); err != nil {
@@ -98,9 +98,9 @@ func loseAllocSvr(t *testing.T) (twice, numbers int) {
 			}
 		}
 	}
-	return countedBy(t, []string{p.Allocs[0].RedisAddr, p.Allocs[1].RedisAddr}, func([]*application) {
+	return countDuplicates(t, []string{p.Allocs[0].RedisAddr, p.Allocs[1].RedisAddr}, func([]*application) {
 		each((*Process).Pause, p.Stores[:2]...)
-		time.Sleep(deaf)
+		time.Sleep(replicationStall)
 		each((*Process).Kill, p.Allocs[0])
 		each((*Process).RemoveArena, p.Allocs[0])
 		each((*Process).Resume, p.Stores[:2]...)

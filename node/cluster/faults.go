@@ -68,7 +68,7 @@ func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // markRunning records that an AllocSvr has started.
-func (f *faults) began(m *member[*node.Alloc]) {
+func (f *faults) markRunning(m *member[*node.Alloc]) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.up = append(f.up, m)

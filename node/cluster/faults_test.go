@@ -25,9 +25,9 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 	}
 }
 
-func TestAKilledNodeLosesNoNumberAndALostMachineDeclaresItsHole(t *testing.T) {
+func TestProcessKillLeavesNoGapAndMachineLossDeclaresOne(t *testing.T) {
 	testenv.Long(t)
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Faults, o.HTTP = true, "127.0.0.1:0"
 	c := start(t, o)
 	cl := dial(t, c)
@@ -74,7 +74,7 @@ func (f *faults) count() int {
 	return len(f.up)
 }
 
-func TestOnlyAClusterToTryCanLoseNodesByRequest(t *testing.T) {
+func TestFaultEndpointsAreAbsentUnlessEnabled(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{HTTP: "127.0.0.1:0"})
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}

@@ -34,7 +34,7 @@ func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 
 // A node dies. While its lease is still valid, a node of another cluster with the same name takes
 // over its address.
-func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
+func TestForeignNodeAtMemberAddressServesNoRequests(t *testing.T) {
 	testenv.Slow(t)
 	o := Options{Stores: 1, Allocs: 2, Sections: 16, LeaseTTL: time.Minute, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	o.Alloc = func(cfg *node.AllocConfig) { cfg.Neighbours, cfg.MaxWait = nil, 500*time.Millisecond }
@@ -42,7 +42,7 @@ func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
 	living, lost := c.Endpoints(), c.allocs[1]
 	clients := map[string]*client.Client{}
 	for name, mode := range map[string]client.RelayMode{"direct": client.RelayNever, "relayed": client.RelayAlways} {
-		cl, err := client.Dial(within(t, patience), []string{living.RPC}, client.WithRelay(mode))
+		cl, err := client.Dial(within(t, waitTimeout), []string{living.RPC}, client.WithRelay(mode))
 		must(t, err)
 		defer cl.Close()
 		clients[name] = cl
@@ -70,7 +70,7 @@ func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
 			t.Errorf("the %s SDK moved to cluster %s", name, id)
 		}
 	}
-	if reply := redisReply(within(t, patience), living.Redis, fmt.Sprintf("INCR %d\r\n", uid)); !strings.HasPrefix(reply, "-") {
+	if reply := redisReply(within(t, waitTimeout), living.Redis, fmt.Sprintf("INCR %d\r\n", uid)); !strings.HasPrefix(reply, "-") {
 		t.Errorf("a forwarded INCR got %q", reply)
 	}
 
@@ -79,7 +79,7 @@ func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
 		must(t, err)
 		defer old.Close()
 		q := &seqpb.AllocRequest{Uids: []uint64{uid}, MapVersion: routes.Map.Version, SetVersion: routes.Sets[0].Version}
-		if _, err := allocOverFrames(within(t, patience), old, q); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER {
+		if _, err := allocOverFrames(within(t, waitTimeout), old, q); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER {
 			t.Errorf("allocation: %v", err)
 		}
 	})
@@ -89,7 +89,7 @@ func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
 			conn, err := d.Admin(addr)
 			must(t, err)
 			defer conn.Close()
-			_, err = conn.Rebalance(within(t, patience), &seqpb.RebalanceRequest{})
+			_, err = conn.Rebalance(within(t, waitTimeout), &seqpb.RebalanceRequest{})
 			return err
 		}
 		must(t, rebalance(living.RPC))
@@ -104,7 +104,7 @@ func TestAForeignNodeAtAMembersAddressServesNobody(t *testing.T) {
 			t.Errorf("Dial: %v", err)
 		}
 	})
-	if n, err := dial(t, foreign).Current(within(t, patience), client.UID(uid)); n != 0 || err != nil {
+	if n, err := dial(t, foreign).Current(within(t, waitTimeout), client.UID(uid)); n != 0 || err != nil {
 		t.Errorf("the other cluster has counted to %d: %v", n, err)
 	}
 

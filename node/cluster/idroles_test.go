@@ -11,7 +11,7 @@ import (
 
 func TestSegmentFloorNeedsTheSameRoleAsAdvance(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Stores, o.HTTP = 1, "127.0.0.1:0"
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)

@@ -355,7 +355,7 @@ func (c *Cluster) startAlloc(m *member[*node.Alloc], redis, http string) (err er
 	m.node, m.running = n, true
 	m.rpcAddr, m.redisAddr, m.httpAddr = cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr
 	if c.faults != nil {
-		c.faults.began(m)
+		c.faults.markRunning(m)
 	}
 	return nil
 }

@@ -60,7 +60,7 @@ func alloc(t *testing.T, cl *client.Client, uid uint64) client.Result {
 	return r
 }
 
-func TestARestartLosesNoNumber(t *testing.T) {
+func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 	testenv.Slow(t)
 	for name, end := range map[string]func(*testing.T, *Cluster){
 		"after a stop": stop,
@@ -85,7 +85,7 @@ func TestARestartLosesNoNumber(t *testing.T) {
 	}
 }
 
-func TestAStoreIsCalledLikeItsSetOnlyInAnOldDirectory(t *testing.T) {
+func TestExistingDirectoryKeepsLegacyStoreNames(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range []string{"n1", "s1"} {
 		dir := t.TempDir()
@@ -104,7 +104,7 @@ func TestAStoreIsCalledLikeItsSetOnlyInAnOldDirectory(t *testing.T) {
 	}
 }
 
-func TestARestartOnOtherPortsContinues(t *testing.T) {
+func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	c := start(t, Options{Dir: dir})
@@ -134,7 +134,7 @@ func TestARestartOnOtherPortsContinues(t *testing.T) {
 	stop(t, c)
 }
 
-func TestADirectoryIsForOneClusterAtATime(t *testing.T) {
+func TestDataDirectoryIsLockedByRunningCluster(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	c := start(t, Options{Dir: dir})

@@ -22,7 +22,7 @@ var runs = map[string]string{
 }
 
 // This test runs the examples in docs/use/languages.md, with only the ports changed.
-func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
+func TestExamplesInOtherLanguagesAllocate(t *testing.T) {
 	testenv.Long(t)
 	page, err := os.ReadFile("../../docs/use/languages.md")
 	if err != nil {
@@ -32,7 +32,7 @@ func TestProgramsOfOtherLanguagesGetNumbers(t *testing.T) {
 	if len(programs) != 4 {
 		t.Fatalf("%d programs on the page", len(programs))
 	}
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.HTTP = "127.0.0.1:0"
 	c := start(t, o)
 	ports := strings.NewReplacer("localhost:7100", c.Endpoints().RPC, "localhost:7180", c.Endpoints().HTTP)

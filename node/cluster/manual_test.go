@@ -24,7 +24,7 @@ var manualPages = []string{
 func TestManualCommandsRun(t *testing.T) {
 	testenv.Slow(t)
 	bin, work := programs(t), t.TempDir()
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Sets, o.Stores, o.HTTP, o.Redis = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	at := start(t, o).Endpoints()
 	_, redisPort, _ := net.SplitHostPort(at.Redis)

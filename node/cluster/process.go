@@ -33,12 +33,12 @@ type Process struct {
 	configPath string
 	settings   map[string]string
 
-	mu   sync.Mutex
-	life *life
+	mu        sync.Mutex
+	execution *execution
 }
 
 // execution is one run of the node's binary.
-type life struct {
+type execution struct {
 	cmd   *exec.Cmd
 	ready chan struct{}
 	ended chan struct{}
@@ -51,7 +51,7 @@ const termTimeout = 30 * time.Second
 func (m *Process) Start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.life != nil && !m.life.over() {
+	if m.execution != nil && !m.execution.exited() {
 		return fmt.Errorf("%s runs already", m.ID)
 	}
 	if err := m.writeConfig(); err != nil {
@@ -65,7 +65,7 @@ func (m *Process) Start() error {
 	if m.opts.Wrap != nil {
 		argv = m.opts.Wrap(m.ID, argv)
 	}
-	l := &life{cmd: exec.Command(argv[0], argv[1:]...), ready: make(chan struct{}), ended: make(chan struct{})}
+	l := &execution{cmd: exec.Command(argv[0], argv[1:]...), ready: make(chan struct{}), ended: make(chan struct{})}
 	l.cmd.Stderr = log
 	l.cmd.SysProcAttr = ChildAttr()
 	out, err := l.cmd.StdoutPipe()
@@ -75,14 +75,14 @@ func (m *Process) Start() error {
 	if err := l.cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start %s: %w", m.ID, err), log.Close())
 	}
-	m.life = l
+	m.execution = l
 	go l.watch(out, log)
 	return nil
 }
 
 // watch copies the process's output to the log, detects the ready line, and records the exit
 // status.
-func (l *life) watch(out io.Reader, log *os.File) {
+func (l *execution) watch(out io.Reader, log *os.File) {
 	defer close(l.ended)
 	defer log.Close()
 	s := bufio.NewScanner(out)
@@ -97,7 +97,7 @@ func (l *life) watch(out io.Reader, log *os.File) {
 	l.err = l.cmd.Wait()
 }
 
-func (l *life) over() bool {
+func (l *execution) exited() bool {
 	select {
 	case <-l.ended:
 		return true
@@ -139,22 +139,22 @@ func (m *Process) Configure(key, value string) error {
 	return m.writeConfig()
 }
 
-func (m *Process) current() *life {
+func (m *Process) current() *execution {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.life
+	return m.execution
 }
 
 // Running reports whether the process exists, even if it is paused.
 func (m *Process) Running() bool {
 	l := m.current()
-	return l != nil && !l.over()
+	return l != nil && !l.exited()
 }
 
 // PID returns the process ID, or 0 if the process is not running.
 func (m *Process) PID() int {
 	l := m.current()
-	if l == nil || l.over() {
+	if l == nil || l.exited() {
 		return 0
 	}
 	return l.cmd.Process.Pid
@@ -198,7 +198,7 @@ func (m *Process) lastLine() string {
 
 func (m *Process) signal(s syscall.Signal) error {
 	l := m.current()
-	if l == nil || l.over() {
+	if l == nil || l.exited() {
 		return fmt.Errorf("%s does not run", m.ID)
 	}
 	return l.cmd.Process.Signal(s)

@@ -57,7 +57,7 @@ func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 	return p
 }
 
-func TestProcesses(t *testing.T) {
+func TestProcessClusterSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	testenv.Slow(t)
 	p := startProcesses(t, ProcessOptions{Redis: true})
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
@@ -126,7 +126,7 @@ func TestProcesses(t *testing.T) {
 	next("after one more joined")
 }
 
-func TestAProcessThatCannotStartSaysWhy(t *testing.T) {
+func TestFailedProcessStartReportsCause(t *testing.T) {
 	testenv.Slow(t)
 	_, err := StartProcesses(context.Background(), ProcessOptions{
 		Bin: programs(t), Dir: t.TempDir(), Stores: 1, Allocs: 1,

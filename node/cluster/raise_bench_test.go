@@ -18,7 +18,7 @@ import (
 //
 //   - cold uses each key for the first time, in ascending order, as after a cold start.
 //   - random allocates a whole step on keys chosen at random from ten million.
-func BenchmarkRaises(b *testing.B) {
+func BenchmarkRangeReservations(b *testing.B) {
 	const batch, callers, step = 1000, 32, 10_000
 	shm, err := os.MkdirTemp("/dev/shm", "seqsvr-bench-")
 	if err != nil {

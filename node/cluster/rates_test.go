@@ -15,9 +15,9 @@ import (
 
 // A user who has exceeded the rate limit is rejected on every protocol, for reads as well as
 // allocations.
-func TestARateCountsAtEveryDoor(t *testing.T) {
+func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Stores, o.Redis, o.HTTP = 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 30*time.Second)

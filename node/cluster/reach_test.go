@@ -96,17 +96,17 @@ func awaitProblem(t *testing.T, c *Cluster, kind health.Kind, id string) (found 
 func countOnce(t *testing.T, cl *client.Client, want int64) {
 	t.Helper()
 	for i := range uint64(16) {
-		if r, err := cl.Alloc(within(t, patience), client.UID(i*769)); err != nil || r.First != want {
+		if r, err := cl.Alloc(within(t, waitTimeout), client.UID(i*769)); err != nil || r.First != want {
 			t.Fatalf("uid %d: got %d, want %d: %v", i*769, r.First, want, err)
 		}
 	}
 }
 
-func TestSectionsLeaveABlockedClientPortAndReturn(t *testing.T) {
+func TestSectionsMoveOffUnreachableNodeAndBack(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	walls := map[string]*firewall{}
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Stores, o.Sections = 1, 16
 	o.Alloc = func(cfg *node.AllocConfig) {
 		walls[cfg.Node] = &firewall{Listener: cfg.RPC}
@@ -141,7 +141,7 @@ func TestANodeWithAWrongAddressGetsNoSections(t *testing.T) {
 	t.Parallel()
 	ca := certstest.New(t, "prod")
 	var addrOfA1 string
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Name, o.Stores, o.Sections = ca.Cluster(), 1, 16
 	o.Store = func(cfg *node.StoreConfig) { cfg.Certs = ca.Own(cfg.ID) }
 	o.Alloc = func(cfg *node.AllocConfig) {
@@ -174,11 +174,11 @@ func TestANodeWithAWrongAddressGetsNoSections(t *testing.T) {
 	}
 }
 
-func TestALeaderThatNoAllocSvrReachesHandsOver(t *testing.T) {
+func TestUnreachableLeaderTransfersLeadership(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	walls := map[string]*firewall{}
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Store = func(cfg *node.StoreConfig) {
 		walls[cfg.ID] = &firewall{Listener: cfg.RPC}
 		cfg.RPC = walls[cfg.ID]
@@ -200,7 +200,7 @@ func TestALeaderThatNoAllocSvrReachesHandsOver(t *testing.T) {
 	countOnce(t, cl, 3)
 }
 
-func TestARenewalWithoutTheNodesAddressIsRefusedAndReported(t *testing.T) {
+func TestRenewedCertificateWithoutNodeAddressIsRefusedAndReported(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	ca := certstest.New(t, "prod")
@@ -214,7 +214,7 @@ func TestARenewalWithoutTheNodesAddressIsRefusedAndReported(t *testing.T) {
 			t.Error(p)
 		}
 	}
-	cl, err := client.Dial(within(t, patience), c.Addrs()[:1], client.WithTLS(ca.Client(ca.Of("alice", time.Hour))))
+	cl, err := client.Dial(within(t, waitTimeout), c.Addrs()[:1], client.WithTLS(ca.Client(ca.Of("alice", time.Hour))))
 	must(t, err)
 	defer cl.Close()
 	countOnce(t, cl, 1)

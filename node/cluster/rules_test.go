@@ -24,7 +24,7 @@ import (
 )
 
 // callTimeout bounds every call, allowed or not. A timeout fails the test.
-const refusedWithin = 20 * time.Second
+const callTimeout = 20 * time.Second
 
 // login is a role and its token. The role access.Open stands for a caller who has not logged in.
 type login struct {
@@ -44,7 +44,7 @@ func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.r
 
 // This test tries every RPC, Redis command and HTTP route with every role and without a login,
 // against real processes.
-func TestEveryDoorKeepsTheRules(t *testing.T) {
+func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 	testenv.Slow(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
 		Settings: func(string) map[string]string { return map[string]string{"pprof": "true"} }})
@@ -82,7 +82,7 @@ func (l login) tryCalls(t *testing.T, p *Processes) {
 			t.Errorf("no node is said to serve %s", name)
 		}
 		for _, addr := range at[service] {
-			ctx, cancel := context.WithTimeout(t.Context(), refusedWithin)
+			ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 			refused, err := call(ctx, transport, addr, name, l.token)
 			cancel()
 			if err != nil || refused == l.allowed(rule) {
@@ -163,12 +163,12 @@ func (l login) tryFrames(t *testing.T, addr string) {
 	for name, call := range map[string]func(context.Context) error{
 		"Alloc": func(ctx context.Context) error {
 			done := make(chan error, 1)
-			c.StartAlloc(time.Now().Add(refusedWithin), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1}}, func(_ *seqpb.AllocReply, err error) { done <- err })
+			c.StartAlloc(time.Now().Add(callTimeout), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{1}}, func(_ *seqpb.AllocReply, err error) { done <- err })
 			return <-done
 		},
 		"Current": func(ctx context.Context) error {
 			done := make(chan error, 1)
-			c.StartCurrent(time.Now().Add(refusedWithin), &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1}}, func(_ *seqpb.CurrentReply, err error) { done <- err })
+			c.StartCurrent(time.Now().Add(callTimeout), &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1}}, func(_ *seqpb.CurrentReply, err error) { done <- err })
 			return <-done
 		},
 		"Gaps":      func(ctx context.Context) error { _, err := c.Gaps(ctx, &seqpb.GapsRequest{Space: "uid"}); return err },
@@ -184,7 +184,7 @@ func (l login) tryFrames(t *testing.T, addr string) {
 		},
 	} {
 		rule := access.RuleOf(access.RPC, "Seq/"+name)
-		ctx, cancel := context.WithTimeout(t.Context(), refusedWithin)
+		ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 		err := call(ctx)
 		cancel()
 		if refused := err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED; refused == l.allowed(rule) || errors.Is(err, context.DeadlineExceeded) {
@@ -226,7 +226,7 @@ func (l login) command(t *testing.T, addr, name string, args int) string {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_ = c.SetDeadline(time.Now().Add(refusedWithin))
+	_ = c.SetDeadline(time.Now().Add(callTimeout))
 	r := bufio.NewReader(c)
 	if l.token != "" {
 		fmt.Fprintf(c, "AUTH %s\r\n", l.token)
@@ -254,7 +254,7 @@ func (l login) tryRoutes(t *testing.T, addr string) {
 		if strings.HasPrefix(path, "/debug/") {
 			path += "?seconds=1"
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), refusedWithin)
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		r, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)

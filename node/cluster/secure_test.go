@@ -189,7 +189,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 
 // Once users exist, a certificate logs in the user that it names. A certificate that names no user
 // is rejected.
-func TestACertificateLogsItsUserIn(t *testing.T) {
+func TestClientCertificateAuthenticatesUser(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	c := startSecure(t, ca)

@@ -15,7 +15,7 @@ import (
 // Clients and nodes that are already running learn of a new space without a restart.
 func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Sets, o.Stores = 2, 1
 	c := start(t, o)
 	cl, ctx := dial(t, c), within(t, 60*time.Second)
@@ -28,11 +28,11 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	for done := false; !done; {
 		rep, err := conn.SpaceAdd(ctx, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: "inbox", Kind: "name"}})
 		done = err == nil && rep.GetRefusal() == nil
-		again(t, ctx, done, "adding a space", rep.GetRefusal(), err)
+		pauseBeforeRetry(t, ctx, done, "adding a space", rep.GetRefusal(), err)
 	}
 	for known := false; !known; {
 		_, known = cl.Routes().Space("inbox")
-		again(t, ctx, known, "the client hears of it", nil, nil)
+		pauseBeforeRetry(t, ctx, known, "the client hears of it", nil, nil)
 	}
 	const names = 40
 	reqs := make([]client.Request, names)
@@ -66,9 +66,9 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	}
 }
 
-func TestSnowflakesAreCountedLikeOtherUIDs(t *testing.T) {
+func TestUIDsAbove32BitsAllocateLikeOtherUIDs(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Spaces = []terms.Space{{ID: 1, Name: terms.DefaultSpace, Kind: terms.KindUID, MaxUID: math.MaxUint64}}
 	c := start(t, o)
 	cl, ctx := dial(t, c), within(t, 60*time.Second)

@@ -12,7 +12,7 @@ import (
 
 func TestFollowersForwardAdminRPCs(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, unhurried(2))
+	c := start(t, tolerantOptions(2))
 	n := 0
 	if leading, _ := c.Store(0).Leading(); leading {
 		n = 1

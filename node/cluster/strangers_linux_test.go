@@ -22,10 +22,10 @@ import (
 )
 
 // unauthenticatedMemoryLimit is how much memory a node may use for clients that have not logged in.
-const strangersCost = 100 << 20
+const unauthenticatedMemoryLimit = 100 << 20
 
 // Unauthenticated clients send large requests that they never finish, on every port.
-func TestStrangersCostLittleMemory(t *testing.T) {
+func TestUnauthenticatedClientsUseBoundedMemory(t *testing.T) {
 	testenv.Long(t)
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true})
 	u := usersOf(t, p.Allocs[0].RPCAddr)
@@ -53,7 +53,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 			var senders sync.WaitGroup
 			for i := range 400 {
 				// Use several source addresses, to simulate several machines.
-				d := net.Dialer{Timeout: refusedWithin, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i%50))}}
+				d := net.Dialer{Timeout: callTimeout, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i%50))}}
 				conn, err := d.Dial("tcp", c.addr)
 				if err != nil {
 					t.Fatal(err)
@@ -68,7 +68,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 			senders.Wait()
 			after := c.at.memory(t)
 			t.Logf("from %d MB to %d MB", before>>20, after>>20)
-			if after > before+strangersCost {
+			if after > before+unauthenticatedMemoryLimit {
 				t.Errorf("memory grew from %d MB to %d MB", before>>20, after>>20)
 			}
 		})
@@ -79,7 +79,7 @@ func TestStrangersCostLittleMemory(t *testing.T) {
 func (m *Process) memory(t *testing.T) int {
 	t.Helper()
 	m.mu.Lock()
-	pid := m.life.cmd.Process.Pid
+	pid := m.execution.cmd.Process.Pid
 	m.mu.Unlock()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

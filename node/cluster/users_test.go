@@ -65,13 +65,13 @@ func (u *users) remove(name string) {
 }
 
 // waitTimeout bounds waits that normally take under a second, with room for a stalled machine.
-const patience = 10 * time.Second
+const waitTimeout = 10 * time.Second
 
 func eventually(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); {
+	for deadline := time.Now().Add(waitTimeout); !done(); {
 		if time.Now().After(deadline) {
-			t.Fatalf("%v later, still not: %s", patience, what)
+			t.Fatalf("%v later, still not: %s", waitTimeout, what)
 		}
 		time.Sleep(readyPoll)
 	}
@@ -79,9 +79,9 @@ func eventually(t *testing.T, what string, done func() bool) {
 
 // When the first users are added in quick succession, the node may not have received the user list
 // yet. It must still forward the caller's token to the leader.
-func TestANodeThatKnowsNoUsersYetPassesOnWhatItsCallerShows(t *testing.T) {
+func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Stores = 1
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
@@ -92,9 +92,9 @@ func TestANodeThatKnowsNoUsersYetPassesOnWhatItsCallerShows(t *testing.T) {
 	u.add(&seqpb.User{Name: "im", Role: "allocate"})
 }
 
-func TestOneLoginOpensEveryDoor(t *testing.T) {
+func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(2)
+	o := tolerantOptions(2)
 	o.Sets, o.Stores, o.Redis, o.HTTP = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
@@ -278,7 +278,7 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 			if !strings.Contains(err.Error(), "removed") {
 				t.Errorf("the stream ended with %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Error("a removed user's stream goes on")
 		}
 	})
@@ -286,10 +286,10 @@ func TestOneLoginOpensEveryDoor(t *testing.T) {
 
 // A node that starts while no store is reachable serves its routes only to the users in its cached
 // list.
-func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
+func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Dir, o.Stores = dir, 1
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
@@ -319,9 +319,9 @@ func TestANodeKnowsItsUsersWithoutTheDirectory(t *testing.T) {
 }
 
 // Operator actions and node events of all Sets appear in one event log.
-func TestTheLogSaysWhoDidWhatAndWhatHappened(t *testing.T) {
+func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	testenv.Slow(t)
-	o := unhurried(1)
+	o := tolerantOptions(1)
 	o.Sets, o.Stores, o.HTTP, o.LeaseTTL, o.RaftTimeout = 2, 1, "127.0.0.1:0", 2*time.Second, 400*time.Millisecond
 	c := start(t, o)
 	at := c.Endpoints()

@@ -44,7 +44,7 @@ func load(t *testing.T, c checked, file string, env map[string]string, args ...s
 
 const goodAlloc = "node: a1\nstores: [127.0.0.1:7110]\n"
 
-func TestAFlagBeatsTheEnvironmentBeatsTheFileBeatsTheDefault(t *testing.T) {
+func TestPrecedenceIsFlagEnvironmentFileDefault(t *testing.T) {
 	file := goodAlloc + "step: 1\nmax_n: 2\nstop_linger: 1s\n"
 	env := map[string]string{"SEQ_MAX_N": "3", "SEQ_STOP_LINGER": "2s", "SEQ_STORES": "h1:1, h2:2"}
 	var c AllocSvr
@@ -62,7 +62,7 @@ func TestAFlagBeatsTheEnvironmentBeatsTheFileBeatsTheDefault(t *testing.T) {
 	}
 }
 
-func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
+func TestConfigurationErrorsNameSourceKeyAndReason(t *testing.T) {
 	testenv.Slow(t)
 	const goodStore = "node: s1\ndata: /d\n"
 	three := "peers: [s1=h:1/h:2, s2=h:3/h:4, s3=h:5/h:6]\n"
@@ -144,7 +144,7 @@ func TestBadConfigurationNamesPlaceKeyAndReason(t *testing.T) {
 	}
 }
 
-func TestANodeIsOpenToOthersWithTLSOrByName(t *testing.T) {
+func TestPublicListenerIsAllowedWithTLSOrInsecure(t *testing.T) {
 	const open = goodAlloc + "rpc_listen: 10.0.0.1:7100\n"
 	for _, how := range []string{"tls_cert: a1.crt\ntls_key: a1.key\ntls_ca: ca.crt\n", "insecure: true\n"} {
 		if _, _, err := load(t, &AllocSvr{}, open+how, nil); err != nil {
@@ -182,14 +182,14 @@ func TestEffectiveConfigurationMasksSecretsAndReadsBack(t *testing.T) {
 	}
 }
 
-func TestNoSecretIsTakenFromACommandLine(t *testing.T) {
+func TestSecretsAreRejectedOnCommandLine(t *testing.T) {
 	_, _, err := load(t, new(AllocSvr), goodAlloc, nil, "--redis-password=hunter2")
 	if err == nil || !strings.Contains(err.Error(), "SEQ_REDIS_PASSWORD") || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestEveryKeyHasAUsageAndNoUppercase(t *testing.T) {
+func TestEveryFlagHasHelpTextAndLowercaseName(t *testing.T) {
 	for _, c := range []checked{&AllocSvr{}, &StoreSvr{}} {
 		fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 		c.Declare(fs)
@@ -201,7 +201,7 @@ func TestEveryKeyHasAUsageAndNoUppercase(t *testing.T) {
 	}
 }
 
-func TestASpaceTakesWhatItDoesNotSayFromTheNode(t *testing.T) {
+func TestSpaceInheritsUnsetSettingsFromNode(t *testing.T) {
 	var c AllocSvr
 	_, _, err := load(t, &c, goodAlloc+`step_max: 5000
 spaces:

@@ -19,7 +19,7 @@ func healthy() *seqpb.SetStatus {
 	}
 }
 
-func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
+func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
 	for _, c := range []struct {
 		name   string
@@ -90,7 +90,7 @@ func TestWhatIsWrongIsNamedTheWorstFirst(t *testing.T) {
 	}
 }
 
-func TestCommandsMatchTheDeployment(t *testing.T) {
+func TestRemedyCommandsMatchDeploymentStyle(t *testing.T) {
 	const (
 		run     = "seqsvr run --config seqsvr.yaml"
 		either  = run + " # with separate tiers: "

@@ -33,7 +33,7 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 }
 
 // callAdmin makes a unary admin call through API.admin, and converts a refusal to an error.
-func ask[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func callAdmin[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
 	return r, err
 }
@@ -101,7 +101,7 @@ func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	if _, err := ask(ctx, a, "", (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
+	if _, err := callAdmin(ctx, a, "", (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
 		return err
 	}
 	return writeJSON(w, answers.Undrained{Node: node})
@@ -120,7 +120,7 @@ func (a *API) rebalance(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	rep, err := ask(ctx, a, q.Set, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: q.DryRun})
+	rep, err := callAdmin(ctx, a, q.Set, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: q.DryRun})
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (a *API) abort(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	rep, err := ask(ctx, a, "", (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: q.TargetLost})
+	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: q.TargetLost})
 	if err != nil {
 		return err
 	}

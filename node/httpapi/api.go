@@ -144,7 +144,7 @@ func (a *API) handle(pattern string, serve http.HandlerFunc) {
 }
 
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if p := foreign(r, httpd.Hosts{Advertised: a.cfg.HTTPAddr, Allowed: a.cfg.AllowedHosts, Certs: a.cfg.Certs}); p != nil {
+	if p := checkOrigin(r, httpd.Hosts{Advertised: a.cfg.HTTPAddr, Allowed: a.cfg.AllowedHosts, Certs: a.cfg.Certs}); p != nil {
 		writeProblem(w, p)
 		return
 	}

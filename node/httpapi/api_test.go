@@ -63,7 +63,7 @@ func call(t *testing.T, method, url, body string, header ...string) answer {
 	return a
 }
 
-func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
+func TestResponsesMatchOpenAPISchema(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
@@ -135,7 +135,7 @@ func TestTheAPIServesAsItsDescriptionSays(t *testing.T) {
 	}
 }
 
-func TestAWatchTellsOfNewNumbers(t *testing.T) {
+func TestWatchStreamsNewNumbers(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	resp, err := http.Get(at + "/v1/watch?space=conv&key=a&key=b")

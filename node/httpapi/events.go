@@ -31,7 +31,7 @@ func (a *API) events(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 	defer cancel()
-	rep, err := ask(ctx, a, "", (*rpc.AdminConn).Events, q)
+	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).Events, q)
 	if err != nil {
 		return err
 	}

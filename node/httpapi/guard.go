@@ -11,7 +11,7 @@ var sameSite = http.NewCrossOriginProtection()
 
 // checkOrigin returns a problem if the request may come from a foreign web page, and nil otherwise.
 // Such a page can send requests to any host that the browser can reach.
-func foreign(r *http.Request, hosts httpd.Hosts) *problem {
+func checkOrigin(r *http.Request, hosts httpd.Hosts) *problem {
 	if err := hosts.Check(r); err != nil {
 		return &problem{
 			Status: http.StatusForbidden, Kind: "foreign_host", Detail: err.Error(), Remedy: httpd.HostRemedy,

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 )
 
-func TestStrangersWebPagesChangeNothing(t *testing.T) {
+func TestCrossOriginAndForeignHostRequestsAreRejected(t *testing.T) {
 	api := httpapi.New(httpapi.Config{HTTPAddr: "seq1.example.com:7180"})
 	for _, c := range []struct {
 		name, method, host, origin, site string
@@ -46,7 +46,7 @@ func TestStrangersWebPagesChangeNothing(t *testing.T) {
 }
 
 // Framing the console would allow clickjacking.
-func TestNoPageMayHaveTheConsoleInAFrame(t *testing.T) {
+func TestConsoleCannotBeFramed(t *testing.T) {
 	api := httpapi.New(httpapi.Config{})
 	for _, path := range append([]string{"/", "/console/", "/console/nothing", "/v1/nothing", "/openapi.json"}, httpapi.ConsoleFiles()...) {
 		w := httptest.NewRecorder()
@@ -57,7 +57,7 @@ func TestNoPageMayHaveTheConsoleInAFrame(t *testing.T) {
 	}
 }
 
-func TestTheConsoleAsksNobodyElse(t *testing.T) {
+func TestConsoleLoadsNoExternalResources(t *testing.T) {
 	api := httpapi.New(httpapi.Config{})
 	size := 0
 	for _, path := range append([]string{"/"}, httpapi.ConsoleFiles()...) {

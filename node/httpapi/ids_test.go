@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestIDsAreMadeAndReadOverHTTP(t *testing.T) {
+func TestIDsAreGeneratedAndParsedOverHTTP(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestALinterFindsNoFaultWithTheDescription(t *testing.T) {
+func TestOpenAPIDocumentPassesLinter(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {
 		t.Skip("fetches a linter")

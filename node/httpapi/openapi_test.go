@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 )
 
-func TestTheDescriptionHasEveryRoute(t *testing.T) {
+func TestOpenAPIDocumentListsEveryRoute(t *testing.T) {
 	var doc map[string]any
 	if err := json.Unmarshal(httpapi.OpenAPI, &doc); err != nil {
 		t.Fatal(err)

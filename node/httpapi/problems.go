@@ -9,7 +9,7 @@ import (
 )
 
 // assessHealth fills in the status's problems, and whether each Set is served.
-func (o *overview) judge(s *answers.Console) {
+func (o *overview) assessHealth(s *answers.Console) {
 	if o.leases == nil {
 		o.leases = map[string]time.Time{}
 	}

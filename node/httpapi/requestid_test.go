@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestEveryFormOfARequestIDIsTheSameRequest(t *testing.T) {
+func TestRequestIDFormsDeduplicateAgainstEachOther(t *testing.T) {
 	testenv.Slow(t)
 	c, at := start(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs())

@@ -9,7 +9,7 @@ import (
 )
 
 // The extra routes listed here are served by every node's HTTP server, outside this package.
-func TestEveryRouteHasARule(t *testing.T) {
+func TestEveryRouteHasAnAccessRule(t *testing.T) {
 	served := append(httpapi.Patterns(), "GET /healthz", "GET /readyz", "GET /version", "GET /metrics",
 		"/debug/pprof/", "/debug/pprof/cmdline", "/debug/pprof/profile", "/debug/pprof/symbol", "/debug/pprof/trace")
 	slices.Sort(served)

@@ -16,7 +16,7 @@ import (
 const (
 	// statusCacheTTL is how long a status is cached, so that many open consoles put no more load on
 	// the cluster than one.
-	statusFresh = 500 * time.Millisecond
+	statusCacheTTL = 500 * time.Millisecond
 	// storeTimeout bounds the wait for one store, so that a dead store does not block the status.
 	storeTimeout = time.Second
 )
@@ -33,12 +33,12 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 	o := &a.overview
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.last == nil || time.Since(o.at) > statusFresh {
-		s, err := a.look(r.Context())
+	if o.last == nil || time.Since(o.at) > statusCacheTTL {
+		s, err := a.collectStatus(r.Context())
 		if err != nil {
 			return notAllocated(err)
 		}
-		o.judge(s)
+		o.assessHealth(s)
 		o.last, o.at = s, time.Now()
 	}
 	return writeJSON(w, o.last)
@@ -46,7 +46,7 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 
 // collectStatus queries all Sets concurrently. For a Set without a leader it uses the remaining
 // stores' reports, or else the route table.
-func (a *API) look(ctx context.Context) (*answers.Console, error) {
+func (a *API) collectStatus(ctx context.Context) (*answers.Console, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c, err := a.cfg.Client(ctx)
@@ -57,7 +57,7 @@ func (a *API) look(ctx context.Context) (*answers.Console, error) {
 	s := &answers.Console{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]answers.ConsoleSet, len(t.Sets)), Moves: []answers.ConsoleMove{}}
 	var asked sync.WaitGroup
 	for i, routes := range t.Sets {
-		asked.Go(func() { s.Sets[i] = a.lookAt(ctx, routes) })
+		asked.Go(func() { s.Sets[i] = a.collectSetStatus(ctx, routes) })
 	}
 	if len(t.Sets) > 1 {
 		asked.Go(func() { s.Moves = a.moves(ctx) })
@@ -70,7 +70,7 @@ func (a *API) look(ctx context.Context) (*answers.Console, error) {
 }
 
 // collectSetStatus queries all stores of a Set, because any of them may be the only one running.
-func (a *API) lookAt(ctx context.Context, routes *router.SetRoutes) answers.ConsoleSet {
+func (a *API) collectSetStatus(ctx context.Context, routes *router.SetRoutes) answers.ConsoleSet {
 	type answer struct {
 		addr string
 		set  *seqpb.SetStatus
@@ -154,7 +154,7 @@ func (a *API) moves(ctx context.Context) []answers.ConsoleMove {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	out := []answers.ConsoleMove{}
-	rep, err := ask(ctx, a, "", (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	if err != nil {
 		return out
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
-const watchWrite = 10 * time.Second
+const watchWriteTimeout = 10 * time.Second
 
 // watch streams server-sent events: one for each key whose counter has changed, and one of type
 // "problem" for a key that is temporarily unavailable. An idle stream sends a heartbeat every
@@ -71,7 +71,7 @@ func (s *eventStream) send(m *seqpb.KeyValues) error {
 	}
 	s.lastWrite = time.Now()
 	control := http.NewResponseController(s.w)
-	if err := control.SetWriteDeadline(s.lastWrite.Add(watchWrite)); err != nil {
+	if err := control.SetWriteDeadline(s.lastWrite.Add(watchWriteTimeout)); err != nil {
 		return err
 	}
 	if _, err := s.w.Write(text); err != nil {

@@ -16,7 +16,7 @@ const (
 	namedTimeSlotsMax = 16
 )
 
-type place struct{ kind, space, name string }
+type generatorKey struct{ kind, space, name string }
 
 // running is a generator and the value of Service.uses at its last use.
 type running struct {
@@ -30,12 +30,12 @@ func (s *Service) evict(kind string) {
 	if kind == "timeslot" {
 		room = namedTimeSlotsMax
 	}
-	var oldest place
+	var oldest generatorKey
 	for at, g := range s.generators {
 		if at.kind != kind || at.name == DefaultName {
 			continue
 		}
-		if room--; oldest == (place{}) || g.used < s.generators[oldest].used {
+		if room--; oldest == (generatorKey{}) || g.used < s.generators[oldest].used {
 			oldest = at
 		}
 	}
@@ -45,7 +45,7 @@ func (s *Service) evict(kind string) {
 	}
 }
 
-func (s *Service) generator(ctx context.Context, kind Kind, at place) (*Generator, error) {
+func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*Generator, error) {
 	if kind.Local {
 		return kind.Start(ctx, nil, "")
 	}
@@ -86,7 +86,7 @@ func (s *Service) generator(ctx context.Context, kind Kind, at place) (*Generato
 }
 
 // started returns the running generator for at, or nil if there is none.
-func (s *Service) started(at place) (*Generator, error) {
+func (s *Service) started(at generatorKey) (*Generator, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.generators == nil {

@@ -35,7 +35,7 @@ type Service struct {
 
 	mu sync.Mutex
 	// generators is nil after Close.
-	generators map[place]*running
+	generators map[generatorKey]*running
 	uses       uint64
 }
 
@@ -44,7 +44,7 @@ var _ seqpb.Ids = (*Service)(nil)
 // NewService returns a Service that allocates through the client that dial returns. The client must
 // outlive the Service.
 func NewService(dial func(context.Context) (*client.Client, error)) *Service {
-	return &Service{client: dial, starting: make(chan struct{}, 1), generators: map[place]*running{}}
+	return &Service{client: dial, starting: make(chan struct{}, 1), generators: map[generatorKey]*running{}}
 }
 
 // Close stops the generators' background work.
@@ -62,27 +62,27 @@ func (s *Service) Close() {
 func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewIdsReply, error) {
 	kind, err := Of(q.Kind)
 	if err != nil {
-		return nil, coded(err)
+		return nil, withStatusCode(err)
 	}
 	if q.Count < 1 || q.Count > CountMax {
-		return nil, coded(fmt.Errorf("%w count %d: want 1 to %d", ids.ErrInvalid, q.Count, CountMax))
+		return nil, withStatusCode(fmt.Errorf("%w count %d: want 1 to %d", ids.ErrInvalid, q.Count, CountMax))
 	}
 	message, err := MessageOf(q.Time, q.Conversation)
 	if err == nil {
 		message, err = message.Above(kind, q.Above)
 	}
 	if err != nil {
-		return nil, coded(err)
+		return nil, withStatusCode(err)
 	}
 	if err := access.LoginOf(ctx).Spend(uint64(q.Count)); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	at := place{kind.Name, cmp.Or(q.Space, DefaultSpace), cmp.Or(q.Name, DefaultName)}
+	at := generatorKey{kind.Name, cmp.Or(q.Space, DefaultSpace), cmp.Or(q.Name, DefaultName)}
 	g, err := s.generator(ctx, kind, at)
 	if err != nil {
-		return nil, coded(err)
+		return nil, withStatusCode(err)
 	}
 	if err := s.mayStartAbove(ctx, at, message.above); err != nil {
 		return nil, err
@@ -96,10 +96,10 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 			}
 		}
 		if err != nil {
-			return nil, coded(err)
+			return nil, withStatusCode(err)
 		}
 		if reply.Ids[i], err = kind.Parse(text); err != nil {
-			return nil, coded(err)
+			return nil, withStatusCode(err)
 		}
 	}
 	return reply, nil
@@ -107,7 +107,7 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 
 // mayStartAbove applies the access rules of Advance, because generators use the node's own
 // credentials. A caller that may not advance counters may only seed an unused one.
-func (s *Service) mayStartAbove(ctx context.Context, at place, floor int64) error {
+func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
 	if floor == 0 {
 		return nil
 	}
@@ -117,15 +117,15 @@ func (s *Service) mayStartAbove(ctx context.Context, at place, floor int64) erro
 	}
 	key, err := ids.SegmentKey(at.name)
 	if err != nil {
-		return coded(err)
+		return withStatusCode(err)
 	}
 	c, err := s.client(ctx)
 	if err != nil {
-		return coded(err)
+		return withStatusCode(err)
 	}
 	seeded, err := c.AdvanceMany(ctx, []client.Target{{Key: client.Name(at.space, key), To: floor, IfNone: true}})
 	if err != nil {
-		return coded(err)
+		return withStatusCode(err)
 	}
 	if seeded[0].Current < floor {
 		return denied
@@ -137,18 +137,18 @@ func (s *Service) mayStartAbove(ctx context.Context, at place, floor int64) erro
 func (s *Service) Parse(_ context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, error) {
 	kind, err := Of(q.Kind)
 	if err != nil {
-		return nil, coded(err)
+		return nil, withStatusCode(err)
 	}
 	id, err := kind.Parse(q.Id)
 	if err != nil {
-		return nil, coded(err)
+		return nil, withStatusCode(err)
 	}
 	return id, nil
 }
 
 // withStatusCode converts err to a status error. An allocation with an unknown result is reported
 // as unavailable, because numbers lost that way were never returned as IDs.
-func coded(err error) error {
+func withStatusCode(err error) error {
 	code := seqpb.Code_CODE_UNAVAILABLE
 	var e *client.Error
 	switch {

@@ -54,7 +54,7 @@ func call(h http.RoundTripper, addr, method string, q, reply message) error {
 	return reply.Unmarshal(body[5:])
 }
 
-func TestConcurrentCallersOfSeveralNodesShareNoID(t *testing.T) {
+func TestIDsAreUniqueAcrossConcurrentCallersAndNodes(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{RaftTimeout: 200 * time.Millisecond})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

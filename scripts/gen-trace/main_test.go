@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-func TestCommittedTraceIsWhatThisProgramWrites(t *testing.T) {
+func TestCommittedTraceIsUpToDate(t *testing.T) {
 	committed, err := testdata.ChatTraceText()
 	if err != nil {
 		t.Fatal(err)

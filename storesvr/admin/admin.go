@@ -110,7 +110,7 @@ type node struct {
 	leader *leader.Leader
 	moves  *moves.Service
 	// redirects counts the calls that were redirected to the directory Set.
-	directed atomic.Uint32
+	redirects atomic.Uint32
 	// users is held during a change of the user list, so that concurrent changes do not overwrite
 	// each other.
 	users sync.Mutex
@@ -127,7 +127,7 @@ func (n *node) leading() (context.Context, error) {
 
 // requireDirectoryLeader returns nil on the leader of the directory Set. On any other store it
 // returns an error that redirects the caller.
-func (n *node) directing() error {
+func (n *node) requireDirectoryLeader() error {
 	if n.moves.HasDirectory() {
 		_, err := n.leading()
 		return err
@@ -136,7 +136,7 @@ func (n *node) directing() error {
 	r := status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_LEADER, "set %q does not have the directory, set %q has", n.cfg.Set, home)
 	if addrs := n.moves.Addresses(home); len(addrs) > 0 {
 		// Rotate through the addresses, because any of the stores may be down.
-		r.Leader = addrs[int(n.directed.Add(1))%len(addrs)]
+		r.Leader = addrs[int(n.redirects.Add(1))%len(addrs)]
 	}
 	return &status.Refused{Refusal: r}
 }
@@ -151,7 +151,7 @@ func (n *node) refused(r **seqpb.Refusal, err *error) {
 
 // audit is like refused, and also records the caller, the requested change and its outcome in the
 // event log. Read-only calls are not recorded, except backups, which expose all data.
-func (n *node) noted(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
+func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)
 }

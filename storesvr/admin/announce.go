@@ -38,7 +38,7 @@ func (s members) Announce() {
 			continue
 		}
 		r, err := conns.Call(via, true, s.announceTo)
-		if errors.Is(err, errOldCopy) || errors.Is(err, errNoMember) {
+		if errors.Is(err, errStaleReplica) || errors.Is(err, errNoMember) {
 			s.log.Error("the new addresses are not announced", zap.Error(err))
 			t.Reset(time.Minute)
 		}
@@ -72,8 +72,8 @@ func (s members) newAddress() (via []string, changed bool) {
 }
 
 var (
-	errNoMember = errors.New("this store is no longer a member")
-	errOldCopy  = errors.New("this store has an old copy of a member's directory: give it its own name and an empty directory")
+	errNoMember     = errors.New("this store is no longer a member")
+	errStaleReplica = errors.New("this store has an old copy of a member's directory: give it its own name and an empty directory")
 )
 
 // announceTo sends this node's addresses to another store. It first checks that this node is still
@@ -90,7 +90,7 @@ func (s members) announceTo(c Conn) (*seqpb.Refusal, error) {
 		return nil, errNoMember
 	}
 	if listed.RaftAddr != s.cfg.Self.RaftAddr && !s.group.HasGeneration(listed.Generation) {
-		return nil, errOldCopy
+		return nil, errStaleReplica
 	}
 	r, err := c.AddStore(ctx, &seqpb.AddStoreRequest{Id: s.cfg.Self.ID, RaftAddr: s.cfg.Self.RaftAddr, Addr: s.cfg.Self.RPCAddr})
 	return r.GetRefusal(), err

@@ -155,11 +155,11 @@ func (w *drainWatch) progress() (*seqpb.DrainProgress, error) {
 func (a *allocs) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb.UndrainReply, err error) {
 	rep = &seqpb.UndrainReply{}
 	if q.Remove {
-		defer a.noted(ctx, "remove alloc", q.Node, &rep.Refusal, &err)
+		defer a.audit(ctx, "remove alloc", q.Node, &rep.Refusal, &err)
 		_, err = a.leader.Decree(ctx, state.RemoveLost{Node: q.Node})
 		return rep, err
 	}
-	defer a.noted(ctx, "undrain", q.Node, &rep.Refusal, &err)
+	defer a.audit(ctx, "undrain", q.Node, &rep.Refusal, &err)
 	if _, err := a.leading(); err != nil {
 		return rep, err
 	}
@@ -190,7 +190,7 @@ func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep 
 	if q.DryRun {
 		defer a.refused(&rep.Refusal, &err)
 	} else {
-		defer a.noted(ctx, "rebalance", a.cfg.Set, &rep.Refusal, &err)
+		defer a.audit(ctx, "rebalance", a.cfg.Set, &rep.Refusal, &err)
 	}
 	if q.ReleaseAll {
 		if !access.LoginOf(ctx).IsNode() {

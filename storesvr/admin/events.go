@@ -11,7 +11,7 @@ import (
 func (d directory) Events(_ context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
 	rep = &seqpb.EventsReply{}
 	defer d.refused(&rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	var log state.Events

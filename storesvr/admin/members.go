@@ -31,7 +31,7 @@ type members struct{ *node }
 // call resumes an interrupted addition.
 func (s members) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
-	defer s.noted(ctx, "add store", q.Id+" at "+q.RaftAddr, &rep.Refusal, &err)
+	defer s.audit(ctx, "add store", q.Id+" at "+q.RaftAddr, &rep.Refusal, &err)
 	leading, err := s.leading()
 	if err != nil {
 		return rep, err
@@ -131,7 +131,7 @@ func (s members) waitKnown(ctx, leading context.Context) {
 // leadership, and the caller must repeat the request on the new leader.
 func (s members) RemoveStore(ctx context.Context, q *seqpb.RemoveStoreRequest) (rep *seqpb.StoreChangeReply, err error) {
 	rep = &seqpb.StoreChangeReply{}
-	defer s.noted(ctx, "remove store", q.Id, &rep.Refusal, &err)
+	defer s.audit(ctx, "remove store", q.Id, &rep.Refusal, &err)
 	if _, err := s.leading(); err != nil {
 		return rep, err
 	}
@@ -177,7 +177,7 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 			continue
 		}
 		voters++
-		if m.ID == s.cfg.Self.ID || s.answers(ctx, m) {
+		if m.ID == s.cfg.Self.ID || s.isResponsive(ctx, m) {
 			alive++
 		}
 	}
@@ -195,7 +195,7 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 // isResponsive reports whether a member is up. It also sends the member a request, because Raft
 // detects a silent failure only when a request times out, and a new leader has detected nothing
 // yet.
-func (s members) answers(ctx context.Context, m raftnode.Member) bool {
+func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	if m.Silent != 0 {
 		return false
 	}

@@ -15,10 +15,10 @@ import (
 const (
 	// restartReplyTimeout limits the wait for an AllocSvr's reply. The AllocSvr tests its new
 	// binary before it replies.
-	restartPatience = 20 * time.Second
+	restartReplyTimeout = 20 * time.Second
 	// successorTimeout limits the wait for the new process. It allows for an AllocSvr that releases
 	// all its keys before it restarts.
-	successorPatience = 2 * time.Minute
+	successorTimeout = 2 * time.Minute
 	// restartPoll is how often the leader checks whether a restarting AllocSvr is back.
 	restartPoll = 2 * time.Millisecond
 )
@@ -56,7 +56,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 		return rep, err
 	}
 	defer c.Close()
-	asked, cancel := context.WithTimeout(ctx, restartPatience)
+	asked, cancel := context.WithTimeout(ctx, restartReplyTimeout)
 	defer cancel()
 	next, err := c.GoOnAnew(asked, q)
 	if err != nil {
@@ -71,7 +71,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 // awaitSuccessor waits until a new process has replaced the AllocSvr process that agreed to
 // restart.
 func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.Session, handsBack bool, rep *seqpb.RestartReply) error {
-	ctx, cancel := context.WithTimeout(ctx, successorPatience)
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	w.began = time.Now()
 	for now := before; now == before || now == (lease.Session{}); now = w.leader.Serving(w.node) {

@@ -18,7 +18,7 @@ const setAskTimeout = time.Second
 func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *seqpb.SetListReply, err error) {
 	rep = &seqpb.SetListReply{}
 	defer o.refused(&rep.Refusal, &err)
-	if err := o.directing(); err != nil {
+	if err := o.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	var p sets.Published
@@ -42,7 +42,7 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 		}
 		rep.Sets = append(rep.Sets, s)
 		go func() {
-			o.look(ctx, s)
+			o.fillHealth(ctx, s)
 			done <- struct{}{}
 		}()
 	}
@@ -53,7 +53,7 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 }
 
 // fillHealth queries a Set's status and fills in its summary. It takes at most setAskTimeout.
-func (o overview) look(ctx context.Context, s *seqpb.SetSummary) {
+func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()
 	rep, err := o.statusOf(ctx, s)
@@ -117,7 +117,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 		switch {
 		case a.err != nil:
 			errs = append(errs, a.err)
-		case out == nil || better(a.rep, out):
+		case out == nil || hasMoreLeases(a.rep, out):
 			out = a.rep
 		}
 	}
@@ -128,7 +128,7 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 }
 
 // hasMoreLeases reports whether status a lists more active leases than status b.
-func better(a, b *seqpb.StatusReply) bool {
+func hasMoreLeases(a, b *seqpb.StatusReply) bool {
 	count := func(r *seqpb.StatusReply) (n int) {
 		for _, s := range r.Sets {
 			for _, a := range s.Allocs {

@@ -18,8 +18,8 @@ import (
 type directory struct{ *node }
 
 // commit commits a command, provided that this store leads the directory Set.
-func (d directory) decree(ctx context.Context, c state.Command) error {
-	if err := d.directing(); err != nil {
+func (d directory) commit(ctx context.Context, c state.Command) error {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return err
 	}
 	_, err := d.leader.Decree(ctx, c)
@@ -29,8 +29,8 @@ func (d directory) decree(ctx context.Context, c state.Command) error {
 // SetCreate adds an already running Set to the Set map.
 func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
-	defer d.noted(ctx, "create set", q.Name, &rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	defer d.audit(ctx, "create set", q.Name, &rep.Refusal, &err)
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	// Run the directory's own validation first, because it needs no network calls.
@@ -58,12 +58,12 @@ func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (re
 // SetRetire removes a Set that owns no ranges from the Set map.
 func (d directory) SetRetire(ctx context.Context, q *seqpb.SetRetireRequest) (rep *seqpb.SetChangeReply, err error) {
 	rep = &seqpb.SetChangeReply{}
-	defer d.noted(ctx, "retire set", q.Name, &rep.Refusal, &err)
+	defer d.audit(ctx, "retire set", q.Name, &rep.Refusal, &err)
 	return rep, d.changeMap(ctx, state.RetireSet{Name: q.Name}, rep)
 }
 
 func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.SetChangeReply) error {
-	if err := d.decree(ctx, c); err != nil {
+	if err := d.commit(ctx, c); err != nil {
 		return err
 	}
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
@@ -78,8 +78,8 @@ func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep 
 	if q.Change {
 		what, about = "set space", fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
 	}
-	defer d.noted(ctx, what, about, &rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	defer d.audit(ctx, what, about, &rep.Refusal, &err)
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	var c state.Command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
@@ -90,7 +90,7 @@ func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep 
 		}
 		c = state.AddSpace{Space: terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}}
 	}
-	if err := d.decree(ctx, c); err != nil {
+	if err := d.commit(ctx, c); err != nil {
 		return rep, err
 	}
 	return rep, d.group.Read(func(st *state.State) {
@@ -128,7 +128,7 @@ func (d directory) checkStore(ctx context.Context, set, addr string) error {
 func (d directory) SetMoves(_ context.Context, q *seqpb.SetMovesRequest) (rep *seqpb.SetMovesReply, err error) {
 	rep = &seqpb.SetMovesReply{}
 	defer d.refused(&rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	rep.Moves, err = d.moves.Statuses(sets.MoveID(q.Id))
@@ -144,7 +144,7 @@ func (d directory) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *s
 			d.note(ctx, "move", q.From+" to "+q.To, strings.Join(rep.Move.GetRanges(), " "), rep.Refusal, err)
 		}
 	}()
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	rep.Move, err = d.moves.Start(ctx, q)
@@ -154,8 +154,8 @@ func (d directory) SetMove(ctx context.Context, q *seqpb.SetMoveRequest) (rep *s
 // SetAbort ends a migration early. Chunks that are already committed stay with the target Set.
 func (d directory) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (rep *seqpb.SetMoveReply, err error) {
 	rep = &seqpb.SetMoveReply{}
-	defer d.noted(ctx, "abort move", fmt.Sprint(q.Id), &rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	defer d.audit(ctx, "abort move", fmt.Sprint(q.Id), &rep.Refusal, &err)
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	rep.Move, err = d.moves.Abort(ctx, sets.MoveID(q.Id), q.TargetLost)

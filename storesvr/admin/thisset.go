@@ -22,7 +22,7 @@ type thisSet struct{ *node }
 // CloseSet stops the Set until it is reopened. Repeating it is harmless.
 func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *seqpb.CloseSetReply, err error) {
 	rep = &seqpb.CloseSetReply{}
-	defer t.noted(ctx, "close set", q.Reason, &rep.Refusal, &err)
+	defer t.audit(ctx, "close set", q.Reason, &rep.Refusal, &err)
 	if _, err := t.leader.Decree(ctx, state.Close{Reason: cmp.Or(q.Reason, "an operator closed it")}); err != nil {
 		return rep, err
 	}
@@ -33,7 +33,7 @@ func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *s
 // ReopenSet adds the restore margin to every counter and resumes serving.
 func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	rep = &seqpb.ReopenSetReply{}
-	defer t.noted(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
+	defer t.audit(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
 	if q.Margin == 0 {
 		return rep, status.Invalidf("a margin of 0 could issue numbers again: the margin must be at least 1")
 	}
@@ -82,7 +82,7 @@ func (t thisSet) SetLease(ctx context.Context, q *seqpb.SetLeaseRequest) (rep *s
 	if ttl == 0 {
 		defer t.refused(&rep.Refusal, &err)
 	} else {
-		defer t.noted(ctx, "lease", fmt.Sprintf("%d ms", q.TtlMs), &rep.Refusal, &err)
+		defer t.audit(ctx, "lease", fmt.Sprintf("%d ms", q.TtlMs), &rep.Refusal, &err)
 	}
 	if _, err := t.leading(); err != nil {
 		return rep, err

@@ -19,7 +19,7 @@ func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *s
 		return d.userUpdate(ctx, q.Update)
 	}
 	rep = &seqpb.UserChangeReply{}
-	defer d.noted(ctx, "add user", q.User.GetName()+" as "+q.User.GetRole(), &rep.Refusal, &err)
+	defer d.audit(ctx, "add user", q.User.GetName()+" as "+q.User.GetRole(), &rep.Refusal, &err)
 	user, err := userOf(q.User)
 	if err != nil {
 		return rep, status.Invalidf("%v", err)
@@ -30,7 +30,7 @@ func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *s
 // UserRemove removes a user, which also ends the user's open streams.
 func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.noted(ctx, "remove user", q.Name, &rep.Refusal, &err)
+	defer d.audit(ctx, "remove user", q.Name, &rep.Refusal, &err)
 	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		next, err := m.Users.RemoveWithOldToken(q.Name)
 		if len(next.List) < len(m.Users.List)-1 {
@@ -43,7 +43,7 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 // userUpdate replaces the list in one step, so that the user is never missing from it.
 func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.noted(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
+	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
 	return rep, d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		if m.ClusterVersion() < state.RecoveryVersion {
 			return nil, errors.New("users can be changed once all nodes are upgraded")
@@ -94,7 +94,7 @@ func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(
 func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
 	d.users.Lock()
 	defer d.users.Unlock()
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return err
 	}
 	leading, err := d.leading()
@@ -113,7 +113,7 @@ func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (st
 		return ctx.Err()
 	}
 	// The lock is held until the outcome is known, even if the caller gives up.
-	return d.decree(leading, c)
+	return d.commit(leading, c)
 }
 
 func userOf(pb *seqpb.User) (access.User, error) {
@@ -130,7 +130,7 @@ func userOf(pb *seqpb.User) (access.User, error) {
 func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb.UserListReply, err error) {
 	rep = &seqpb.UserListReply{}
 	defer d.refused(&rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	return rep, d.group.Read(func(st *state.State) {
@@ -150,7 +150,7 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 	if pb == nil {
 		pb = &seqpb.Cutover{}
 	}
-	defer d.noted(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
+	defer d.audit(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
 	c := access.Cutover{
 		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names, CA: pb.Ca,
 	}
@@ -167,7 +167,7 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 // CutoverEnd ends a cutover, after which the nodes no longer contact the Redis server.
 func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
-	defer d.noted(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
+	defer d.audit(ctx, "end cut-over", q.Id, &rep.Refusal, &err)
 	return rep, d.changeUsers(ctx, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
 }
 
@@ -175,7 +175,7 @@ func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (
 func (d directory) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
 	rep = &seqpb.CutoverGetReply{}
 	defer d.refused(&rep.Refusal, &err)
-	if err := d.directing(); err != nil {
+	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
 	return rep, d.group.Read(func(st *state.State) {

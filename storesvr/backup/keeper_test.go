@@ -30,7 +30,7 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	return time.Now(), io.NopCloser(&b), err
 }
 
-func TestAKeeperKeepsTheNewestAndSaysWhatFails(t *testing.T) {
+func TestKeeperRetainsNewestBackupsAndReportsFailures(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")
 	synctest.Test(t, func(t *testing.T) {
 		from := &source{}
@@ -61,7 +61,7 @@ func TestAKeeperKeepsTheNewestAndSaysWhatFails(t *testing.T) {
 }
 
 // The directory holds backups dated years in the future, from a time when the clock was wrong.
-func TestAKeeperGoesOnAfterAClockThatWasAhead(t *testing.T) {
+func TestKeeperReplacesFutureDatedBackups(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
@@ -96,7 +96,7 @@ func TestAKeeperGoesOnAfterAClockThatWasAhead(t *testing.T) {
 	})
 }
 
-func TestADamagedHeadingIsNoBackup(t *testing.T) {
+func TestReadRejectsDamagedHeader(t *testing.T) {
 	line := Heading{Made: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC), Set: "s1"}.line()
 	for i := range line {
 		bad := bytes.Clone(line)

@@ -169,7 +169,7 @@ func (p *packer) add(kr *KeyRecord) {
 }
 
 // merge collects the keys of a block, with ascending changes applied to them.
-func (p *packer) merge(old blockReader, changed []keyed) (err error) {
+func (p *packer) merge(old blockReader, changed []keyedChange) (err error) {
 	var it item
 	for old.more() {
 		if err := old.next(&it); err != nil {
@@ -187,7 +187,7 @@ func (p *packer) merge(old blockReader, changed []keyed) (err error) {
 		if kr.Record, kr.Gaps, err = codec.DecodeRecord(it.value); err != nil {
 			return err
 		}
-		if changed[0].on(&kr, true) {
+		if changed[0].applyTo(&kr, true) {
 			p.add(&kr)
 		}
 		changed = changed[1:]
@@ -198,8 +198,8 @@ func (p *packer) merge(old blockReader, changed []keyed) (err error) {
 	return nil
 }
 
-func (p *packer) insert(c *keyed) {
-	if kr := (KeyRecord{Key: c.key}); c.on(&kr, false) {
+func (p *packer) insert(c *keyedChange) {
+	if kr := (KeyRecord{Key: c.key}); c.applyTo(&kr, false) {
 		p.add(&kr)
 	}
 }

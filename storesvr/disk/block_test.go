@@ -34,7 +34,7 @@ func drawRecord(rt *rapid.T) state.Record {
 	return r
 }
 
-func TestABlockIsWhatItsChangesMakeOfIt(t *testing.T) {
+func TestBlockMergeMatchesModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		id := blockID{space: 7, no: rapid.Uint64Max(1<<56-1).Draw(rt, "no")}
 		var block []byte
@@ -114,7 +114,7 @@ func FuzzBlock(f *testing.F) {
 }
 
 // The order must also hold in a space where uids and hashed names are interleaved.
-func TestRecordsComeInTheOrderOfTheirKeys(t *testing.T) {
+func TestCursorReturnsRecordsInKeyOrder(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
@@ -143,7 +143,7 @@ func TestRecordsComeInTheOrderOfTheirKeys(t *testing.T) {
 		}
 		all := recordsOf(want, func(terms.Key) bool { return true })
 		from := key.Draw(rt, "from")
-		m, err := s.now(nil)
+		m, err := s.openView(nil)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -165,8 +165,8 @@ func TestRecordsComeInTheOrderOfTheirKeys(t *testing.T) {
 	})
 }
 
-func TestAStateFileOfAnotherFormatIsRefused(t *testing.T) {
-	dir := lived(t)
+func TestOpenRejectsUnsupportedStateFormat(t *testing.T) {
+	dir := populatedDir(t)
 	path := filepath.Join(dir, files.StateFile)
 	db, err := files.OpenBolt(path, stateOptions())
 	if err != nil {
@@ -185,7 +185,7 @@ func TestAStateFileOfAnotherFormatIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	var re *files.RefusedError
-	if _, err := OpenDir(dir, me, Options{}); !errors.As(err, &re) || re.Found != "1" || re.Want != "5" {
+	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, &re) || re.Found != "1" || re.Want != "5" {
 		t.Fatalf("opened: %v", err)
 	}
 	if _, err := Verify(dir); !errors.As(err, &re) {
@@ -194,7 +194,7 @@ func TestAStateFileOfAnotherFormatIsRefused(t *testing.T) {
 }
 
 // Flushing keys scattered over a dense file must write much less than one page per key.
-func TestAFlushOfScatteredKeysWritesLittleOfTheFile(t *testing.T) {
+func TestFlushOfScatteredKeysHasLowWriteAmplification(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 1 << 20})
 	const keys = 100_000
 	for n := range uint64(keys) {
@@ -228,7 +228,7 @@ func TestAFlushOfScatteredKeysWritesLittleOfTheFile(t *testing.T) {
 	t.Logf("%.1f bytes a key, %.0f bytes of pages a changed key", float64(size())/keys, written)
 }
 
-func TestKeysAreFoundInAnyOrder(t *testing.T) {
+func TestGetFindsKeysInAnyLookupOrder(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	const keys = 700
 	for u := uint64(0); u < keys; u += 3 {

@@ -30,9 +30,9 @@ func (d *Dir) convert(id *Identity) error {
 func (d *Dir) stage(id *Identity) error {
 	if !id.Formatted || id.Discard != "" {
 		// The files were never used or are marked to be discarded, so they need no conversion.
-		return errors.Join(upgrade.Abandon(d.Path), putAside(d.Path))
+		return errors.Join(upgrade.Abandon(d.Path), quarantine(d.Path))
 	}
-	if err := d.mustBeWhole(); err != nil {
+	if err := d.checkDataFilesExist(); err != nil {
 		return err
 	}
 	return upgrade.Stage(d.Path, id.Format, buildConverted)

@@ -194,7 +194,7 @@ func TestConversionResumesAfterEveryStep(t *testing.T) {
 	}
 }
 
-func TestDamagedOldDataIsRefusedAndKept(t *testing.T) {
+func TestConversionRejectsCorruptDataWithoutChangingIt(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct{ fixture, file, text string }{
 		{"format1-wide", files.RaftFile, "conv"},

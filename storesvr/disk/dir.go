@@ -62,7 +62,7 @@ func (d *Dir) open(want Identity, o Options) error {
 			return err
 		}
 	} else {
-		if err := d.mustBeNew(); err != nil {
+		if err := d.checkNoDataFiles(); err != nil {
 			return err
 		}
 		id = Identity{Format: FormatVersion, Cluster: want.Cluster, Set: want.Set, Node: want.Node}
@@ -71,7 +71,7 @@ func (d *Dir) open(want Identity, o Options) error {
 		}
 	}
 	if id.Discard != "" {
-		if err := putAside(d.Path); err != nil {
+		if err := quarantine(d.Path); err != nil {
 			return err
 		}
 		id.Discard, id.Formatted, id.Joined, id.Followed = "", false, false, false
@@ -81,11 +81,11 @@ func (d *Dir) open(want Identity, o Options) error {
 	}
 	d.identity = id
 	if id.Formatted {
-		if err := d.mustBeWhole(); err != nil {
+		if err := d.checkDataFilesExist(); err != nil {
 			return err
 		}
 	}
-	if err := sweep(d.Path); err != nil {
+	if err := removeTempFiles(d.Path); err != nil {
 		return err
 	}
 	// Open raft.db first, so that a new directory's files are always created in the same order.
@@ -107,7 +107,7 @@ func (d *Dir) open(want Identity, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := d.matches(meta); err != nil {
+	if err := d.checkStateIdentity(meta); err != nil {
 		return err
 	}
 	if !id.Formatted {
@@ -122,7 +122,7 @@ const asideDir = "put-aside"
 
 // quarantine moves the state, the log and the snapshots into asideDir. It can be repeated after an
 // interruption.
-func putAside(dir string) error {
+func quarantine(dir string) error {
 	aside := filepath.Join(dir, asideDir)
 	if err := os.MkdirAll(aside, 0o700); err != nil {
 		return &files.IOError{Path: aside, Op: "create", Err: err}
@@ -144,7 +144,7 @@ func putAside(dir string) error {
 
 // removeTempFiles removes the partial files that remain after a crash while writing or restoring a
 // snapshot. Each may be as large as the state.
-func sweep(dir string) error {
+func removeTempFiles(dir string) error {
 	left := []string{filepath.Join(dir, files.StateFile+restoreSuffix)}
 	snaps := filepath.Join(dir, snapshots.SnapshotsDir)
 	entries, err := os.ReadDir(snaps)
@@ -165,7 +165,7 @@ func sweep(dir string) error {
 }
 
 // checkNoDataFiles fails if a directory that has no identity file contains a state file or a log.
-func (d *Dir) mustBeNew() error {
+func (d *Dir) checkNoDataFiles() error {
 	for _, f := range []string{files.StateFile, files.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err == nil {
 			return &files.MissingError{Path: filepath.Join(d.Path, files.IdentityFile), Reason: "it is missing, but " + f + " is there", Remedy: files.RemedyWipe}
@@ -178,7 +178,7 @@ func (d *Dir) mustBeNew() error {
 
 // checkDataFilesExist fails if the state file or the log is missing. A node that has run before
 // could forget a vote or a bound if it started without either.
-func (d *Dir) mustBeWhole() error {
+func (d *Dir) checkDataFilesExist() error {
 	for _, f := range []string{files.StateFile, files.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err != nil {
 			if errors.Is(err, fs.ErrNotExist) {
@@ -191,7 +191,7 @@ func (d *Dir) mustBeWhole() error {
 }
 
 // checkStateIdentity rejects a state file that belongs to another cluster, Set or bootstrap.
-func (d *Dir) matches(meta *state.Meta) error {
+func (d *Dir) checkStateIdentity(meta *state.Meta) error {
 	if meta == nil || meta.Genesis.Sections == 0 {
 		return nil
 	}

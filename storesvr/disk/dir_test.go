@@ -18,10 +18,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-var me = Identity{Cluster: "c", Set: "s1", Node: "n1"}
+var testIdentity = Identity{Cluster: "c", Set: "s1", Node: "n1"}
 
 // writeForeignState replaces state.db with a valid file from another cluster.
-func stateOfAnother(t *testing.T, dir string) {
+func writeForeignState(t *testing.T, dir string) {
 	path := filepath.Join(dir, files.StateFile)
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
@@ -36,10 +36,10 @@ func stateOfAnother(t *testing.T, dir string) {
 }
 
 // populatedDir creates the directory of a stopped node, with a bootstrapped state, keys and a log.
-func lived(t *testing.T) string {
+func populatedDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +71,9 @@ func lived(t *testing.T) string {
 	return dir
 }
 
-func TestALivedDirectoryOpensAgainAndVerifies(t *testing.T) {
+func TestPopulatedDirectoryVerifiesAndReopens(t *testing.T) {
 	testenv.Slow(t)
-	dir := lived(t)
+	dir := populatedDir(t)
 	rep, err := Verify(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestALivedDirectoryOpensAgainAndVerifies(t *testing.T) {
 	if rep.Keys != 300 || rep.Applied != 300 || rep.LogFirst != 1 || rep.LogLast != 300 {
 		t.Fatalf("%+v", rep)
 	}
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,13 +92,13 @@ func TestALivedDirectoryOpensAgainAndVerifies(t *testing.T) {
 	if _, err := Verify(dir); !errors.As(err, new(*files.InUseError)) {
 		t.Fatalf("verify of a running node's directory: %v", err)
 	}
-	if _, err := OpenDir(dir, me, Options{}); !errors.As(err, new(*files.InUseError)) {
+	if _, err := OpenDir(dir, testIdentity, Options{}); !errors.As(err, new(*files.InUseError)) {
 		t.Fatalf("second open: %v", err)
 	}
 }
 
-func TestWhatACrashLeftHalfWrittenIsRemoved(t *testing.T) {
-	dir := lived(t)
+func TestOpenDirRemovesPartialFilesAfterCrash(t *testing.T) {
+	dir := populatedDir(t)
 	half := filepath.Join(dir, "snapshots", "2-300-1.tmp")
 	whole := filepath.Join(dir, "snapshots", "2-200-1")
 	restore := filepath.Join(dir, files.StateFile+".restore")
@@ -112,7 +112,7 @@ func TestWhatACrashLeftHalfWrittenIsRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestWhatACrashLeftHalfWrittenIsRemoved(t *testing.T) {
 	}
 }
 
-func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
+func TestOpenDirRejectsForeignIncompleteOrCorruptDirectory(t *testing.T) {
 	testenv.Slow(t)
 	edit := func(name string, f func([]byte) []byte) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
@@ -164,7 +164,7 @@ func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
 	replace := func(old, new string) func([]byte) []byte {
 		return func(b []byte) []byte { return bytes.ReplaceAll(b, []byte(old), []byte(new)) }
 	}
-	other := func(f func(*Identity)) Identity { id := me; f(&id); return id }
+	other := func(f func(*Identity)) Identity { id := testIdentity; f(&id); return id }
 	keep := func(*testing.T, string) {}
 	for name, c := range map[string]struct {
 		spoil func(*testing.T, string)
@@ -176,25 +176,25 @@ func TestDirectoriesOfOthersAndPartsOfOursAreRefused(t *testing.T) {
 		"another set":        {keep, other(func(i *Identity) { i.Set = "x" }), new(*files.RefusedError), `set is "s1"`},
 		"another node":       {keep, other(func(i *Identity) { i.Node = "x" }), new(*files.RefusedError), `node is "n1"`},
 		"another cluster id": {keep, other(func(i *Identity) { i.ClusterID = "x" }), new(*files.RefusedError), `cluster id is "id-1"`},
-		"newer format":       {edit(files.IdentityFile, replace(`"format": 4`, `"format": 5, "more": 1`)), me, new(*files.RefusedError), `format is "5", want "4"`},
-		"identity torn":      {edit(files.IdentityFile, half), me, new(*files.CorruptError), "not an identity"},
-		"identity gone":      {remove(files.IdentityFile), me, new(*files.MissingError), "state.db is there"},
-		"state gone":         {remove(files.StateFile), me, new(*files.MissingError), "run before"},
-		"log gone":           {remove(files.RaftFile), me, new(*files.MissingError), "run before"},
-		"state empty":        {edit(files.StateFile, empty), me, new(*files.CorruptError), "it is empty"},
-		"log empty":          {edit(files.RaftFile, empty), me, new(*files.CorruptError), "it is empty"},
-		"state cut":          {edit(files.StateFile, cut), me, new(*files.CorruptError), "cut short"},
-		"log cut":            {edit(files.RaftFile, cut), me, new(*files.CorruptError), "cut short"},
-		"state noise":        {edit(files.StateFile, noise), me, new(*files.CorruptError), "header"},
-		"log noise":          {edit(files.RaftFile, noise), me, new(*files.CorruptError), "header"},
-		"state pages zeroed": {edit(files.StateFile, zeroPages), me, new(*files.CorruptError), files.StateFile},
-		"log pages zeroed":   {edit(files.RaftFile, zeroPages), me, new(*files.CorruptError), files.RaftFile},
-		"state edited":       {edit(files.StateFile, replace("id-1", "id-2")), me, new(*files.CorruptError), "meta"},
-		"identity edited":    {edit(files.IdentityFile, replace("id-1", "id-2")), me, new(*files.CorruptError), "checksum"},
-		"state of another":   {stateOfAnother, me, new(*files.RefusedError), "cluster id"},
+		"newer format":       {edit(files.IdentityFile, replace(`"format": 4`, `"format": 5, "more": 1`)), testIdentity, new(*files.RefusedError), `format is "5", want "4"`},
+		"identity torn":      {edit(files.IdentityFile, half), testIdentity, new(*files.CorruptError), "not an identity"},
+		"identity gone":      {remove(files.IdentityFile), testIdentity, new(*files.MissingError), "state.db is there"},
+		"state gone":         {remove(files.StateFile), testIdentity, new(*files.MissingError), "run before"},
+		"log gone":           {remove(files.RaftFile), testIdentity, new(*files.MissingError), "run before"},
+		"state empty":        {edit(files.StateFile, empty), testIdentity, new(*files.CorruptError), "it is empty"},
+		"log empty":          {edit(files.RaftFile, empty), testIdentity, new(*files.CorruptError), "it is empty"},
+		"state cut":          {edit(files.StateFile, cut), testIdentity, new(*files.CorruptError), "cut short"},
+		"log cut":            {edit(files.RaftFile, cut), testIdentity, new(*files.CorruptError), "cut short"},
+		"state noise":        {edit(files.StateFile, noise), testIdentity, new(*files.CorruptError), "header"},
+		"log noise":          {edit(files.RaftFile, noise), testIdentity, new(*files.CorruptError), "header"},
+		"state pages zeroed": {edit(files.StateFile, zeroPages), testIdentity, new(*files.CorruptError), files.StateFile},
+		"log pages zeroed":   {edit(files.RaftFile, zeroPages), testIdentity, new(*files.CorruptError), files.RaftFile},
+		"state edited":       {edit(files.StateFile, replace("id-1", "id-2")), testIdentity, new(*files.CorruptError), "meta"},
+		"identity edited":    {edit(files.IdentityFile, replace("id-1", "id-2")), testIdentity, new(*files.CorruptError), "checksum"},
+		"state of another":   {writeForeignState, testIdentity, new(*files.RefusedError), "cluster id"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := lived(t)
+			dir := populatedDir(t)
 			c.spoil(t, dir)
 			before := sizes(t, dir)
 			d, err := OpenDir(dir, c.want, Options{})
@@ -231,7 +231,7 @@ func sizes(t *testing.T, dir string) string {
 	return b.String()
 }
 
-func TestACrashWhileADirectoryIsMadeIsCompleted(t *testing.T) {
+func TestOpenDirCompletesInterruptedInitialization(t *testing.T) {
 	dir := t.TempDir()
 	if err := (Identity{Format: FormatVersion, Cluster: "c", Set: "s1", Node: "n1"}).Save(dir); err != nil {
 		t.Fatal(err)
@@ -241,7 +241,7 @@ func TestACrashWhileADirectoryIsMadeIsCompleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Close()
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (s *Store) flush() bool {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
-	gens := slices.Clone(s.complete())
+	gens := slices.Clone(s.flushable())
 	failed := s.err != nil
 	s.flushing = len(gens)
 	s.mu.Unlock()
@@ -65,14 +65,14 @@ func (s *Store) flush() bool {
 // while those pages are synced. Transactions are therefore small and followed by a pause, unless
 // the flush is falling behind or a caller is waiting for it.
 const (
-	calmBlocks   = 256
-	urgentBlocks = 4096
+	throttledBlocks = 256
+	urgentBlocks    = 4096
 	// keysPerBlock converts a limit on blocks to a limit on changed keys.
 	keysPerBlock = 32
 	// freePerBlock is the number of free pages for which a transaction may merge one block. Every
 	// transaction rewrites the free list, so a long list calls for larger transactions.
-	freePerBlock = 32
-	flushRestMax = 20 * time.Millisecond
+	freePerBlock  = 32
+	maxFlushPause = 20 * time.Millisecond
 )
 
 // flush merges generations into the blocks, one transaction at a time.
@@ -85,7 +85,7 @@ type flush struct {
 	done bool
 
 	keys    packer
-	changed []keyed
+	changed []keyedChange
 }
 
 func newFlush(s *Store, gens []*generation) *flush {
@@ -101,19 +101,19 @@ func (f *flush) step() error {
 	s.mu.RUnlock()
 	blocks := urgentBlocks
 	if calm {
-		blocks = min(blocks, max(calmBlocks, s.db.Stats().FreePageN/freePerBlock))
+		blocks = min(blocks, max(throttledBlocks, s.db.Stats().FreePageN/freePerBlock))
 	}
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
 	// Taking both s.last and s.mu lets a reader in Store.begin finish before the next commit.
-	s.last.forget(false)
+	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
 	s.signal()
 	s.mu.Unlock()
 	if calm && !f.done {
-		notify.Pause(s.open, min(2*time.Since(began), flushRestMax))
+		notify.Pause(s.open, min(2*time.Since(began), maxFlushPause))
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 				return files.ErrHeader(s.path)
 			}
 			if tx.Size() > s.mapped/2 { // bbolt may have to remap; below half, no flush can outgrow the mapping
-				s.last.forget(true)
+				s.last.invalidate(true)
 			}
 			return write(files.NewTx(tx, free))
 		})

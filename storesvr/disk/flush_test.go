@@ -71,7 +71,7 @@ func manualFlush(s *Store, index uint64) *flush {
 func crashAfterStep(t *testing.T, f *flush) string {
 	t.Helper()
 	noError(t, f.s.update(func(tx *files.Tx) error { return f.write(tx, 6) }))
-	f.s.last.forget(false)
+	f.s.last.invalidate(false)
 	dir := t.TempDir()
 	noError(t, os.CopyFS(dir, os.DirFS(filepath.Dir(f.s.path))))
 	return dir
@@ -103,7 +103,7 @@ func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 }
 
 func TestVerifyIncludesJournal(t *testing.T) {
-	dir := lived(t)
+	dir := populatedDir(t)
 	before, err := VerifyState(dir)
 	noError(t, err)
 	s := openTest(t, dir, Options{})

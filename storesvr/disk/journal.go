@@ -66,14 +66,14 @@ func writeJournal(tx *bbolt.Tx, next *changes) error {
 	return putMeta(tx, keyJournal, sum.encode())
 }
 
-func appendChange(dst []byte, c *keyed) []byte {
+func appendChange(dst []byte, c *keyedChange) []byte {
 	var gaps []state.Gap
 	var gapsChange byte
 	if c.gaps != nil {
 		gaps, gapsChange = *c.gaps, 1
 	}
 	value := codec.EncodeRecord(make([]byte, 0, 64), c.record, gaps)
-	dst = append(files.AppendKey(dst, c.key), byte(c.said), gapsChange)
+	dst = append(files.AppendKey(dst, c.key), byte(c.kind), gapsChange)
 	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
 }
 
@@ -120,7 +120,7 @@ func readChanges(g *generation, chunk []byte) error {
 		if err := errors.Join(keyErr, err); err != nil {
 			return err
 		}
-		g.records[key] = written{record, said(chunk[files.KeyBytes])}
+		g.records[key] = recordChange{record, changeKind(chunk[files.KeyBytes])}
 		if chunk[files.KeyBytes+1] != 0 {
 			g.gaps[key] = gaps
 		}

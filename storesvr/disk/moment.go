@@ -14,7 +14,7 @@ import (
 
 // readView is a point-in-time view of the state: a read transaction on the file, and the changes
 // that were in memory. Reading it does not block writes. It must be closed.
-type moment struct {
+type readView struct {
 	path string
 	tx   *files.Tx
 	gens []*generation
@@ -24,7 +24,7 @@ type moment struct {
 
 // openView returns a view of the current state. If head is not nil, it must describe the current
 // state, and a flush of the changes in memory is scheduled.
-func (s *Store) now(head *head) (m moment, err error) {
+func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
@@ -46,7 +46,7 @@ func (s *Store) now(head *head) (m moment, err error) {
 }
 
 // Close releases the view. It is idempotent.
-func (m *moment) Close() {
+func (m *readView) Close() {
 	if m.tx != nil {
 		// Rolling back a read transaction cannot fail.
 		_ = m.tx.Rollback()
@@ -65,7 +65,7 @@ type cursor struct {
 }
 
 // from returns a cursor positioned at the first record whose key is not below first.
-func (m *moment) from(first terms.Key) (*cursor, error) {
+func (m *readView) from(first terms.Key) (*cursor, error) {
 	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())
 	if err == nil && bytes.Equal(c.blocks.At.Key, files.ChainStart) {
@@ -116,7 +116,7 @@ func (c *cursor) next() (kr KeyRecord, more bool, err error) {
 			return kr, true, nil
 		}
 		c.changes.pop(kr.Key)
-		if change.on(&kr, inFile) {
+		if change.applyTo(&kr, inFile) {
 			return kr, true, nil
 		}
 	}
@@ -128,15 +128,15 @@ func corruptRecords(path string, err error) error {
 
 // View is a point-in-time view of the state after one Raft entry. It must be closed.
 type View struct {
-	moment
+	readView
 	applied uint64
 	meta    state.Meta
 }
 
 // Snapshot returns a view of the current state, which must be the state after the entry at index.
 func (s *Store) Snapshot(index uint64, meta *state.Meta) (*View, error) {
-	m, err := s.now(headOf(index, meta))
-	return &View{moment: m, applied: index, meta: meta.Clone()}, err
+	m, err := s.openView(headOf(index, meta))
+	return &View{readView: m, applied: index, meta: meta.Clone()}, err
 }
 
 // Head returns the view's applied index and meta state.
@@ -198,7 +198,7 @@ func (f *Filter) beyond(k terms.Key) bool {
 // Cut is a point-in-time page of the records that a filter selects, in key order. The caller must
 // either read it once or close it.
 type Cut struct {
-	moment
+	readView
 	store  *Store
 	filter Filter
 	after  terms.Key
@@ -209,9 +209,9 @@ type Cut struct {
 // beginning. If it is called between two applied entries, the page shows the state after the
 // earlier entry.
 func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
-	m, err := s.now(nil)
+	m, err := s.openView(nil)
 	s.must(err)
-	return &Cut{moment: m, store: s, filter: f, after: after, limit: limit}
+	return &Cut{readView: m, store: s, filter: f, after: after, limit: limit}
 }
 
 // pageStepsMax is the maximum number of keys scanned for one page.

@@ -36,18 +36,18 @@ type overlay struct {
 	awaited int
 	err     error
 	// progressed is closed and replaced whenever a flush makes progress or err is set.
-	moved chan struct{}
+	progressed chan struct{}
 
 	// wake signals the flusher that a generation was frozen. Its capacity is one.
 	wake chan struct{}
 }
 
 // written returns the latest unflushed change to a key's record.
-func (o *overlay) written(k terms.Key) written {
+func (o *overlay) written(k terms.Key) recordChange {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	w := o.active.records[k]
-	for i := len(o.frozen) - 1; i >= 0 && w.said == unknown; i-- {
+	for i := len(o.frozen) - 1; i >= 0 && w.kind == recordUnchanged; i-- {
 		w = o.frozen[i].records[k]
 	}
 	return w
@@ -96,7 +96,7 @@ const frozenMax = 32
 
 // flushable returns the frozen generations up to the last one that has a head. The caller holds
 // o.mu.
-func (o *overlay) complete() []*generation {
+func (o *overlay) flushable() []*generation {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
 			return o.frozen[:i]
@@ -126,7 +126,7 @@ func weight(gens ...*generation) (n int) {
 // flush use. At 1, Commit blocks. The allowance grows to half of HardKeys as the flush progresses,
 // so that a slow disk causes many short waits instead of one long one. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
-	complete := len(o.complete())
+	complete := len(o.flushable())
 	if complete == 0 {
 		return 0
 	}
@@ -160,13 +160,13 @@ func (o *overlay) freeze(head *head) {
 	o.frozen = append(o.frozen, o.active)
 	o.active = newGeneration()
 	if head != nil {
-		o.flushAt, o.requestsFrozen = spread(o.opts), head.requests.End()
+		o.flushAt, o.requestsFrozen = flushThreshold(o.opts), head.requests.End()
 		notify.Ring(o.wake)
 	}
 }
 
 // flushThreshold returns a randomized number of changed keys at which to start the next flush.
-func spread(o Options) int { return o.FlushKeys + int(o.Spread()*float64(o.FlushKeys)) }
+func flushThreshold(o Options) int { return o.FlushKeys + int(o.Spread()*float64(o.FlushKeys)) }
 
 // Dirty is the number of changed keys that are not in the file yet.
 func (o *overlay) Dirty() int {
@@ -177,11 +177,11 @@ func (o *overlay) Dirty() int {
 
 // signal wakes all goroutines that wait for flush progress. The caller holds o.mu.
 func (o *overlay) signal() {
-	close(o.moved)
-	o.moved = make(chan struct{})
+	close(o.progressed)
+	o.progressed = make(chan struct{})
 }
 
-func (o *overlay) mustLocked() {
+func (o *overlay) panicIfFailedLocked() {
 	if o.err != nil {
 		panic(o.err)
 	}
@@ -192,7 +192,7 @@ func (o *overlay) mustLocked() {
 type generation struct {
 	// records has an entry for every changed key. It contains no pointers, so the garbage collector
 	// does not scan it.
-	records map[terms.Key]written
+	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
 	// head is the rest of the state after all of these changes. It is nil if the generation may end
@@ -200,57 +200,57 @@ type generation struct {
 	head *head
 
 	sorting sync.Once
-	sorted  []keyed
+	sorted  []keyedChange
 }
 
 // keyedChange is a change together with its key, so that sorting needs no map lookups.
-type keyed struct {
+type keyedChange struct {
 	key terms.Key
 	change
 }
 
 func newGeneration() *generation {
-	return &generation{records: map[terms.Key]written{}, gaps: map[terms.Key][]state.Gap{}}
+	return &generation{records: map[terms.Key]recordChange{}, gaps: map[terms.Key][]state.Gap{}}
 }
 
 // recordChange is an unflushed change to a record.
-type written struct {
+type recordChange struct {
 	record state.Record
 	// kind distinguishes an unchanged, a stored and a deleted record.
-	said said
+	kind changeKind
 }
 
 // change is an unflushed change to a key's record, its gaps, or both.
 type change struct {
-	written
+	recordChange
 	// gaps is the key's new gap list, or nil if the gaps are unchanged.
 	gaps *[]state.Gap
 }
 
-type said uint8
+type changeKind uint8
 
 const (
-	unknown said = iota
+	recordUnchanged changeKind = iota
 	present
 	absent
 )
 
-func (g *generation) put(k terms.Key, r state.Record) { g.records[k] = written{r, present} }
+func (g *generation) put(k terms.Key, r state.Record) { g.records[k] = recordChange{r, present} }
 
 func (g *generation) putGaps(k terms.Key, gaps []state.Gap) {
 	g.gaps[k] = gaps
 	if _, ok := g.records[k]; !ok {
-		g.records[k] = written{}
+		g.records[k] = recordChange{}
 	}
 }
 
 func (g *generation) delete(k terms.Key) {
-	g.records[k], g.gaps[k] = written{said: absent}, nil
+	g.records[k], g.gaps[k] = recordChange{kind: absent}, nil
 }
 
 // with combines a record change with the generation's change to the same key's gaps.
-func (g *generation) with(k terms.Key, w written) change {
-	c := change{written: w}
+func (g *generation) with(k terms.Key, w recordChange) change {
+	c := change{recordChange: w}
 	if gaps, ok := g.gaps[k]; ok {
 		c.gaps = &gaps
 	}
@@ -259,21 +259,21 @@ func (g *generation) with(k terms.Key, w written) change {
 
 // inOrder returns the changes of a frozen generation in key order. It sorts them once for the flush
 // and all readers.
-func (g *generation) inOrder() []keyed {
+func (g *generation) inOrder() []keyedChange {
 	g.sorting.Do(func() {
-		g.sorted = make([]keyed, 0, len(g.records))
+		g.sorted = make([]keyedChange, 0, len(g.records))
 		for k, w := range g.records {
-			g.sorted = append(g.sorted, keyed{k, g.with(k, w)})
+			g.sorted = append(g.sorted, keyedChange{k, g.with(k, w)})
 		}
-		slices.SortFunc(g.sorted, func(a, b keyed) int { return a.key.Compare(b.key) })
+		slices.SortFunc(g.sorted, func(a, b keyedChange) int { return a.key.Compare(b.key) })
 	})
 	return g.sorted
 }
 
 // over returns the combined effect of old followed by c.
 func (c change) over(old change) change {
-	if c.said == unknown {
-		c.written = old.written
+	if c.kind == recordUnchanged {
+		c.recordChange = old.recordChange
 	}
 	if c.gaps == nil {
 		c.gaps = old.gaps
@@ -283,19 +283,19 @@ func (c change) over(old change) change {
 
 // applyTo applies the change to kr. known is whether the key had a record before, and the result is
 // whether it has one afterwards.
-func (c *change) on(kr *KeyRecord, known bool) bool {
+func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	if c.gaps != nil {
 		kr.Gaps = *c.gaps
 	}
-	if c.said != unknown {
-		kr.Record, known = c.record, c.said == present
+	if c.kind != recordUnchanged {
+		kr.Record, known = c.record, c.kind == present
 	}
 	return known
 }
 
 // changes iterates over the changes of several frozen generations in key order. It holds one list
 // per generation, newest first.
-type changes struct{ lists [][]keyed }
+type changes struct{ lists [][]keyedChange }
 
 // changesFrom returns an iterator over the changes to first and all later keys. gens must be
 // ordered oldest first.
@@ -303,7 +303,7 @@ func changesFrom(gens []*generation, first terms.Key) *changes {
 	c := &changes{}
 	for _, g := range slices.Backward(gens) {
 		list := g.inOrder()
-		at, _ := slices.BinarySearchFunc(list, first, func(x keyed, k terms.Key) int { return x.key.Compare(k) })
+		at, _ := slices.BinarySearchFunc(list, first, func(x keyedChange, k terms.Key) int { return x.key.Compare(k) })
 		c.lists = append(c.lists, list[at:])
 	}
 	return c
@@ -319,7 +319,7 @@ func (c *changes) remaining() (n int) {
 }
 
 // peek returns the combined change to the lowest remaining key. more is false at the end.
-func (c *changes) peek() (first keyed, more bool) {
+func (c *changes) peek() (first keyedChange, more bool) {
 	for _, l := range c.lists {
 		switch {
 		case len(l) == 0:

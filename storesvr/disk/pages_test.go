@@ -14,8 +14,8 @@ import (
 
 // Undetected, each of these corruptions would make bbolt overwrite live pages, serve a stale page,
 // loop forever, or lose the last transaction.
-func TestPagesThatLeadAstrayAreRefused(t *testing.T) {
-	s := newSound(t)
+func TestOpenDirRejectsCorruptPageStructure(t *testing.T) {
+	s := newDirFixture(t)
 	size := os.Getpagesize()
 	good := append(bytes.Clone(s.files[files.StateFile]), make([]byte, size)...) // restore trailing zeros that the fixture trimmed from the last page
 	e := binary.NativeEndian
@@ -69,7 +69,7 @@ func TestPagesThatLeadAstrayAreRefused(t *testing.T) {
 			c.spoil(bad)
 			dir := t.TempDir()
 			s.write(t, dir, files.StateFile, bad)
-			d, err := OpenDir(dir, me, Options{})
+			d, err := OpenDir(dir, testIdentity, Options{})
 			if err == nil {
 				d.Close()
 			}

@@ -32,7 +32,7 @@ func storeEntries(t *testing.T, log *raftlog.Log, from, to uint64) {
 	}
 }
 
-func TestCommittedEntriesAreNotCutOffTheLog(t *testing.T) {
+func TestLogRefusesToTruncateCommittedEntries(t *testing.T) {
 	dir := t.TempDir()
 	log := openLog(t, dir)
 	storeEntries(t, log, 1, 10)
@@ -67,7 +67,7 @@ func TestCommittedEntriesAreNotCutOffTheLog(t *testing.T) {
 	openLog(t, dir)
 }
 
-func TestAVoteIsKnownAfterARestart(t *testing.T) {
+func TestVoteSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	log := openLog(t, dir)
 	// Raft matches this exact error text to detect that it has never voted.
@@ -87,7 +87,7 @@ func TestAVoteIsKnownAfterARestart(t *testing.T) {
 }
 
 // Entries that a new leader has replaced remain in the file's free pages, with valid checksums.
-func TestAReplacedEntryIsNotServed(t *testing.T) {
+func TestLogDoesNotServeReplacedEntry(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, files.RaftFile)
 	log := openLog(t, dir)

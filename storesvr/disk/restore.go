@@ -51,7 +51,7 @@ func (s *Store) Stage(r io.Reader, check func(applied uint64, meta *state.Meta) 
 func (s *Store) swap(tmp string) error {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
-	s.last.forget(false)
+	s.last.invalidate(false)
 	if err := os.Rename(tmp, s.path); err != nil {
 		return &files.IOError{Path: s.path, Op: "rename", Err: err}
 	}

@@ -27,10 +27,10 @@ import (
 
 // defaultCorruptionTrials is the number of corruptions that each test tries. SEQSVR_ROT_FLIPS
 // overrides it.
-const rotFlips = 300
+const defaultCorruptionTrials = 300
 
 // dirFixture holds the files of an undamaged data directory and their expected contents.
-type sound struct {
+type dirFixture struct {
 	files   map[string][]byte // file contents without trailing zeros, which fill most of a bbolt file
 	sizes   map[string]int64
 	applied uint64
@@ -43,14 +43,14 @@ type sound struct {
 	snap raft.SnapshotMeta
 }
 
-var rotMembers = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "a:1"}, {ID: "n2", Address: "a:2"}, {ID: "n3", Address: "a:3"}}}
+var fixtureMembers = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "a:1"}, {ID: "n2", Address: "a:2"}, {ID: "n3", Address: "a:3"}}}
 
 // newDirFixture builds a directory whose files have pages of every kind, including free pages with
 // stale data.
-func newSound(t *testing.T) *sound {
-	s := &sound{records: map[terms.Key]state.Record{}, gaps: map[terms.Key][]state.Gap{}, log: map[uint64]uint64{}, files: map[string][]byte{}, sizes: map[string]int64{}}
+func newDirFixture(t *testing.T) *dirFixture {
+	s := &dirFixture{records: map[terms.Key]state.Record{}, gaps: map[terms.Key][]state.Gap{}, log: map[uint64]uint64{}, files: map[string][]byte{}, sizes: map[string]int64{}}
 	dir := t.TempDir()
-	d, err := OpenDir(dir, me, Options{FlushKeys: 1 << 20})
+	d, err := OpenDir(dir, testIdentity, Options{FlushKeys: 1 << 20})
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -102,7 +102,7 @@ func newSound(t *testing.T) *sound {
 	snaps, err := snapshots.Open(dir, 2, hclog.NewNullLogger())
 	must(err)
 	_, tr := raft.NewInmemTransport("a:1")
-	sink, err := snaps.Create(1, s.applied, 6, rotMembers, 1, tr)
+	sink, err := snaps.Create(1, s.applied, 6, fixtureMembers, 1, tr)
 	must(err)
 	v, err := d.State.Snapshot(s.applied, m)
 	must(err)
@@ -138,7 +138,7 @@ func newSound(t *testing.T) *sound {
 }
 
 // write writes the fixture's files to dir, replacing the contents of file with other.
-func (s *sound) write(t *testing.T, dir, file string, other []byte) {
+func (s *dirFixture) write(t *testing.T, dir, file string, other []byte) {
 	t.Helper()
 	for name, b := range s.files {
 		if name == file {
@@ -179,7 +179,7 @@ func damage(r *rand.Rand, good []byte) (bad []byte, what string) {
 
 // catchPanic runs f and returns its error or the error that it panics with, as the state machine
 // does.
-func caught(t *testing.T, f func() error) (err error) {
+func catchPanic(t *testing.T, f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			var ok bool
@@ -193,23 +193,23 @@ func caught(t *testing.T, f func() error) (err error) {
 
 // openAndRead opens the directory, reads everything, and returns the first error. Any data that is
 // read without an error must be correct.
-func (s *sound) use(t *testing.T, dir string) error {
+func (s *dirFixture) openAndRead(t *testing.T, dir string) error {
 	id, ok, err := LoadIdentity(dir)
 	if err == nil && (!ok || !id.Joined || id.ClusterID != "id-1") {
 		t.Errorf("the identity is %+v", id)
 	}
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		return err
 	}
-	err = caught(t, func() error { return s.read(t, d) })
+	err = catchPanic(t, func() error { return s.read(t, d) })
 	if err == nil {
 		err = s.readSnapshot(t, dir)
 	}
 	return errors.Join(err, d.Close())
 }
 
-func (s *sound) read(t *testing.T, d *Dir) error {
+func (s *dirFixture) read(t *testing.T, d *Dir) error {
 	applied, meta, err := d.State.Load()
 	if err != nil {
 		return err
@@ -221,7 +221,7 @@ func (s *sound) read(t *testing.T, d *Dir) error {
 	return s.readLog(t, d.Log)
 }
 
-func (s *sound) readState(t *testing.T, st *Store) {
+func (s *dirFixture) readState(t *testing.T, st *Store) {
 	for k, want := range s.records {
 		if got, ok := st.Get(k); !ok || got != want {
 			t.Errorf("key %v: %+v %v, want %+v", k, got, ok, want)
@@ -240,7 +240,7 @@ func (s *sound) readState(t *testing.T, st *Store) {
 	}
 }
 
-func (s *sound) readLog(t *testing.T, log *raftlog.Log) error {
+func (s *dirFixture) readLog(t *testing.T, log *raftlog.Log) error {
 	last, err := log.LastIndex()
 	if err != nil {
 		return err
@@ -261,7 +261,7 @@ func (s *sound) readLog(t *testing.T, log *raftlog.Log) error {
 	return err
 }
 
-func (s *sound) readSnapshot(t *testing.T, dir string) error {
+func (s *dirFixture) readSnapshot(t *testing.T, dir string) error {
 	snaps, err := snapshots.Open(dir, 2, hclog.NewNullLogger())
 	if err != nil {
 		return err
@@ -276,7 +276,7 @@ func (s *sound) readSnapshot(t *testing.T, dir string) error {
 		return err
 	}
 	defer r.Close()
-	if m.Index != s.snap.Index || m.Term != s.snap.Term || m.ConfigurationIndex != 1 || !slices.Equal(m.Configuration.Servers, rotMembers.Servers) {
+	if m.Index != s.snap.Index || m.Term != s.snap.Term || m.ConfigurationIndex != 1 || !slices.Equal(m.Configuration.Servers, fixtureMembers.Servers) {
 		t.Errorf("the snapshot is %+v", m)
 	}
 	c := &collector{mapSource: mapSource{keys: state.NewMapKeys()}}
@@ -289,7 +289,7 @@ func (s *sound) readSnapshot(t *testing.T, dir string) error {
 }
 
 // change writes to the state file and the log, leaving the existing records and entries unchanged.
-func (s *sound) change(t *testing.T, d *Dir) error {
+func (s *dirFixture) change(t *testing.T, d *Dir) error {
 	_, meta, err := d.State.Load()
 	if err != nil {
 		return err
@@ -320,14 +320,14 @@ func (s *sound) change(t *testing.T, d *Dir) error {
 	return nil
 }
 
-func typed(err error) bool {
+func isTypedDiskError(err error) bool {
 	return errors.As(err, new(*files.CorruptError)) || errors.As(err, new(*files.RefusedError)) || errors.As(err, new(*files.MissingError)) || errors.As(err, new(*files.SnapshotError))
 }
 
-func flipsWanted(t *testing.T) int {
+func corruptionTrials(t *testing.T) int {
 	v := os.Getenv("SEQSVR_ROT_FLIPS")
 	if v == "" {
-		return rotFlips
+		return defaultCorruptionTrials
 	}
 	n, err := strconv.Atoi(v)
 	if err != nil {
@@ -338,14 +338,14 @@ func flipsWanted(t *testing.T) int {
 
 // After random bytes in a stopped node's files are corrupted, the node must either report an error
 // or have lost nothing, even after further writes.
-func TestRotIsFoundNotServed(t *testing.T) {
+func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
 	testenv.Slow(t)
-	s := newSound(t)
+	s := newDirFixture(t)
 	names := slices.Sorted(maps.Keys(s.files))
 	names = slices.DeleteFunc(names, func(n string) bool { return len(s.files[n]) == 0 })
 	refused, harmless := map[string]int{}, map[string]int{}
 	r := rand.New(rand.NewPCG(3, 4))
-	for i := range flipsWanted(t) {
+	for i := range corruptionTrials(t) {
 		// Every other trial corrupts the state file, which holds the counters.
 		name := files.StateFile
 		if i%2 == 0 {
@@ -354,15 +354,15 @@ func TestRotIsFoundNotServed(t *testing.T) {
 		bad, what := damage(r, s.files[name])
 		dir := filepath.Join(t.TempDir(), strconv.Itoa(i))
 		s.write(t, dir, name, bad)
-		err := s.use(t, dir)
+		err := s.openAndRead(t, dir)
 		if err == nil {
-			d, oerr := OpenDir(dir, me, Options{})
+			d, oerr := OpenDir(dir, testIdentity, Options{})
 			if oerr != nil {
 				t.Fatal(oerr)
 			}
-			err = errors.Join(caught(t, func() error { return s.change(t, d) }), d.Close())
+			err = errors.Join(catchPanic(t, func() error { return s.change(t, d) }), d.Close())
 			if err == nil {
-				err = s.use(t, dir)
+				err = s.openAndRead(t, dir)
 			}
 			if err != nil {
 				t.Errorf("%s, %s: it was sound until it was written to: %v", name, what, err)
@@ -372,7 +372,7 @@ func TestRotIsFoundNotServed(t *testing.T) {
 			harmless[name]++
 		} else {
 			refused[name]++
-			if !typed(err) {
+			if !isTypedDiskError(err) {
 				t.Errorf("%s, %s: %T %v", name, what, err, err)
 			}
 		}
@@ -386,31 +386,31 @@ func TestRotIsFoundNotServed(t *testing.T) {
 	t.Logf("refused %v, without effect %v", refused, harmless)
 }
 
-func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
+func TestCorruptionInOpenFilesIsDetectedOrHarmless(t *testing.T) {
 	testenv.Slow(t)
-	s := newSound(t)
+	s := newDirFixture(t)
 	found, harmless := map[string]int{}, map[string]int{}
 	r := rand.New(rand.NewPCG(5, 6))
-	for i := range flipsWanted(t) {
+	for i := range corruptionTrials(t) {
 		name := []string{files.StateFile, files.RaftFile}[i%2]
 		bad, what := damage(r, s.files[name])
 		dir := filepath.Join(t.TempDir(), strconv.Itoa(i))
 		s.write(t, dir, "", nil)
-		d, err := OpenDir(dir, me, Options{})
+		d, err := OpenDir(dir, testIdentity, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		writeInto(t, filepath.Join(dir, name), bad)
-		err = caught(t, func() error { return s.read(t, d) })
+		err = catchPanic(t, func() error { return s.read(t, d) })
 		if err == nil {
-			err = caught(t, func() error { return s.change(t, d) })
+			err = catchPanic(t, func() error { return s.change(t, d) })
 		}
 		if err == nil {
-			err = caught(t, func() error { return s.read(t, d) })
+			err = catchPanic(t, func() error { return s.read(t, d) })
 		}
 		if err == nil {
 			harmless[name]++
-		} else if found[name]++; !typed(err) {
+		} else if found[name]++; !isTypedDiskError(err) {
 			t.Errorf("%T %v", err, err)
 		}
 		within(t, "closing", func() { _ = d.Close() })
@@ -425,12 +425,12 @@ func TestRotInOpenFilesIsFoundNotServed(t *testing.T) {
 }
 
 // A corrupt child pointer can lead to any page, including a stale page or a page of another bucket.
-func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
+func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 	testenv.Slow(t)
-	s := newSound(t)
+	s := newDirFixture(t)
 	dir := t.TempDir()
 	s.write(t, dir, "", nil)
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -451,15 +451,15 @@ func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
 	}
 	found := 0
 	r := rand.New(rand.NewPCG(7, 8))
-	for range flipsWanted(t) {
+	for range corruptionTrials(t) {
 		at, leaf := numbers[r.IntN(len(numbers))], leaves[r.IntN(len(leaves))]
 		bad := bytes.Clone(good)
 		binary.NativeEndian.PutUint64(bad[at:], leaf)
 		writeInto(t, filepath.Join(dir, files.StateFile), bad)
-		d.State.last.forget(false)
+		d.State.last.invalidate(false)
 		errs := 0
 		try := func(read func()) {
-			if caught(t, func() error { read(); return nil }) != nil {
+			if catchPanic(t, func() error { read(); return nil }) != nil {
 				errs++
 			}
 		}
@@ -488,17 +488,17 @@ func TestAPageThatLeadsAstrayIsFound(t *testing.T) {
 }
 
 // The test corrupts the page that lists the buckets, which every transaction reads.
-func TestAStoreWhoseBucketsRotCanBeClosed(t *testing.T) {
-	s := newSound(t)
+func TestStoreClosesAfterBucketPageCorruption(t *testing.T) {
+	s := newDirFixture(t)
 	dir := t.TempDir()
 	s.write(t, dir, "", nil)
-	d, err := OpenDir(dir, me, Options{})
+	d, err := OpenDir(dir, testIdentity, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	flip(t, filepath.Join(dir, files.StateFile), files.BucketRecords)
-	d.State.last.forget(false) // drop the cached transaction, as a flush does
-	if err := caught(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*files.CorruptError)) {
+	d.State.last.invalidate(false) // drop the cached transaction, as a flush does
+	if err := catchPanic(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*files.CorruptError)) {
 		t.Errorf("read: %v", err)
 	}
 	within(t, "closing", func() { _ = d.Close() })

@@ -147,7 +147,7 @@ func Open(dir string, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		overlay: overlay{opts: o, flushAt: spread(o), active: newGeneration(), moved: make(chan struct{}), wake: make(chan struct{}, 1)},
+		overlay: overlay{opts: o, flushAt: flushThreshold(o), active: newGeneration(), progressed: make(chan struct{}), wake: make(chan struct{}, 1)},
 		path:    path,
 		db:      db,
 		readers: &sync.WaitGroup{},
@@ -277,15 +277,15 @@ type lastBlock struct {
 	records *files.Chain
 	// closeAfterRead ends tx after each read. It is set when a flush may have to remap the file,
 	// which waits for every open transaction.
-	closes bool
+	closeAfterRead bool
 }
 
 // invalidate drops the cached block and transaction, so that the next lookup reads the latest
 // commit.
-func (l *lastBlock) forget(closes bool) {
+func (l *lastBlock) invalidate(closes bool) {
 	l.Lock()
 	defer l.Unlock()
-	l.known, l.closes = false, closes
+	l.known, l.closeAfterRead = false, closes
 	l.end()
 }
 
@@ -308,7 +308,7 @@ func (s *Store) read(f func(*files.Tx) error) error {
 		}
 		return f(l.tx)
 	})
-	if err != nil || l.closes {
+	if err != nil || l.closeAfterRead {
 		l.end()
 	}
 	return files.BoltError(s.path, "read", err)
@@ -377,8 +377,8 @@ func (s *Store) corrupt(k terms.Key, err error) error {
 
 // Get returns a key's record and whether it exists.
 func (s *Store) Get(k terms.Key) (state.Record, bool) {
-	if w := s.written(k); w.said != unknown {
-		return w.record, w.said == present
+	if w := s.written(k); w.kind != recordUnchanged {
+		return w.record, w.kind == present
 	}
 	kr, known := s.lookup(k)
 	return kr.Record, known
@@ -398,16 +398,16 @@ func (s *Store) Gaps(k terms.Key) []state.Gap {
 func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mustLocked()
+	s.panicIfFailedLocked()
 	s.requestIDs = meta.Requests.Len()
 	for s.backlog() >= 1 {
-		moved := s.moved
+		moved := s.progressed
 		s.mu.Unlock()
 		<-moved
 		s.mu.Lock()
-		s.mustLocked()
+		s.panicIfFailedLocked()
 	}
-	if len(s.complete()) == 0 && (weight(s.frozen...)+weight(s.active) >= int(float64(s.flushAt)*s.share()) || len(s.frozen) >= frozenMax || meta.Requests.End() >= s.requestsFrozen+flushRequests) {
+	if len(s.flushable()) == 0 && (weight(s.frozen...)+weight(s.active) >= int(float64(s.flushAt)*s.share()) || len(s.frozen) >= frozenMax || meta.Requests.End() >= s.requestsFrozen+flushRequests) {
 		s.freeze(headOf(index, meta))
 	}
 }
@@ -424,7 +424,7 @@ func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error
 	s.awaited++
 	defer func() { s.awaited-- }()
 	for slices.Contains(s.frozen, last) {
-		moved := s.moved
+		moved := s.progressed
 		s.mu.Unlock()
 		select {
 		case <-moved:
@@ -460,7 +460,7 @@ func (s *Store) Close() error {
 		readers.Wait()
 		s.dbMu.Lock()
 		defer s.dbMu.Unlock()
-		s.last.forget(true)
+		s.last.invalidate(true)
 		err = files.BoltError(s.path, "close", s.db.Close())
 	})
 	return err

@@ -114,7 +114,7 @@ func churn(rt *rapid.T, s *Store, want *state.MapKeys, index *uint64) {
 	}
 }
 
-func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
+func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
@@ -210,7 +210,7 @@ func TestReadsSeeTheNewestChangeInMemoryOrOnDisk(t *testing.T) {
 	})
 }
 
-func TestACrashLeavesTheStateOfOneEntry(t *testing.T) {
+func TestStateAfterCrashMatchesOneAppliedEntry(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir, Options{FlushKeys: 7, HardKeys: 14})
 	// Entry i sets keys i and i+1 to i, so the file must show both changes or neither.
@@ -238,7 +238,7 @@ func TestACrashLeavesTheStateOfOneEntry(t *testing.T) {
 	}
 }
 
-func TestApplyingWaitsWhenTooMuchIsDirty(t *testing.T) {
+func TestCommitBlocksAtDirtyKeyLimit(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 10, HardKeys: 20})
 	for i := uint64(1); i <= 2000; i++ {
 		s.Put(uid(i), rec(1))
@@ -272,7 +272,7 @@ func fill(s *Store, from, to uint64) {
 	}
 }
 
-func TestSnapshotIsOfOneMoment(t *testing.T) {
+func TestSnapshotExcludesLaterWrites(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 50})
 	fill(s, 1, 1000)
 	v, err := s.Snapshot(1000, testMeta())
@@ -333,7 +333,7 @@ func within(t *testing.T, what string, f func()) {
 
 // Raft takes snapshots in one goroutine and installs the leader's snapshots in another. The first
 // goroutine can wait for the second while it holds a view open.
-func TestARestoreDoesNotWaitForAViewThatIsOpen(t *testing.T) {
+func TestRestoreDoesNotWaitForOpenView(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	fill(s, 1, 100)
 	var b bytes.Buffer
@@ -364,7 +364,7 @@ func TestARestoreDoesNotWaitForAViewThatIsOpen(t *testing.T) {
 
 // The wait for a replaced file's last reader must not block on a mutex. synctest does not advance
 // time while a goroutine waits for a mutex, so that wait would never end.
-func TestAReplacedFileWaitsForAReaderInSimulatedTime(t *testing.T) {
+func TestReplacedFileWaitDoesNotStallSimulatedTime(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
 	synctest.Test(t, func(t *testing.T) {
@@ -388,7 +388,7 @@ func TestAReplacedFileWaitsForAReaderInSimulatedTime(t *testing.T) {
 }
 
 // bbolt waits for all readers when the file outgrows its mapping.
-func TestAFlushThatOutgrowsTheMappingDoesNotWaitForAReader(t *testing.T) {
+func TestFlushThatRemapsFileIsNotBlockedByCachedLookup(t *testing.T) {
 	o := stateOptions()
 	o.InitialMmapSize = 0
 	dir := t.TempDir()
@@ -423,7 +423,7 @@ func TestAFlushThatOutgrowsTheMappingDoesNotWaitForAReader(t *testing.T) {
 	}
 }
 
-func TestABadSnapshotLeavesTheOldState(t *testing.T) {
+func TestRestoreOfBadSnapshotKeepsOldState(t *testing.T) {
 	testenv.Slow(t)
 	src := &mapSource{applied: 5, meta: testMeta(), keys: state.NewMapKeys()}
 	for i := range uint64(20) {
@@ -474,7 +474,7 @@ func TestABadSnapshotLeavesTheOldState(t *testing.T) {
 	}
 }
 
-func TestAFlushThatFailsIsToldAndEndsApplying(t *testing.T) {
+func TestFailedFlushIsReportedAndStopsApplying(t *testing.T) {
 	failed := make(chan error, 1)
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 1, Failed: func(err error) { failed <- err }})
 	s.db.Close() // every write fails from now on
@@ -498,7 +498,7 @@ func TestAFlushThatFailsIsToldAndEndsApplying(t *testing.T) {
 
 // Replicas have the same dirty keys, so only the random Spread keeps them from flushing at the same
 // time.
-func TestReplicasFlushAtDifferentNumbersOfKeys(t *testing.T) {
+func TestSpreadVariesFlushThreshold(t *testing.T) {
 	for _, c := range []struct {
 		draw float64
 		at   int // number of dirty keys at which the flush starts
@@ -526,7 +526,7 @@ func TestReplicasFlushAtDifferentNumbersOfKeys(t *testing.T) {
 
 // A flush leaves the replaced pages in the file, and bbolt falls back to them if the newer header
 // is damaged.
-func TestAnOlderStateIsNotServed(t *testing.T) {
+func TestStoreDetectsRollbackOfStateFile(t *testing.T) {
 	for name, use := range map[string]func(*Store) error{
 		"lookup": func(s *Store) error { s.Get(uid(7)); return nil },
 		"cut":    func(s *Store) error { s.Cut(Filter{}, terms.Key{}, 10).Close(); return nil },
@@ -547,7 +547,7 @@ func TestAnOlderStateIsNotServed(t *testing.T) {
 				}
 			}
 			writeInto(t, s.path, before)
-			if err := caught(t, func() error { return use(s) }); !errors.As(err, new(*files.CorruptError)) {
+			if err := catchPanic(t, func() error { return use(s) }); !errors.As(err, new(*files.CorruptError)) {
 				t.Errorf("it went on with the older state: %v", err)
 			}
 		})

@@ -100,7 +100,7 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 		st.Meta = *meta
 	}
 	h := sha256.New()
-	m := moment{path: path, tx: tx}
+	m := readView{path: path, tx: tx}
 	if m.gens, err = readJournal(path, tx); err != nil {
 		return err
 	}

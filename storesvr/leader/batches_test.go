@@ -12,7 +12,7 @@ import (
 
 // A lagging follower receives up to raftnode.MaxAppendEntries entries in one request. That request
 // must fit within raftnode.IOTimeout on a 100 Mbit/s link.
-func TestTheLargestRequestToAFollowerFitsIntoItsTime(t *testing.T) {
+func TestLargestAppendRequestFitsWithinIOTimeout(t *testing.T) {
 	const linkBytes = 100e6 / 8
 	b := state.Batch{Session: 1 << 20, Incarnation: 1 << 10, Seq: 1 << 40}
 	for range batchOpsMax {

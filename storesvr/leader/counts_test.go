@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestARefusalOfANewerProtocolIsCounted(t *testing.T) {
+func TestUnknownRefusalCodeIsCountedInLastSlot(t *testing.T) {
 	var r Refusals
 	r.add(3)
 	r.add(1 << 20)

@@ -10,7 +10,7 @@ import (
 )
 
 // newSituation returns a situation with the given section owners, all of which are attached.
-func sit(owners ...terms.SessionID) *situation {
+func newSituation(owners ...terms.SessionID) *situation {
 	m := &state.Meta{Sessions: map[terms.SessionID]*state.SessionState{}, Draining: map[string]bool{}}
 	s := &situation{
 		now: time.Hour, meta: m, attached: map[terms.SessionID]bool{}, loads: map[terms.SessionID]*load{},
@@ -30,8 +30,8 @@ func (s *situation) join(id terms.SessionID) {
 	s.attached[id] = true
 }
 
-func TestUnownedSectionsGoOnlyToWhoIsThere(t *testing.T) {
-	s := sit(0, 0)
+func TestUnownedSectionsGoOnlyToAttachedSessions(t *testing.T) {
+	s := newSituation(0, 0)
 	s.join(1)
 	s.attached = map[terms.SessionID]bool{}
 	if d := decide(s); len(d.assign) != 0 {
@@ -43,8 +43,8 @@ func TestUnownedSectionsGoOnlyToWhoIsThere(t *testing.T) {
 	}
 }
 
-func TestExpiryComesBeforeEverythingElse(t *testing.T) {
-	s := sit(1, 0)
+func TestSessionExpiryDefersOtherDecisions(t *testing.T) {
+	s := newSituation(1, 0)
 	s.join(2)
 	s.expired = []lease.Session{{ID: 1, Incarnation: 1}}
 	d := decide(s)
@@ -53,8 +53,8 @@ func TestExpiryComesBeforeEverythingElse(t *testing.T) {
 	}
 }
 
-func TestAMoveIsOverWhenItsEpochIs(t *testing.T) {
-	s := sit(1, 2)
+func TestHandoverEndsWhenOwnerOrEpochChanges(t *testing.T) {
+	s := newSituation(1, 2)
 	s.moves[0] = move{section: 0, epoch: 1, from: 1, to: 2}
 	s.moves[1] = move{section: 1, epoch: 1, from: 1, to: 2}
 	d := decide(s)
@@ -68,8 +68,8 @@ func TestAMoveIsOverWhenItsEpochIs(t *testing.T) {
 }
 
 // The handover's target was drained while the handover was in progress.
-func TestASectionThatNobodyMayTakeGoesBackToWhoKnowsIt(t *testing.T) {
-	s := sit(0, 1, 1, 1)
+func TestSectionReturnsToPreviousOwnerWhenTargetIsDraining(t *testing.T) {
+	s := newSituation(0, 1, 1, 1)
 	s.join(2)
 	s.join(3)
 	s.meta.Draining[s.meta.Sessions[3].Node] = true
@@ -83,8 +83,8 @@ func TestASectionThatNobodyMayTakeGoesBackToWhoKnowsIt(t *testing.T) {
 	}
 }
 
-func TestALeavingSessionGoesOnlyWhenItOwnsNothing(t *testing.T) {
-	s := sit(1, 2)
+func TestLeavingSessionEndsOnlyAfterReleasingSections(t *testing.T) {
+	s := newSituation(1, 2)
 	s.meta.Sessions[1].Leaving = true
 	d := decide(s)
 	if len(d.leave) != 0 || len(d.revoke) != 1 || d.revoke[0].to != 2 {
@@ -96,9 +96,9 @@ func TestALeavingSessionGoesOnlyWhenItOwnsNothing(t *testing.T) {
 	}
 }
 
-func TestNothingIsRevokedFromOrForWhoIsNotThere(t *testing.T) {
+func TestHandoverRequiresBothSessionsAttached(t *testing.T) {
 	for gone := range terms.SessionID(3) {
-		s := sit(1, 1, 1, 1)
+		s := newSituation(1, 1, 1, 1)
 		s.join(2)
 		s.force = true
 		delete(s.attached, gone)
@@ -109,9 +109,9 @@ func TestNothingIsRevokedFromOrForWhoIsNotThere(t *testing.T) {
 	}
 }
 
-func TestAnOperatorsRebalancingOverridesTheHoldOff(t *testing.T) {
+func TestForcedRebalanceOverridesHoldOff(t *testing.T) {
 	for _, force := range []bool{false, true} {
-		s := sit(1, 1, 1, 1, 1, 1, 1, 1)
+		s := newSituation(1, 1, 1, 1, 1, 1, 1, 1)
 		s.join(2)
 		s.holdOff = func(node string) bool { return node == s.meta.Sessions[2].Node }
 		s.force = force
@@ -121,7 +121,7 @@ func TestAnOperatorsRebalancingOverridesTheHoldOff(t *testing.T) {
 	}
 }
 
-func TestAReleaseNamesWhomTheSectionIsMovedTo(t *testing.T) {
+func TestFillNextSetsHandoverTargetOnRelease(t *testing.T) {
 	l := &term{
 		moves:   map[terms.Section]move{3: {section: 3, epoch: 7, from: 1, to: 2}, 4: {section: 4, epoch: 7, from: 1, to: 9}},
 		streams: map[terms.SessionID]*stream{2: {}},

@@ -12,21 +12,21 @@ import (
 
 // sendLoop sends pending updates to the AllocSvr in order of priority: heartbeat acknowledgements,
 // the cluster version, the directive, the user list, the routes, and finally hints about held keys.
-func (st *stream) tell(ctx context.Context, s seqpb.Store_SessionServer) error {
+func (st *stream) sendLoop(ctx context.Context, s seqpb.Store_SessionServer) error {
 	t := st.term
 	var sent *seqpb.Directive
 	var known routesKnown
 	var users uint64
 	var held []*seqpb.KeyRef
 	for {
-		changed, told := t.l.changed.Wait(), t.told.Wait()
+		changed, told := t.l.changed.Wait(), t.directivesChanged.Wait()
 		for {
 			m, over := st.next()
 			if m == nil && !over {
 				m = st.versionNews()
 			}
 			if m == nil && !over {
-				m = st.news(&sent, &known, &users)
+				m = st.nextUpdate(&sent, &known, &users)
 			}
 			if m != nil {
 				if err := s.Send(m); err != nil {
@@ -78,7 +78,7 @@ func (st *stream) next() (m *seqpb.SessionDown, over bool) {
 
 // nextUpdate returns the first of the directive, the user list and the routes that has changed
 // since it was last sent, or nil if none has.
-func (st *stream) news(sent **seqpb.Directive, known *routesKnown, users *uint64) *seqpb.SessionDown {
+func (st *stream) nextUpdate(sent **seqpb.Directive, known *routesKnown, users *uint64) *seqpb.SessionDown {
 	t := st.term
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,17 +122,17 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 		d.Epoch = append(d.Epoch, uint64(s.Epoch))
 		if mv, ok := t.moves[terms.Section(i)]; ok && mv.from == s.Owner && mv.epoch == s.Epoch {
 			d.Revoke = append(d.Revoke, uint32(i))
-			t.sayNext(d, m, mv)
+			t.addNextOwner(d, m, mv)
 		}
 	}
-	sayFrozen(d, m)
+	addFrozen(d, m)
 	return d
 }
 
 // addFrozen adds this Set's frozen migration chunks to a directive. Every session gets the same
 // list until the chunk is unfrozen or dropped, even a session that has already released its keys or
 // that joined later.
-func sayFrozen(d *seqpb.Directive, m *state.Meta) {
+func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	for _, id := range slices.Sorted(maps.Keys(m.Out)) {
 		o := m.Out[id]
 		if o.Phase != state.OutFrozen && o.Phase != state.OutSealed {
@@ -148,7 +148,7 @@ func sayFrozen(d *seqpb.Directive, m *state.Meta) {
 // addNextOwner adds the planned next owner of the section that was last appended to Revoke, so that
 // the current owner can send it the state that is not in the Raft log. fillNext makes the final
 // choice.
-func (t *term) sayNext(d *seqpb.Directive, m *state.Meta, mv move) {
+func (t *term) addNextOwner(d *seqpb.Directive, m *state.Meta, mv move) {
 	to := m.Sessions[mv.to]
 	if to == nil || t.streams[mv.to] == nil {
 		d.NextSession, d.NextEpoch, d.NextPermit = append(d.NextSession, 0), append(d.NextEpoch, 0), append(d.NextPermit, nil)

@@ -42,7 +42,7 @@ func (t settler) run() {
 			}
 			continue
 		}
-		err := t.tellHeld(todo)
+		err := t.sendHeldKeys(todo)
 		if err == nil {
 			err = t.settle(todo)
 		}
@@ -121,12 +121,12 @@ const (
 	streamWait = time.Second
 	// prefetchWait is the time that new owners get to reserve the hinted keys. Those batched
 	// reservations also record the gaps, which leaves little for settle to do.
-	raiseWait = 2 * time.Second
+	prefetchWait = 2 * time.Second
 )
 
 // sendHeldKeys tells the new owners of lost sections which keys the previous owner held, so that
 // they can prefetch ranges before callers need them. The message is only a hint and may be lost.
-func (t settler) tellHeld(todo map[uncleanEpoch]bool) error {
+func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	if !t.awaitOwners(todo) {
 		return t.ctx.Err()
 	}
@@ -148,7 +148,7 @@ func (t settler) tellHeld(todo map[uncleanEpoch]bool) error {
 		}
 	}
 	if told {
-		notify.Pause(t.ctx, raiseWait)
+		notify.Pause(t.ctx, prefetchWait)
 	}
 	return t.ctx.Err()
 }

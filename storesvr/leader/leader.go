@@ -299,12 +299,12 @@ func (l *Store) checkCaller(clusterID, founding string) *seqpb.Refusal {
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
 	}
 	if own != "" && founding != own {
-		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.otherFounding(own, founding))
+		return status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(own, founding))
 	}
 	return nil
 }
 
-func (l *Leader) otherFounding(own, founding string) string {
+func (l *Leader) bootstrapMismatch(own, founding string) string {
 	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, founding)
 }
 

@@ -19,9 +19,9 @@ func heartbeatOf(ttl time.Duration) time.Duration { return ttl / 5 }
 
 // updateLeaseLength makes the lease book and the liveness tracker use the longest lease that may be
 // outstanding. The caller must hold t.mu.
-func (t *term) measure(m *state.Meta) {
+func (t *term) updateLeaseLength(m *state.Meta) {
 	t.book.SetLength(m.LeaseMax, lease.Margin(m.LeaseMax))
-	t.pulses.overdue = overdueBeats * heartbeatOf(m.LeaseMax)
+	t.liveness.overdue = overdueBeats * heartbeatOf(m.LeaseMax)
 }
 
 // settleLease makes sessions reconnect if they were welcomed with an outdated lease duration. Once
@@ -42,7 +42,7 @@ func (t *term) settleLease() error {
 		for id := range m.Sessions {
 			// A session's first heartbeat proves that it uses the duration from its Welcome.
 			s := t.streams[id]
-			settled = settled && s != nil && s.ttl == m.Lease && s.beaten
+			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}
 		// Closing the Set ends sessions whose leases may still be valid, so keep LeaseMax for
 		// ReopenSet to wait out.
@@ -50,7 +50,7 @@ func (t *term) settleLease() error {
 	})
 	t.mu.Unlock()
 	for _, s := range again {
-		s.finish(comeAgain("the lease duration has changed: reconnect"))
+		s.finish(reconnectRequest("the lease duration has changed: reconnect"))
 	}
 	if err != nil || !settled {
 		return err
@@ -72,7 +72,7 @@ const overdueBeats = 2
 // session has certainly stopped; liveness only estimates whether it is still running. This data is
 // local to the leader, so it influences placement but is never written to the Raft log. It is not
 // safe for concurrent use.
-type pulses struct {
+type liveness struct {
 	overdue time.Duration
 	last    map[terms.SessionID]time.Duration
 	// doubted records when another process last sent a Hello with the same node name as the
@@ -80,37 +80,37 @@ type pulses struct {
 	doubted map[terms.SessionID]time.Duration
 }
 
-func newPulses(heartbeat time.Duration) *pulses {
-	return &pulses{overdue: overdueBeats * heartbeat, last: map[terms.SessionID]time.Duration{}, doubted: map[terms.SessionID]time.Duration{}}
+func newLiveness(heartbeat time.Duration) *liveness {
+	return &liveness{overdue: overdueBeats * heartbeat, last: map[terms.SessionID]time.Duration{}, doubted: map[terms.SessionID]time.Duration{}}
 }
 
-func (p *pulses) heard(id terms.SessionID, at time.Duration) {
+func (p *liveness) heard(id terms.SessionID, at time.Duration) {
 	p.last[id] = max(p.last[id], at)
 }
 
 // doubt records that another process sent a Hello with the session's node name. Most likely the
 // session's process is dead and its machine has lost the arena. If the process is alive, its next
 // heartbeat clears the doubt.
-func (p *pulses) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
+func (p *liveness) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
 
-func (p *pulses) forget(id terms.SessionID) {
+func (p *liveness) forget(id terms.SessionID) {
 	delete(p.last, id)
 	delete(p.doubted, id)
 }
 
 // reset treats every session as just heard from. The leader calls it after a stall, because
 // heartbeats may be waiting unread.
-func (p *pulses) again(now time.Duration) {
+func (p *liveness) reset(now time.Duration) {
 	for id := range p.last {
 		p.last[id] = now
 	}
 	clear(p.doubted)
 }
 
-func (p *pulses) silent(id terms.SessionID, now time.Duration) bool {
+func (p *liveness) silent(id terms.SessionID, now time.Duration) bool {
 	doubted, other := p.doubted[id]
 	return other && p.last[id] <= doubted || now >= p.silentAt(id)
 }
 
 // silentAt returns the time at which the session becomes silent unless another heartbeat arrives.
-func (p *pulses) silentAt(id terms.SessionID) time.Duration { return p.last[id] + p.overdue }
+func (p *liveness) silentAt(id terms.SessionID) time.Duration { return p.last[id] + p.overdue }

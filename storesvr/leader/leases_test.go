@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-func TestASessionIsSilentOnceItsHeartbeatsAreOverdue(t *testing.T) {
+func TestSessionIsSilentWhenHeartbeatsAreOverdue(t *testing.T) {
 	const beat = 400 * time.Millisecond
-	p := newPulses(beat)
+	p := newLiveness(beat)
 	now := time.Hour
 	p.heard(1, now)
 	if p.silent(1, now+2*beat-1) || !p.silent(1, now+2*beat) {
@@ -31,7 +31,7 @@ func TestASessionIsSilentOnceItsHeartbeatsAreOverdue(t *testing.T) {
 		t.Error("doubted although it was heard of since")
 	}
 	p.doubt(1, now+5*beat)
-	p.again(now + time.Hour)
+	p.reset(now + time.Hour)
 	if p.silent(1, now+time.Hour+beat) {
 		t.Error("silent while the leader was held up")
 	}

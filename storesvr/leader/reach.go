@@ -84,7 +84,7 @@ func (st *stream) probe(ctx context.Context) {
 	t := st.term
 	for running := true; running; running = notify.Pause(ctx, probeEvery) {
 		t.mu.Lock()
-		began, heard := t.l.cfg.Clock.Now(), t.pulses.last[st.session]
+		began, heard := t.l.cfg.Clock.Now(), t.liveness.last[st.session]
 		t.mu.Unlock()
 		bounded, cancel := context.WithTimeout(ctx, probeTimeout)
 		err := t.l.cfg.Probe(bounded, st.node, st.addr)

@@ -31,7 +31,7 @@ func (l *Store) checkHello(h *seqpb.Hello) error {
 	case h.ClusterId != "" && h.ClusterId != clusterID:
 		return refused(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, "cluster %q has id %s, not %s: it was bootstrapped again", l.cfg.Cluster, clusterID, h.ClusterId)
 	case h.Founding != "" && founding != "" && h.Founding != founding:
-		return refused(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.otherFounding(founding, h.Founding))
+		return refused(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, "%s", l.bootstrapMismatch(founding, h.Founding))
 	case h.Node == "" || h.Addr == "":
 		return status.Invalidf("a hello needs a node name and an address")
 	}
@@ -112,9 +112,9 @@ func (t *term) enter(st *stream, at time.Duration) {
 	if _, known := t.adopted[st.session]; !known {
 		t.adopted[st.session] = st.incarnation
 	}
-	_ = t.l.group.Read(func(st *state.State) { t.measure(&st.Meta) })
+	_ = t.l.group.Read(func(st *state.State) { t.updateLeaseLength(&st.Meta) })
 	t.book.Heard(st.session, st.incarnation, at)
-	t.pulses.heard(st.session, at)
+	t.liveness.heard(st.session, at)
 	t.mu.Unlock()
 	if old != nil {
 		old.finish(nil)
@@ -129,7 +129,7 @@ func (t *term) nodeInUse(node string, at time.Duration) (terms.SessionID, bool) 
 	defer t.mu.Unlock()
 	for id, st := range t.streams {
 		if st.node == node {
-			t.pulses.doubt(id, at)
+			t.liveness.doubt(id, at)
 			t.poke()
 			return id, true
 		}

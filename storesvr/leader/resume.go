@@ -59,7 +59,7 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		return rep, t.closed(reason)
 	case ses != nil && from <= ses.Incarnation:
 		if last := t.lastBeat(id); h.Heartbeat != 0 && h.Heartbeat < last && !t.l.cfg.Bugs.TrustOldArena {
-			return rep, oldArena(fmt.Sprintf("session %d has sent heartbeat %d, and its arena knows of %d only", id, last, h.Heartbeat))
+			return rep, staleArena(fmt.Sprintf("session %d has sent heartbeat %d, and its arena knows of %d only", id, last, h.Heartbeat))
 		}
 		if !t.mayResume(ses, from) {
 			return rep, notResumedf("session %d is at incarnation %d, not %d", id, ses.Incarnation, from)
@@ -87,7 +87,7 @@ func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Inc
 	case rep.Refusal == state.RefusedOldStore:
 		err = t.closed(rep.Detail)
 	case rep.Refusal == state.RefusedOldArena:
-		err = oldArena(fmt.Sprintf("session %d has had batch %d applied, and its arena knows of %d only", id, rep.Session.LastBatch, h.BatchSent))
+		err = staleArena(fmt.Sprintf("session %d has had batch %d applied, and its arena knows of %d only", id, rep.Session.LastBatch, h.BatchSent))
 	case rep.Refusal != state.OK:
 		err = notResumedf("session %d is not resumed: %s, or it was resumed meanwhile", id, why)
 	}
@@ -116,7 +116,7 @@ func closedText(reason string) string {
 	return "the Set is closed: " + reason + "; " + advice
 }
 
-func oldArena(what string) error {
+func staleArena(what string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: it was replaced by a stale copy", what)
 }
 

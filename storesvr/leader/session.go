@@ -38,8 +38,8 @@ type stream struct {
 	toldVersion uint32
 	// ttl is the lease duration that was sent in the Welcome, and gotHeartbeat is set once a
 	// heartbeat has arrived since. term.mu guards both.
-	ttl    time.Duration
-	beaten bool
+	ttl          time.Duration
+	gotHeartbeat bool
 	reachability
 
 	mu sync.Mutex
@@ -137,8 +137,8 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	if err := s.Send(&seqpb.SessionDown{Welcome: w, ClusterVersion: st.toldVersion}); err != nil {
 		return err
 	}
-	attached <- func(r received) { st.hear(ctx, r) }
-	return st.tell(ctx, s)
+	attached <- func(r received) { st.handle(ctx, r) }
+	return st.sendLoop(ctx, s)
 }
 
 // refuse sends a refusal on a stream that was never attached to a session.
@@ -190,7 +190,7 @@ func refused(code seqpb.RefusalCode, format string, args ...any) error {
 }
 
 // reconnectRequest returns a final message that asks the AllocSvr to reconnect.
-func comeAgain(why string) *seqpb.SessionDown {
+func reconnectRequest(why string) *seqpb.SessionDown {
 	return &seqpb.SessionDown{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%s", why)}
 }
 
@@ -205,7 +205,7 @@ func (st *stream) detach() {
 }
 
 // handle processes one message from the AllocSvr.
-func (st *stream) hear(ctx context.Context, r received) {
+func (st *stream) handle(ctx context.Context, r received) {
 	t := st.term
 	switch {
 	case r.msg.GetHeartbeat() != nil:
@@ -223,7 +223,7 @@ func (st *stream) hear(ctx context.Context, r received) {
 		t.log.Info("session wants to leave", zap.Uint64("session", uint64(st.session)), zap.String("reason", r.msg.Leaving.Reason))
 		rep, err := t.l.group.Propose(t.ctx, state.Leave{Session: st.session, Incarnation: st.incarnation})
 		if err != nil || rep.Refusal != state.OK {
-			st.finish(comeAgain("the leave request could not be committed: reconnect"))
+			st.finish(reconnectRequest("the leave request could not be committed: reconnect"))
 		}
 	}
 }
@@ -243,16 +243,16 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 		ses := s.Meta.Sessions[st.session]
 		live = ses != nil && ses.Incarnation == st.incarnation
 		sections = s.Meta.Genesis.Sections
-		t.measure(&s.Meta)
+		t.updateLeaseLength(&s.Meta)
 	}); err != nil || !live {
 		return false
 	}
-	st.beaten = true
+	st.gotHeartbeat = true
 	t.book.Heard(st.session, st.incarnation, at)
-	if t.pulses.silent(st.session, at) {
+	if t.liveness.silent(st.session, at) {
 		t.poke() // the session can receive sections again
 	}
-	t.pulses.heard(st.session, at)
+	t.liveness.heard(st.session, at)
 	t.adopted[st.session] = st.incarnation
 	if ld := loadOf(hb, sections); ld != nil {
 		t.loads[st.session] = ld

@@ -72,7 +72,7 @@ func (l *Leader) Serving(node string) lease.Session {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, st := range t.streams {
-		if st.node == node && st.beaten {
+		if st.node == node && st.gotHeartbeat {
 			return lease.Session{ID: id, Incarnation: st.incarnation}
 		}
 	}

@@ -40,19 +40,19 @@ type term struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	// number is the Raft term.
-	number uint64
-	found  Founding
-	duties []Duty
-	ready  atomic.Bool
+	number    uint64
+	bootstrap Founding
+	duties    []Duty
+	ready     atomic.Bool
 	// wake asks the decision loop to run again. It has a buffer of one.
 	wake chan struct{}
 	// directivesChanged is signaled when the directives may have changed.
-	told *notify.Signal
+	directivesChanged *notify.Signal
 
-	mu     sync.Mutex
-	book   *lease.Book
-	pulses *pulses
-	flaps  placement.Flaps
+	mu       sync.Mutex
+	book     *lease.Book
+	liveness *liveness
+	flaps    placement.Flaps
 	// doomed marks the incarnations that are being expired. Their heartbeats are no longer
 	// acknowledged.
 	doomed  map[lease.Session]bool
@@ -79,7 +79,7 @@ type term struct {
 	// silentStores marks the stores that were reported as lost. Only the decision loop uses it.
 	silentStores map[string]bool
 	// lastDecided is when the decision loop last ran.
-	looked time.Duration
+	lastDecided time.Duration
 	// directives is the version of the last directive.
 	directives uint64
 	// minVersion is the cluster version that is being enabled.
@@ -94,10 +94,10 @@ type term struct {
 
 func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 	t := &term{
-		l: l, number: l.group.Status().Term, found: found, duties: duties,
-		wake: make(chan struct{}, 1), told: notify.NewSignal(),
+		l: l, number: l.group.Status().Term, bootstrap: found, duties: duties,
+		wake: make(chan struct{}, 1), directivesChanged: notify.NewSignal(),
 		book:     lease.NewBook(l.cfg.LeaseTTL, lease.Margin(l.cfg.LeaseTTL)),
-		pulses:   newPulses(heartbeatOf(l.cfg.LeaseTTL)),
+		liveness: newLiveness(heartbeatOf(l.cfg.LeaseTTL)),
 		doomed:   map[lease.Session]bool{},
 		streams:  map[terms.SessionID]*stream{},
 		greeting: map[string]bool{},
@@ -140,7 +140,7 @@ func (t *term) run() {
 	// The lease timers start after the election, so every lease that a previous leader granted
 	// expires before they do.
 	_ = t.l.group.Read(func(st *state.State) {
-		t.measure(&st.Meta)
+		t.updateLeaseLength(&st.Meta)
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
 		}
@@ -196,7 +196,7 @@ func (t *term) prepare() bool {
 	var todo []state.Command
 	if !founded || interrupted {
 		var err error
-		if todo, err = t.found(t.ctx, t.log); err != nil {
+		if todo, err = t.bootstrap(t.ctx, t.log); err != nil {
 			if t.ctx.Err() == nil {
 				t.log.Warn("the set could not be bootstrapped", zap.Error(err))
 			}
@@ -252,17 +252,17 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.l.cfg.Clock.Now()
-	if held := now - t.looked; t.looked != 0 && held > balanceEvery+t.l.cfg.LeaseTTL/2 {
+	if held := now - t.lastDecided; t.lastDecided != 0 && held > balanceEvery+t.l.cfg.LeaseTTL/2 {
 		// The process or machine was suspended, or the clock jumped, so heartbeats may be waiting
 		// unread. Extending the wait for lease expiry is always safe.
 		t.log.Warn("the leader was stalled and restarts all lease timers", zap.Duration("held_up", held))
 		t.book.Lead(now)
-		t.pulses.again(now)
+		t.liveness.reset(now)
 	}
-	t.looked = now
+	t.lastDecided = now
 	next = balanceEvery
 	err = t.l.group.Read(func(st *state.State) {
-		t.measure(&st.Meta)
+		t.updateLeaseLength(&st.Meta)
 		live := leaseSessions(&st.Meta)
 		// Do not expire a session whose node's Hello is being processed.
 		live = slices.DeleteFunc(live, func(s lease.Session) bool { return t.greeting[st.Meta.Sessions[s.ID].Node] })
@@ -310,7 +310,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	}
 	for _, m := range t.moves {
 		// Wake up when a handover's target would become silent, in order to choose another target.
-		if at := t.pulses.silentAt(m.to); at > now {
+		if at := t.liveness.silentAt(m.to); at > now {
 			next = min(next, max(at-now, stepMin))
 		}
 	}
@@ -334,7 +334,7 @@ func (t *term) situation(m *state.Meta, now time.Duration) *situation {
 	return &situation{
 		reach: reaches,
 		now:   now, meta: m, attached: t.attached(), loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
-		silent:  func(id terms.SessionID) bool { return t.pulses.silent(id, now) },
+		silent:  func(id terms.SessionID) bool { return t.liveness.silent(id, now) },
 		holdOff: func(node string) bool { return t.flaps.HoldOff(node, now) },
 		limits:  t.l.cfg.Placement,
 	}
@@ -350,7 +350,7 @@ func (t *term) attached() map[terms.SessionID]bool {
 
 func (t *term) carryOut(d *decision) error {
 	if len(d.revoke) > 0 {
-		t.told.Give()
+		t.directivesChanged.Give()
 	}
 	for _, e := range d.expire {
 		t.log.Warn("lease ran out", zap.Uint64("session", uint64(e.Session)))
@@ -361,7 +361,7 @@ func (t *term) carryOut(d *decision) error {
 		}
 		if rep.Refusal == state.OK {
 			t.l.cfg.Events.Note(state.Event{Kind: "node lost", About: node, Detail: "its lease expired; its sections are reassigned"})
-			t.over(e.Session, expired(e.Session))
+			t.endSession(e.Session, expired(e.Session))
 		}
 	}
 	for _, v := range d.leave {
@@ -373,7 +373,7 @@ func (t *term) carryOut(d *decision) error {
 		if rep.Refusal == state.OK {
 			t.log.Info("session left", zap.Uint64("session", uint64(v.Session)))
 			t.l.cfg.Events.Note(state.Event{Kind: "node left", About: node})
-			t.over(v.Session, &seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}})
+			t.endSession(v.Session, &seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}})
 		}
 	}
 	if len(d.assign) > 0 {
@@ -413,7 +413,7 @@ func (t *term) endStreams() {
 	})
 	t.mu.Unlock()
 	for _, id := range gone {
-		t.over(id, expired(id))
+		t.endSession(id, expired(id))
 	}
 }
 
@@ -423,7 +423,7 @@ func expired(id terms.SessionID) *seqpb.SessionDown {
 
 // endSession drops the state of a session that has ended, and sends last as the final message on
 // its stream.
-func (t *term) over(id terms.SessionID, last *seqpb.SessionDown) {
+func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	t.mu.Lock()
 	st := t.streams[id]
 	delete(t.streams, id)
@@ -431,7 +431,7 @@ func (t *term) over(id terms.SessionID, last *seqpb.SessionDown) {
 	delete(t.adopted, id)
 	delete(t.beats, id)
 	t.book.Forget(id)
-	t.pulses.forget(id)
+	t.liveness.forget(id)
 	for s := range t.doomed {
 		if s.ID == id {
 			delete(t.doomed, s)

@@ -20,20 +20,20 @@ const (
 	importsMax = 4
 	// releaseWait is how long one PartState request waits for the source's sessions to release a
 	// frozen range.
-	vacateWait = time.Second
+	releaseWait = time.Second
 	// exportTimeout limits the request for one page of an export.
 	exportTimeout = 5 * time.Second
 )
 
 // chunkCopy is the range of a migration chunk with a copy of its records.
-type slice struct {
+type chunkCopy struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
 	// untouched is the source's counter value for keys that have no record.
 	untouched terms.Seq
 	// imported is true once the target has received the initial copy.
-	there bool
+	imported bool
 	// requestsFrom is the first of the source's request IDs that was not copied yet.
 	requestsFrom uint64
 	// keys and checksum describe the records as they were while the range was frozen.
@@ -56,8 +56,8 @@ func (e *DifferError) Error() string {
 // copySlice reads about most records from the start of the range, and ends the chunk at the last
 // position read. A position is never split: any remaining records at the last position are copied
 // during the freeze.
-func (v *mover) copySlice(left sets.Range, most int) (*slice, error) {
-	s := &slice{r: left}
+func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
+	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
 	for rep, err := range v.svc.pages(v.ctx, v.from, q) {
 		if err != nil {
@@ -82,15 +82,15 @@ func (v *mover) copySlice(left sets.Range, most int) (*slice, error) {
 }
 
 // noRecordLimit makes copySlice read a whole range.
-const all = math.MaxInt
+const noRecordLimit = math.MaxInt
 
 // copyOf returns the copy of the open chunk, and reads it from the source if necessary.
-func (v *mover) copyOf(m *sets.Move) (*slice, error) {
+func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	if s := v.cur; s != nil && s.r == m.PartRange && s.part == m.Part {
 		return s, nil
 	}
 	// A previous leader opened this chunk, so copy it again.
-	s, err := v.copySlice(m.PartRange, all)
+	s, err := v.copySlice(m.PartRange, noRecordLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (v *mover) copyOf(m *sets.Move) (*slice, error) {
 
 // importAll sends records to the target. If open is set, it sends at least one command, which opens
 // the chunk on the target.
-func (v *mover) importAll(s *slice, records []state.KeyedRecord, open bool) error {
+func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
 	}
@@ -135,10 +135,10 @@ func sendChunks(records []state.KeyedRecord, send func([]state.KeyedRecord) erro
 }
 
 // awaitReleased waits until the source's sessions have released all keys of the frozen range.
-func (v *mover) awaitVacated(s *slice) error {
-	q := &seqpb.PartStateRequest{ClusterId: v.svc.clusterID(), Set: v.from, Move: uint64(v.id), WaitMs: uint32(vacateWait.Milliseconds())}
+func (v *mover) awaitReleased(s *chunkCopy) error {
+	q := &seqpb.PartStateRequest{ClusterId: v.svc.clusterID(), Set: v.from, Move: uint64(v.id), WaitMs: uint32(releaseWait.Milliseconds())}
 	for {
-		rep, err := askSet(v.ctx, v.svc.client, v.from, vacateWait+setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.PartStateReply, error) { return c.PartState(ctx, q) })
+		rep, err := askSet(v.ctx, v.svc.client, v.from, releaseWait+setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.PartStateReply, error) { return c.PartState(ctx, q) })
 		if err != nil {
 			return err
 		}
@@ -156,8 +156,8 @@ func (v *mover) awaitVacated(s *slice) error {
 // syncAndCompare sends the target the records that have changed since the initial copy, and
 // verifies that both Sets have the same records. It must run after the range's keys have been
 // released.
-func (v *mover) equal(s *slice) error {
-	now, err := v.copySlice(s.r, all)
+func (v *mover) syncAndCompare(s *chunkCopy) error {
+	now, err := v.copySlice(s.r, noRecordLimit)
 	if err != nil {
 		return err
 	}

@@ -29,11 +29,11 @@ const (
 func (d *driver) driveMoves() {
 	var movers sync.WaitGroup
 	defer movers.Wait()
-	movers.Go(d.homeDuties)
+	movers.Go(d.housekeeping)
 	defer d.svc.driven.Clear()
 	for d.ctx.Err() == nil {
 		changed := d.svc.changed.Wait()
-		for _, m := range d.svc.movesUnderWay() {
+		for _, m := range d.svc.runningMoves() {
 			if _, already := d.svc.driven.Load(m.ID); already {
 				continue // a mover runs until the migration or this leadership ends
 			}
@@ -49,7 +49,7 @@ func (d *driver) driveMoves() {
 	}
 }
 
-func (svc *Service) movesUnderWay() (out []sets.Move) {
+func (svc *Service) runningMoves() (out []sets.Move) {
 	_ = svc.group.Read(func(st *state.State) {
 		if d := st.Meta.Directory; d != nil {
 			for _, m := range d.Moves {
@@ -64,10 +64,10 @@ func (svc *Service) movesUnderWay() (out []sets.Move) {
 
 // housekeeping keeps the directory Set's store addresses current in the map, and tells all Sets to
 // forget ended migrations.
-func (d *driver) homeDuties() {
+func (d *driver) housekeeping() {
 	ended := map[string]sets.MoveID{}
 	for notify.Pause(d.ctx, homeEvery) {
-		d.tellStores()
+		d.publishStores()
 		d.endMoves(ended)
 	}
 }
@@ -102,7 +102,7 @@ type mover struct {
 	prog     *progress
 
 	// cur is the copy of the current chunk, or nil if this mover has not made one.
-	cur *slice
+	cur *chunkCopy
 	// maybeSealed is true if the current chunk may be sealed. A sealed chunk cannot unfreeze on its
 	// own.
 	maybeSealed bool
@@ -112,7 +112,7 @@ type mover struct {
 	// lastActivation is how long the previous chunk's activation took. It serves as an estimate for
 	// the current chunk, because activation is part of the freeze but happens after the commit that
 	// records the freeze duration.
-	took time.Duration
+	lastActivation time.Duration
 }
 
 func (v *mover) run() {
@@ -200,7 +200,7 @@ func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	case sets.PartNone:
 		return false, v.open(m)
 	case sets.PartOpen:
-		return false, v.carry(m)
+		return false, v.driveToCommit(m)
 	case sets.PartCommitted:
 		return false, v.finish(m)
 	case sets.PartAborted:
@@ -219,24 +219,24 @@ func (v *mover) open(m *sets.Move) error {
 	}
 	s.part = m.Part + 1
 	v.cur, v.maybeSealed = s, false
-	return v.direct(state.OpenPart{Move: v.id, Part: s.part, Range: s.r})
+	return v.commitInDirectory(state.OpenPart{Move: v.id, Part: s.part, Range: s.r})
 }
 
 // driveToCommit takes an open chunk from its current state to the commit.
-func (v *mover) carry(m *sets.Move) error {
+func (v *mover) driveToCommit(m *sets.Move) error {
 	s, err := v.copyOf(m)
 	if err != nil {
 		return err
 	}
 	v.prog.state("copying")
-	if !s.there {
+	if !s.imported {
 		if err := v.importAll(s, s.records, true); err != nil {
 			return v.orAbort(s, err)
 		}
 		if err := v.copyRequests(s); err != nil {
 			return v.orAbort(s, err)
 		}
-		s.there = true
+		s.imported = true
 	}
 	v.prog.state("frozen")
 	if v.frozenAt.IsZero() {
@@ -247,26 +247,26 @@ func (v *mover) carry(m *sets.Move) error {
 	if err != nil {
 		return v.orAbort(s, err)
 	}
-	if err := v.awaitVacated(s); err != nil {
+	if err := v.awaitReleased(s); err != nil {
 		return v.orAbort(s, err)
 	}
 	// A range cannot change once its keys are released, so it can be compared and sealed
 	// concurrently. The commit waits for both.
 	err = both(
 		func() error { return v.seal(s) },
-		func() error { return v.equal(s) },
+		func() error { return v.syncAndCompare(s) },
 	)
 	if err != nil {
 		return v.orAbort(s, err)
 	}
-	frozen := time.Since(v.frozenAt) + v.took
-	return v.direct(state.CommitPart{
+	frozen := time.Since(v.frozenAt) + v.lastActivation
+	return v.commitInDirectory(state.CommitPart{
 		Move: v.id, Part: s.part, Keys: s.keys, Checksum: s.checksum,
 		FrozenUS: uint32(min(frozen.Microseconds(), 1<<32-1)),
 	})
 }
 
-func (v *mover) seal(s *slice) error {
+func (v *mover) seal(s *chunkCopy) error {
 	if v.svc.cfg.Bugs.SkipSeal {
 		return nil
 	}
@@ -290,7 +290,7 @@ func (v *mover) finish(m *sets.Move) error {
 	if err != nil {
 		return err
 	}
-	v.took = time.Since(began)
+	v.lastActivation = time.Since(began)
 	if !v.frozenAt.IsZero() {
 		frozen := time.Since(v.frozenAt)
 		v.svc.counts.Frozen.Observe(frozen.Seconds())
@@ -301,7 +301,7 @@ func (v *mover) finish(m *sets.Move) error {
 	v.svc.counts.Parts.Add(1)
 	v.frozenAt, v.cur, v.maybeSealed = time.Time{}, nil, false
 	v.prog.note(func(p *progress) { p.reason = "" })
-	return v.direct(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
+	return v.commitInDirectory(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
 }
 
 // undo tells both Sets that the chunk was aborted, and ends the chunk.
@@ -318,7 +318,7 @@ func (v *mover) undo(m *sets.Move) error {
 		return err
 	}
 	v.svc.counts.PartsAborted.Add(1)
-	return v.direct(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
+	return v.commitInDirectory(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
 }
 
 func (svc *Service) moveOf(id sets.MoveID) (m sets.Move, ok bool) {
@@ -374,7 +374,7 @@ func (v *mover) command(set string, c state.Command) error {
 }
 
 // commitInDirectory commits a command in the directory Set, which this node leads.
-func (v *mover) direct(c state.Command) error {
+func (v *mover) commitInDirectory(c state.Command) error {
 	v.at(commandText(c))
 	rep, err := v.svc.group.Propose(v.ctx, c)
 	if err == nil && rep.Refusal != state.OK {
@@ -385,8 +385,8 @@ func (v *mover) direct(c state.Command) error {
 
 // orAbort aborts the chunk if err means that it can never be committed. It returns any other error
 // unchanged, so that the step is retried.
-func (v *mover) orAbort(s *slice, err error) error {
-	if !hopeless(err) {
+func (v *mover) orAbort(s *chunkCopy, err error) error {
+	if !isPermanent(err) {
 		return err
 	}
 	return v.abort(s.part, err)
@@ -397,11 +397,11 @@ func (v *mover) orAbort(s *slice, err error) error {
 func (v *mover) abort(p sets.Part, why error) error {
 	v.log.Warn("migration chunk aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
 	v.prog.failed(why)
-	return v.direct(state.AbortPart{Move: v.id, Part: p, Reason: why.Error()})
+	return v.commitInDirectory(state.AbortPart{Move: v.id, Part: p, Reason: why.Error()})
 }
 
 // isPermanent reports whether err means that the current chunk can never be committed.
-func hopeless(err error) bool {
+func isPermanent(err error) bool {
 	if refused := (*refusedError)(nil); errors.As(err, &refused) {
 		return slices.Contains([]state.Refusal{state.RefusedThawed, state.RefusedRange, state.RefusedInvalid, state.RefusedOldPart}, refused.refusal)
 	}

@@ -10,7 +10,7 @@ import (
 
 // The mover aborts a chunk immediately if it can never be committed, and retries after any other
 // error.
-func TestOnlyWhatCanNeverBeCommittedIsGivenUp(t *testing.T) {
+func TestOnlyPermanentErrorsAbortChunk(t *testing.T) {
 	refused := func(r state.Refusal) error { return &refusedError{set: "s2", command: "Import", refusal: r} }
 	for _, tt := range []struct {
 		err  error
@@ -23,7 +23,7 @@ func TestOnlyWhatCanNeverBeCommittedIsGivenUp(t *testing.T) {
 		{errors.New("set \"s2\" refused Import: thawed"), false},
 	} {
 		for _, err := range []error{tt.err, fmt.Errorf("part 3: %w", tt.err)} {
-			if got := hopeless(err); got != tt.want {
+			if got := isPermanent(err); got != tt.want {
 				t.Errorf("%v: %v, want %v", err, got, tt.want)
 			}
 		}

@@ -26,9 +26,9 @@ const (
 func (d *driver) followMap() {
 	down := false
 	for d.ctx.Err() == nil {
-		err := d.askMap()
+		err := d.pollDirectory()
 		if err == nil {
-			d.tellStores()
+			d.publishStores()
 			if down {
 				d.log.Info("the directory answers again")
 			}
@@ -43,7 +43,7 @@ func (d *driver) followMap() {
 	}
 }
 
-func (d *driver) askMap() error {
+func (d *driver) pollDirectory() error {
 	svc := d.svc
 	var q seqpb.DirectoryRequest
 	var home string
@@ -76,7 +76,7 @@ func (d *driver) askMap() error {
 
 // publishStores reports this Set's store addresses to the directory if they have changed. It does
 // nothing until the Set is in the map, or in a cluster with only one Set.
-func (d *driver) tellStores() {
+func (d *driver) publishStores() {
 	svc := d.svc
 	var home string
 	var c state.UpdateSet

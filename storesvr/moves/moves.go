@@ -22,8 +22,8 @@ import (
 const (
 	// bootstrapPause is the delay after a failed request to the directory during bootstrap. It
 	// doubles up to bootstrapPauseMax.
-	foundPause    = 200 * time.Millisecond
-	foundPauseMax = 5 * time.Second
+	bootstrapPause    = 200 * time.Millisecond
+	bootstrapPauseMax = 5 * time.Second
 )
 
 // Config configures a Service.
@@ -124,7 +124,7 @@ type driver struct {
 // AwaitDirectory requests the cluster's settings from the directory, and retries until it gets a
 // valid reply.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
-	again := foundPause
+	again := bootstrapPause
 	for {
 		rep, err := askAt(ctx, svc.client, "", svc.cfg.Directory, setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
 			return c.Directory(ctx, &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID})
@@ -146,6 +146,6 @@ func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb
 		if !notify.Pause(ctx, again) {
 			return nil, p, ctx.Err()
 		}
-		again = min(2*again, foundPauseMax)
+		again = min(2*again, bootstrapPauseMax)
 	}
 }

@@ -91,13 +91,13 @@ func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveSt
 		}
 	}
 	if p, ok := svc.driven.Load(m.ID); ok {
-		p.(*progress).tell(m, s)
+		p.(*progress).addTo(m, s)
 	}
 	return s
 }
 
 // addTo adds the coordinator's progress to a migration's status.
-func (p *progress) tell(m *sets.Move, s *seqpb.MoveStatus) {
+func (p *progress) addTo(m *sets.Move, s *seqpb.MoveStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if m.State == sets.MoveRunning {

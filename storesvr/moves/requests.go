@@ -32,7 +32,7 @@ func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportRepl
 // copyRequests sends the target the chunk's request IDs that it does not have yet, so that a
 // retried request gets the same numbers there. It runs once before the freeze, which copies most of
 // them, and again after it.
-func (v *mover) copyRequests(s *slice) error {
+func (v *mover) copyRequests(s *chunkCopy) error {
 	everExact := false
 	if err := v.svc.group.Read(func(st *state.State) {
 		everExact = slices.ContainsFunc(st.Spaces(), func(sp terms.Space) bool { return sp.ID == s.r.Space && (sp.Exact || sp.SwitchedMS != 0) })
@@ -42,7 +42,7 @@ func (v *mover) copyRequests(s *slice) error {
 	for done := false; !done; {
 		q := &seqpb.ExportRequest{ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(), RequestIds: true, RequestIdsFrom: s.requestsFrom}
 		rep, err := askSet(v.ctx, v.svc.client, v.from, exportTimeout, func(ctx context.Context, c Conn) (*seqpb.ExportReply, error) { return c.Export(ctx, q) })
-		if err == nil && (rep.Count > 0 || !s.there) {
+		if err == nil && (rep.Count > 0 || !s.imported) {
 			err = v.command(v.to, state.ImportRequests{Move: v.id, Part: s.part, NowMS: time.Now().UnixMilli(), SinceMS: rep.RequestIdsSinceMs, Entries: string(rep.Records)})
 		}
 		if err != nil {

@@ -59,7 +59,7 @@ const (
 	moveCountMax = time.Second
 	// diskBytesPerKey estimates the disk space that an imported key needs in the state file, the
 	// Raft log and snapshots.
-	moveRoomPerKey = 256
+	diskBytesPerKey = 256
 )
 
 // checkMove verifies that both Sets have a quorum, and that every responding store of the target
@@ -103,7 +103,7 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	if err != nil && (q.DryRun || counting.Err() == nil || ctx.Err() != nil) {
 		return 0, &status.Refused{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "the keys could not be counted: %v", err)}
 	}
-	if needs := keys * moveRoomPerKey; least.FreeBytes > 0 && needs > least.FreeBytes {
+	if needs := keys * diskBytesPerKey; least.FreeBytes > 0 && needs > least.FreeBytes {
 		return 0, status.Invalidf("the disk of store %s of set %q has %d MB free, and at least %d keys need about %d MB: free up space there, or move less",
 			least.Store, q.To, least.FreeBytes>>20, keys, needs>>20)
 	}

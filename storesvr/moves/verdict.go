@@ -33,7 +33,7 @@ type partID struct {
 }
 
 // pendingChunk is a chunk that is waiting for its next step.
-type standing struct {
+type pendingChunk struct {
 	partID
 	// frozen is true if the chunk may unfreeze on a timeout; otherwise it needs the directory's
 	// decision. source is true if this Set is the chunk's source.
@@ -51,10 +51,10 @@ func (d *driver) resolveParts() {
 		changed := d.svc.changed.Wait()
 		next := time.Hour
 		now, still := time.Now(), map[partID]time.Time{}
-		for _, s := range d.standing() {
+		for _, s := range d.pendingChunks() {
 			at, known := due[s.partID]
 			if !known {
-				at = now.Add(d.patience(s))
+				at = now.Add(d.timeout(s))
 			}
 			if !at.After(now) {
 				d.resolve(s)
@@ -73,25 +73,25 @@ func (d *driver) resolveParts() {
 	}
 }
 
-func (d *driver) patience(s standing) time.Duration {
+func (d *driver) timeout(s pendingChunk) time.Duration {
 	if s.frozen {
 		return d.svc.cfg.FreezeTimeout
 	}
 	return verdictAfter
 }
 
-func (d *driver) standing() (out []standing) {
+func (d *driver) pendingChunks() (out []pendingChunk) {
 	_ = d.svc.group.Read(func(st *state.State) {
 		for _, id := range slices.Sorted(maps.Keys(st.Meta.Out)) {
 			o := st.Meta.Out[id]
 			if o.Phase == state.OutFrozen || o.Phase == state.OutSealed {
 				frozen := o.Phase == state.OutFrozen || d.svc.cfg.Bugs.ThawSealed
-				out = append(out, standing{partID{id, o.Part, o.Phase.String()}, frozen, true})
+				out = append(out, pendingChunk{partID{id, o.Part, o.Phase.String()}, frozen, true})
 			}
 		}
 		for _, id := range slices.Sorted(maps.Keys(st.Meta.In)) {
 			if in := st.Meta.In[id]; in.Phase == state.InImporting {
-				out = append(out, standing{partID{id, in.Part, in.Phase.String()}, false, false})
+				out = append(out, pendingChunk{partID{id, in.Part, in.Phase.String()}, false, false})
 			}
 		}
 	})
@@ -99,7 +99,7 @@ func (d *driver) standing() (out []standing) {
 }
 
 // resolve unfreezes a stalled chunk, or applies the directory's decision if there is one.
-func (d *driver) resolve(s standing) {
+func (d *driver) resolve(s pendingChunk) {
 	log := d.log.With(zap.Uint64("move", uint64(s.move)), zap.Uint32("part", uint32(s.part)))
 	var c state.Command
 	if s.frozen {
@@ -114,7 +114,7 @@ func (d *driver) resolve(s standing) {
 		if c = verdictCommand(s, v, p); c == nil {
 			return
 		}
-		if v == sets.VerdictOver.String() && !d.learn(p) {
+		if v == sets.VerdictOver.String() && !d.installMap(p) {
 			return
 		}
 		log.Info("migration chunk ended by the directory's decision", zap.String("verdict", v), zap.String("phase", s.phase))
@@ -127,7 +127,7 @@ func (d *driver) resolve(s standing) {
 
 // verdictCommand returns the command with which this Set applies the directory's decision, or nil
 // if there is nothing to apply yet.
-func verdictCommand(s standing, v string, p sets.Published) state.Command {
+func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 	switch v {
 	case sets.VerdictCommitted.String():
 		if s.source {
@@ -151,7 +151,7 @@ func verdictCommand(s standing, v string, p sets.Published) state.Command {
 
 // installMap commits a Set map from the directory, so that this Set's map is at least as new. It
 // reports whether it succeeded.
-func (d *driver) learn(p sets.Published) bool {
+func (d *driver) installMap(p sets.Published) bool {
 	if d.svc.HasDirectory() {
 		return true
 	}

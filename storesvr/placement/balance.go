@@ -19,7 +19,7 @@ const keysPerSecond = 2000
 // owner can reserve ranges for the new keys, and several concurrent sources would fill those
 // pauses.
 func (p *plan) balance() {
-	if !p.heard || !p.uneven() || !p.worth() {
+	if !p.heard || !p.uneven() || !p.worthBalancing() {
 		return
 	}
 	stuck, giver, others := map[terms.SessionID]bool{}, p.giver(), false
@@ -67,7 +67,7 @@ func Uneven(in Input) bool {
 // worthBalancing reports whether an imbalance has lasted long enough to justify moving keys. The
 // required time grows with the number of keys, because the imbalance may be a burst or an effect of
 // heartbeat timing. A session with far fewer sections has just joined, so it does not wait.
-func (p *plan) worth() bool {
+func (p *plan) worthBalancing() bool {
 	from, to := p.most(nil), p.least()
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
 		return true

@@ -10,7 +10,7 @@ import (
 
 // A session that hands over keys pauses between sections, so that the next owner can reserve ranges
 // for them. Several concurrent sources would leave the next owner no time.
-func TestOneSessionGivesKeysAtATime(t *testing.T) {
+func TestOnlyOneSessionHandsOverKeysAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
 	c.settle(t)
@@ -58,7 +58,7 @@ func TestOneSessionGivesKeysAtATime(t *testing.T) {
 	}
 }
 
-func TestSmallDifferencesAreLeftAlone(t *testing.T) {
+func TestImbalanceBelowThresholdMovesNothing(t *testing.T) {
 	c := newCluster(1000, 1, 2)
 	c.settle(t)
 	for i := range 90 { // 545 to 455 sections is a difference of 18%, below the threshold
@@ -79,7 +79,7 @@ func TestSmallDifferencesAreLeftAlone(t *testing.T) {
 	}
 }
 
-func TestBusyNodeGivesLoadAwayWithFewMoves(t *testing.T) {
+func TestBusyNodeIsRebalancedWithFewMoves(t *testing.T) {
 	c := newCluster(100, 1, 2)
 	c.settle(t)
 	for i := range c.in.Sections {
@@ -108,7 +108,7 @@ func TestOneHotSectionDoesNotBounce(t *testing.T) {
 	}
 }
 
-func TestCooledDownSectionsOnly(t *testing.T) {
+func TestBalancingSkipsSectionsInCoolDown(t *testing.T) {
 	c := newCluster(100, 1)
 	c.settle(t)
 	c.join(2)
@@ -125,7 +125,7 @@ func TestCooledDownSectionsOnly(t *testing.T) {
 }
 
 // loadFirstSections puts the same load on each of the given number of leading sections.
-func (c *cluster) young(sections int) {
+func (c *cluster) loadFirstSections(sections int) {
 	for i := range c.in.Sections[:sections] {
 		c.in.Sections[i].Keys, c.in.Sections[i].Rate = 256, 300
 	}
@@ -133,7 +133,7 @@ func (c *cluster) young(sections int) {
 
 // A new cluster has keys only in its first sections, so those must be spread evenly however the
 // nodes join.
-func TestNeighboursGoToDifferentNodes(t *testing.T) {
+func TestAdjacentSectionsAreSpreadAcrossNodes(t *testing.T) {
 	for nodes := 2; nodes <= 5; nodes++ {
 		for _, together := range []bool{true, false} {
 			c := newCluster(1024)
@@ -159,7 +159,7 @@ func TestNeighboursGoToDifferentNodes(t *testing.T) {
 	}
 }
 
-func TestAUniformLoadMovesNothing(t *testing.T) {
+func TestUniformLoadMovesNoSections(t *testing.T) {
 	for _, used := range []int{1, 2, 3, 5, 40, 391, 1024} {
 		for nodes := 1; nodes <= 4; nodes++ {
 			c := newCluster(1024)
@@ -168,7 +168,7 @@ func TestAUniformLoadMovesNothing(t *testing.T) {
 				c.settle(t)
 			}
 			c.in.Now += time.Hour
-			c.young(used)
+			c.loadFirstSections(used)
 			if moved := c.settle(t); moved > 0 {
 				t.Errorf("%d nodes, %d sections in use: %d sections moved", nodes, used, moved)
 			}
@@ -176,7 +176,7 @@ func TestAUniformLoadMovesNothing(t *testing.T) {
 	}
 }
 
-func TestAWarmSectionMovesOnlyForADifferenceThatLasts(t *testing.T) {
+func TestWarmSectionsMoveOnlyForSustainedImbalance(t *testing.T) {
 	c := newCluster(100, 1, 2)
 	c.settle(t)
 	for i := range c.in.Sections {

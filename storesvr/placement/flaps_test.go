@@ -54,7 +54,7 @@ func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
 	}
 }
 
-func TestFlaps(t *testing.T) {
+func TestHoldOffGrowsWithRepeatedLossesAndExpires(t *testing.T) {
 	var f Flaps
 	f.Lost("a", time.Hour)
 	if f.HoldOff("a", time.Hour) {

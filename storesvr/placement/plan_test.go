@@ -27,7 +27,7 @@ func TestUnownedSectionsAreAssignedAtOnceAndEvenly(t *testing.T) {
 	}
 }
 
-func TestJoinOfOneInNMovesAboutOneNth(t *testing.T) {
+func TestJoiningNodeMovesOnlyItsShareOfSections(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		c := newCluster(1024)
 		for id := 1; id <= n; id++ {
@@ -48,7 +48,7 @@ func TestJoinOfOneInNMovesAboutOneNth(t *testing.T) {
 	}
 }
 
-func TestLossOfOneInNMovesOnlyItsSections(t *testing.T) {
+func TestNodeLossMovesOnlyItsOwnSections(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
 	before := slices.Clone(c.in.Sections)
@@ -68,7 +68,7 @@ func TestLossOfOneInNMovesOnlyItsSections(t *testing.T) {
 	}
 }
 
-func TestDrainEmptiesTheNodeThrottled(t *testing.T) {
+func TestDrainRespectsConcurrentMoveLimit(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
 	c.session(2).Draining = true
@@ -95,7 +95,7 @@ func TestDrainEmptiesTheNodeThrottled(t *testing.T) {
 	}
 }
 
-func TestTheLastNode(t *testing.T) {
+func TestLastNodeKeepsSectionsWhenDrainingButNotWhenLeaving(t *testing.T) {
 	c := newCluster(8, 1)
 	c.settle(t)
 	c.session(1).Draining = true
@@ -115,7 +115,7 @@ func TestTheLastNode(t *testing.T) {
 	}
 }
 
-func TestMovesUnderWayGetAnotherTargetWhenTheirsGoes(t *testing.T) {
+func TestHandoversAreRetargetedWhenTargetIsLost(t *testing.T) {
 	c := newCluster(100, 1, 2, 3)
 	c.settle(t)
 	c.session(1).Draining = true
@@ -134,7 +134,7 @@ func TestMovesUnderWayGetAnotherTargetWhenTheirsGoes(t *testing.T) {
 	}
 }
 
-func TestNobodyIsMovedToWhoIsNotHeardOf(t *testing.T) {
+func TestOwnedSectionsDoNotMoveToUnresponsiveNodes(t *testing.T) {
 	for _, contact := range []Contact{Silent, Absent} {
 		c := newCluster(16, 1, 2)
 		c.begin(Plan(c.in))
@@ -157,7 +157,7 @@ func TestNobodyIsMovedToWhoIsNotHeardOf(t *testing.T) {
 	}
 }
 
-func TestUnownedSectionsPreferWhoIsHeardOf(t *testing.T) {
+func TestUnownedSectionsPreferResponsiveNodes(t *testing.T) {
 	c := newCluster(12, 1, 2, 3, 4)
 	c.session(1).Contact = Absent
 	c.session(2).Contact = Silent
@@ -189,7 +189,7 @@ func TestUnownedSectionsPreferWhoIsHeardOf(t *testing.T) {
 	}
 }
 
-func TestMovesUnderWayGetAnotherTargetWhenTheirsIsSilent(t *testing.T) {
+func TestHandoversAreRetargetedWhenTargetIsSilent(t *testing.T) {
 	c := newCluster(4, 1, 2, 3)
 	for i := range c.in.Sections {
 		c.in.Sections[i] = Section{Owner: 1, Moving: true, To: 2}
@@ -216,7 +216,7 @@ func TestMovesUnderWayGetAnotherTargetWhenTheirsIsSilent(t *testing.T) {
 
 // For any cluster, the planned moves must be valid. Carrying them out must converge to a state with
 // an even load and with no section that is unowned or on a draining or leaving node.
-func TestPlanSettlesAnyCluster(t *testing.T) {
+func TestPlanConvergesForRandomClusters(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(rapid.IntRange(1, 120).Draw(t, "sections"))
 		n := rapid.IntRange(1, 6).Draw(t, "sessions")

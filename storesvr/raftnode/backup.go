@@ -32,7 +32,7 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 	err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 	if err != nil && g.Status().Leads {
 		// Raft refuses to take a snapshot between a membership change and the next command.
-		if err = g.touch(ctx); err == nil {
+		if err = g.proposeNoop(ctx); err == nil {
 			err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 		}
 	}
@@ -53,7 +53,7 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 }
 
 // proposeNoop commits a command that changes nothing.
-func (g *Group) touch(ctx context.Context) error {
+func (g *Group) proposeNoop(ctx context.Context) error {
 	var self state.StoreNode
 	if err := g.Read(func(st *state.State) { self = st.Meta.Stores[g.cfg.ID] }); err != nil {
 		return err
@@ -120,7 +120,7 @@ func salvage(dir, scratch string, use func(*state.State, *disk.Store) error) (ma
 	if err != nil {
 		return made, err
 	}
-	made, err = repeatLog(dir, st, keys)
+	made, err = replayLog(dir, st, keys)
 	if err != nil {
 		return made, err
 	}
@@ -161,7 +161,7 @@ func loadNewest(dir string, keys *disk.Store) (*state.State, error) {
 	return st, nil
 }
 
-func repeatLog(dir string, st *state.State, keys *disk.Store) (last time.Time, err error) {
+func replayLog(dir string, st *state.State, keys *disk.Store) (last time.Time, err error) {
 	next := st.Applied + 1
 	err = raftlog.EachEntry(dir, func(l *raft.Log) error {
 		if l.AppendedAt.After(last) {

@@ -39,8 +39,8 @@ const (
 	comparePage  = 1 << 14
 	// compareAttempts is how many times a store requests its peers' digests, since the peers may
 	// lag.
-	compareAsks  = 3
-	comparePause = time.Second
+	compareAttempts = 3
+	comparePause    = time.Second
 )
 
 // page is a page of keys that is captured between two applied entries and digested later.
@@ -157,7 +157,7 @@ func (c *comparison) compare(p page) {
 		c.disputed = false
 	}
 	c.mu.Unlock()
-	others, disputed := c.ask(own)
+	others, disputed := c.comparePeers(own)
 	switch {
 	case others != nil:
 		why := fmt.Sprintf("after entry %d its keys from %s on are not what %s have", p.index, p.after, strings.Join(others, " and "))
@@ -197,10 +197,10 @@ func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err er
 }
 
 // comparePeers collects the other voters' digests of the page, and returns the result of judge.
-func (c *comparison) ask(own raftnet.PageDigest) (others []string, disputed bool) {
+func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disputed bool) {
 	voters := slices.DeleteFunc(slices.Clone(c.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	sums := map[string]uint64{}
-	for range compareAsks {
+	for range compareAttempts {
 		if len(voters) < 2 || !c.pause(comparePause) {
 			break
 		}
@@ -208,7 +208,7 @@ func (c *comparison) ask(own raftnet.PageDigest) (others []string, disputed bool
 			if _, known := sums[string(s.ID)]; known {
 				continue
 			}
-			if p, err := c.host.visit(s); err == nil && p.Page != nil && p.Page.Index == own.Index {
+			if p, err := c.host.handshake(s); err == nil && p.Page != nil && p.Page.Index == own.Index {
 				sums[string(s.ID)] = p.Page.Sum
 			}
 		}

@@ -10,7 +10,7 @@ import (
 
 // An entry may still be applied after the comparison goroutine has exited. A page left open would
 // block closing the state file, and the process would never exit.
-func TestAPageThatIsNamedWhileTheNodeLeavesIsLetGo(t *testing.T) {
+func TestComparisonPageCapturedDuringShutdownIsClosed(t *testing.T) {
 	st := durable.MemoryStorage()
 	g := &Group{calls: calls{leaving: make(chan struct{}), failure: notify.NewFailure()}, fsm: &fsm{keys: st.Keys}}
 	c := newComparison(g)

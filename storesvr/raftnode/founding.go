@@ -35,17 +35,17 @@ import (
 
 const (
 	// bootstrapIndex is the index of the log entry that lists the initial members.
-	foundingEntry = 1
+	bootstrapIndex = 1
 	// bootstrapPollInterval is the pause between two rounds of polling the initial members.
-	askPause = 100 * time.Millisecond
+	bootstrapPollInterval = 100 * time.Millisecond
 	// pollsBeforeWarning is the number of polling rounds that pass without a warning, since nodes
 	// do not start at the same moment.
-	askQuietly = 20
+	pollsBeforeWarning = 20
 	// peerRetryInterval is the pause between two attempts to reach a member.
-	visitPause = time.Second
+	peerRetryInterval = time.Second
 	// generationInterval is how often a running node creates a new generation token. A copy of its
 	// directory that is younger than this may not be detected as stale.
-	markEvery = time.Minute
+	generationInterval = time.Minute
 )
 
 // FoundClosed reports whether the Set must start closed. The setting of a single initial member is
@@ -63,9 +63,9 @@ func (h *host) firstMembers() (c raft.Configuration) {
 
 // runPeerExchange bootstraps the Set if necessary, and then sends each new generation token to all
 // members.
-func (h *host) meetPeers() {
+func (h *host) runPeerExchange() {
 	if h.cfg.Bootstrap {
-		h.awaitFounding()
+		h.awaitBootstrap()
 	}
 	met := map[raft.ServerID]bool{}
 	wasIdle := false
@@ -79,18 +79,18 @@ func (h *host) meetPeers() {
 		missing := len(members) == 0 || idle
 		for _, s := range h.others(members) {
 			if !met[s.ID] {
-				_, err := h.visit(s)
+				_, err := h.handshake(s)
 				met[s.ID] = err == nil
 				missing = missing || err != nil
 			}
 		}
 		if missing {
-			if !h.pause(visitPause) {
+			if !h.pause(peerRetryInterval) {
 				return
 			}
 			continue
 		}
-		if !h.pause(markEvery) {
+		if !h.pause(generationInterval) {
 			return
 		}
 		if err := h.mark(); err != nil {
@@ -102,23 +102,23 @@ func (h *host) meetPeers() {
 
 // awaitBootstrap returns once the node has a Raft configuration, either from bootstrapping or from
 // a leader.
-func (h *host) awaitFounding() {
+func (h *host) awaitBootstrap() {
 	told := ""
 	for round := 0; len(h.servers()) == 0; round++ {
-		why := h.askFounders()
+		why := h.pollInitialMembers()
 		if why == "" || h.cfg.Bugs.FoundAlone {
-			if err := h.found(); err != nil {
+			if err := h.bootstrap(); err != nil {
 				h.fail(fmt.Errorf("bootstrap the Set: %w", err))
 			}
 			break
 		}
 		h.waits.Store(&why)
-		if round >= askQuietly && why != told {
+		if round >= pollsBeforeWarning && why != told {
 			told = why
 			h.log.Warn("the Set is not bootstrapped from this empty directory", zap.String("why", why),
 				zap.String("remedy", `if no leader is elected because most of the stores lost their disks: put the last disks back, or follow "Two of three stores are lost" in docs/operate/recovery.md`))
 		}
-		if !h.pause(askPause) {
+		if !h.pause(bootstrapPollInterval) {
 			return
 		}
 	}
@@ -127,26 +127,26 @@ func (h *host) awaitFounding() {
 
 // pollInitialMembers returns the reason why the Set cannot be bootstrapped yet, or "" if all
 // initial members report that they are empty.
-func (h *host) askFounders() string {
+func (h *host) pollInitialMembers() string {
 	all := h.firstMembers().Servers
 	own := h.founders()
 	reasons := make([]string, len(all))
 	var wg sync.WaitGroup
 	for i, s := range all {
 		if s.ID != raft.ServerID(h.cfg.ID) {
-			wg.Go(func() { reasons[i] = h.askFounder(s, own) })
+			wg.Go(func() { reasons[i] = h.pollInitialMember(s, own) })
 		}
 	}
 	wg.Wait()
-	reasons = slices.DeleteFunc(append(reasons, h.births()...), func(r string) bool { return r == "" })
+	reasons = slices.DeleteFunc(append(reasons, h.bootstrapBlockers()...), func(r string) bool { return r == "" })
 	if len(reasons) == 0 && !h.cfg.PeersAreAll && h.newcomer.IsQuiet() {
 		return "it is waiting briefly for members that were added later"
 	}
 	return strings.Join(reasons, "; ")
 }
 
-func (h *host) askFounder(s raft.Server, own []string) string {
-	p, err := h.visit(s)
+func (h *host) pollInitialMember(s raft.Server, own []string) string {
+	p, err := h.handshake(s)
 	switch {
 	case err != nil:
 		return fmt.Sprintf("%s has not confirmed that it is also empty (%v)", s.ID, err)
@@ -158,7 +158,7 @@ func (h *host) askFounder(s raft.Server, own []string) string {
 
 // bootstrap installs the initial members as the configuration of a new group. If the node dies
 // halfway, its next start polls the members again. It may already vote then, which is safe.
-func (h *host) found() error {
+func (h *host) bootstrap() error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
 		return err
 	}

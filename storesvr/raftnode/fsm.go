@@ -87,7 +87,7 @@ func (f *fsm) load() error {
 // read runs g on the state between two applied entries. g must not retain references to the state.
 // A disk failure inside g fails the node and is returned as an error.
 func (f *fsm) read(g func(st *state.State)) (err error) {
-	defer f.recovered(&err)
+	defer f.failOnPanic(&err)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if f.err != nil {
@@ -99,7 +99,7 @@ func (f *fsm) read(g func(st *state.State)) (err error) {
 
 // failOnPanic recovers from a panic in the backend or in apply, fails the node, and stores the
 // error in err.
-func (f *fsm) recovered(err *error) {
+func (f *fsm) failOnPanic(err *error) {
 	r := recover()
 	if r == nil {
 		return
@@ -153,7 +153,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 }
 
 func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
-	defer f.recovered(&err)
+	defer f.failOnPanic(&err)
 	if l.Index <= f.appliedIndex() {
 		return rep, false, f.stopped() // already applied; not decoding it keeps Raft's queue short during replay
 	}
@@ -166,7 +166,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	// If the Set is already bootstrapped, the state machine rejects the Genesis, so it needs no
 	// check.
 	if founds && f.st.Meta.Genesis.Sections == 0 {
-		if err := f.fits("the Genesis", &g); err != nil {
+		if err := f.checkGenesis("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
 		}
 	}
@@ -175,7 +175,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		return rep, false, err
 	}
 	if founds && rep.Refusal == state.OK {
-		if err := f.saveFounding(&g); err != nil {
+		if err := f.saveBootstrapID(&g); err != nil {
 			return rep, false, f.failed(err)
 		}
 	}
@@ -218,7 +218,7 @@ func releases(b state.Batch) bool {
 
 // Snapshot captures a view of the current state, which Persist writes later.
 func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
-	defer f.recovered(&err)
+	defer f.failOnPanic(&err)
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if f.err != nil {
@@ -279,7 +279,7 @@ func (s *fsmSnapshot) Release() { s.view.Close() }
 // reconciles the log with it. A corrupt snapshot changes nothing. A disk failure, or a snapshot
 // from another cluster, fails the node.
 func (f *fsm) Restore(r io.ReadCloser) (err error) {
-	defer f.recovered(&err)
+	defer f.failOnPanic(&err)
 	err = f.restore(r)
 	past := errors.As(err, new(*alreadyAppliedError))
 	if past {
@@ -318,7 +318,7 @@ func (f *fsm) restore(r io.Reader) error {
 		if own := f.appliedIndex(); applied <= own {
 			return &alreadyAppliedError{snapshot: applied, applied: own}
 		}
-		return f.fits("the snapshot", &meta.Genesis)
+		return f.checkGenesis("the snapshot", &meta.Genesis)
 	})
 	if err != nil {
 		return err
@@ -326,7 +326,7 @@ func (f *fsm) restore(r io.Reader) error {
 	if err := f.install(&sum, swap); err != nil {
 		return err
 	}
-	if err := f.saveFounding(&sum.Meta.Genesis); err != nil {
+	if err := f.saveBootstrapID(&sum.Meta.Genesis); err != nil {
 		return err
 	}
 	f.log.Info("snapshot restored", zap.Uint64("applied", sum.Applied), zap.Uint64("keys", sum.Records))
@@ -356,7 +356,7 @@ func (f *fsm) stopped() error {
 
 // checkGenesis rejects a Genesis of another cluster, Set or bootstrap. what names its source in the
 // error.
-func (f *fsm) fits(what string, g *state.Genesis) error {
+func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, Founding: g.Founding}
 	want, id := f.want, f.identity.Identity()
 	want.Founding = id.Founding
@@ -374,7 +374,7 @@ func (f *fsm) fits(what string, g *state.Genesis) error {
 }
 
 // saveBootstrapID durably records the cluster ID and the bootstrap ID in the node's identity.
-func (f *fsm) saveFounding(g *state.Genesis) error {
+func (f *fsm) saveBootstrapID(g *state.Genesis) error {
 	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.Founding = g.ClusterID, g.Founding })
 }
 
@@ -409,7 +409,7 @@ func (f *fsm) flush(ctx context.Context) error {
 // scan reads a page of records and the meta state, both as of the same applied entry. It does not
 // block applying while it reads the records.
 func (f *fsm) scan(q disk.Filter, after terms.Key, limit int) (p Page, err error) {
-	defer f.recovered(&err)
+	defer f.failOnPanic(&err)
 	var c durable.Cut
 	if err = f.read(func(st *state.State) {
 		q.Sections, p.Meta = st.Meta.Genesis.Sections, st.Meta.Clone()

@@ -107,7 +107,7 @@ func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
 		// A peer that remembers another directory of this node revokes the node's right to vote.
 		// Contact the peers now, so that this does not happen after it has joined.
-		g.host.visitAll(g.servers())
+		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
 		g.fail(err)
@@ -147,7 +147,7 @@ func (g *Group) watch() {
 	// Let in-flight Raft calls finish before the shutdown.
 	ctx, cancel := context.WithTimeout(context.Background(), quiesceFailed)
 	defer cancel()
-	g.underWay.Close(ctx)
+	g.inFlight.Close(ctx)
 	if err := g.shutdown(); err != nil {
 		g.log.Warn("raft did not shut down cleanly", zap.Error(err))
 	}
@@ -166,7 +166,7 @@ func (g *Group) leave(ctx context.Context) error {
 	// Wait for in-flight calls first, because Raft may never complete them after its shutdown.
 	ctx, cancel := context.WithTimeout(ctx, quiesceMax)
 	defer cancel()
-	if !g.underWay.Close(ctx) {
+	if !g.inFlight.Close(ctx) {
 		errs = append(errs, errors.New("calls of raft did not end in time"))
 	}
 	if err := g.shutdown(); err != nil {

@@ -33,9 +33,9 @@ type host struct {
 	left bool
 	// existingMembers maps each peer that already belonged to a group when last contacted to a
 	// message that explains why this node must not bootstrap.
-	born map[string]string
+	existingMembers map[string]string
 	// reportedAddrs holds the Raft addresses of members, as reported by other members.
-	told map[string]string
+	reportedAddrs map[string]string
 	// peerWantsClosed is set once a peer's preamble has had FoundClosed set.
 	peerWantsClosed atomic.Bool
 }
@@ -45,15 +45,15 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
 	return raftnet.Preamble{
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
-		Unborn: h.unborn(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
+		Unborn: h.hasNoData(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
 		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion,
 		FoundClosed: id.Founding == "" && h.FoundClosed(),
 	}
 }
 
-func (h *host) unborn(id *disk.Identity) bool {
+func (h *host) hasNoData(id *disk.Identity) bool {
 	last, err := h.logs.LastIndex()
-	return err == nil && last <= foundingEntry && id.ClusterID == ""
+	return err == nil && last <= bootstrapIndex && id.ClusterID == ""
 }
 
 // founders returns the initial members as "ID=address" strings, in the same order on every node.
@@ -83,13 +83,13 @@ func (h *host) Meet(in raftnet.Preamble) error {
 		err = checkSupport(&in, h.ClusterVersion())
 	}
 	if err == nil {
-		h.noteBirth(&in)
+		h.noteMembership(&in)
 		if in.FoundClosed {
 			h.peerWantsClosed.Store(true)
 		}
 	}
 	if err == nil && !own.Marks.Remember(in.Seen) {
-		err = h.forgot(in.Node, in.Seen)
+		err = h.demoteStaleReplica(in.Node, in.Seen)
 	}
 	switch {
 	case in.Refused != "":
@@ -100,7 +100,7 @@ func (h *host) Meet(in raftnet.Preamble) error {
 		return fmt.Errorf("the directory of %s is empty, or older than what %s has seen: it votes again once a leader has brought it up to date", in.Node, h.cfg.ID)
 	}
 	if len(own.Members) > 0 {
-		maps.Copy(h.told, in.Members)
+		maps.Copy(h.reportedAddrs, in.Members)
 	}
 	if in.Idle || in.Marks.Last() == own.Seen {
 		return nil
@@ -113,23 +113,23 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	})
 }
 
-func (h *host) noteBirth(in *raftnet.Preamble) {
+func (h *host) noteMembership(in *raftnet.Preamble) {
 	switch {
 	case in.Unborn:
-		delete(h.born, in.Node)
+		delete(h.existingMembers, in.Node)
 	case in.Founding != "":
-		h.born[in.Node] = fmt.Sprintf("%s has bootstrap ID %s; its leader must add this node", in.Node, in.Founding)
+		h.existingMembers[in.Node] = fmt.Sprintf("%s has bootstrap ID %s; its leader must add this node", in.Node, in.Founding)
 	default:
-		h.born[in.Node] = in.Node + " is a member already; its leader must add this node"
+		h.existingMembers[in.Node] = in.Node + " is a member already; its leader must add this node"
 	}
 }
 
 // bootstrapBlockers returns a message for every contacted peer that already belongs to a group,
 // including peers that are not initial members.
-func (h *host) births() []string {
+func (h *host) bootstrapBlockers() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Sorted(maps.Values(h.born))
+	return slices.Sorted(maps.Values(h.existingMembers))
 }
 
 // RewoundError reports that the node is a stale replica, started from an old copy of its directory.
@@ -142,7 +142,7 @@ func (e *RewoundError) Error() string {
 
 // demoteStaleReplica makes the node a recovering non-voter, because a peer has seen a generation
 // token that this directory lacks.
-func (h *host) forgot(peer string, seen disk.Mark) error {
+func (h *host) demoteStaleReplica(peer string, seen disk.Mark) error {
 	joined := false
 	err := h.st.Identity.SaveIdentity(func(id *disk.Identity) {
 		joined = id.Joined
@@ -182,7 +182,7 @@ func (h *host) mark() error {
 var errNoIntroducer = errors.New("the transport knows no preambles")
 
 // handshake exchanges preambles with a peer.
-func (h *host) visit(s raft.Server) (raftnet.Preamble, error) {
+func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	if h.introducer == nil {
 		return raftnet.Preamble{}, errNoIntroducer
 	}
@@ -192,12 +192,12 @@ func (h *host) visit(s raft.Server) (raftnet.Preamble, error) {
 // handshakeAll exchanges preambles with all reachable members. It retries each once, because a
 // member that remembers another directory of this node rejects the first attempt and so makes this
 // node create a newer token.
-func (h *host) visitAll(members []raft.Server) {
+func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
 		wg.Go(func() {
-			if _, err := h.visit(s); err != nil {
-				_, _ = h.visit(s) // a member that is still unreachable gets the token later
+			if _, err := h.handshake(s); err != nil {
+				_, _ = h.handshake(s) // a member that is still unreachable gets the token later
 			}
 		})
 	}
@@ -219,8 +219,8 @@ func (h *host) follow(leader raft.Server) error {
 	if len(members) == 0 {
 		members = h.firstMembers().Servers
 	}
-	h.visitAll(slices.DeleteFunc(slices.Clone(members), func(s raft.Server) bool { return s.ID == leader.ID }))
-	_, err := h.visit(leader)
+	h.handshakeAll(slices.DeleteFunc(slices.Clone(members), func(s raft.Server) bool { return s.ID == leader.ID }))
+	_, err := h.handshake(leader)
 	return err
 }
 
@@ -246,7 +246,7 @@ func (h *host) Whereabouts(node string) (at []string, open bool) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if addr := h.told[node]; addr != "" {
+	if addr := h.reportedAddrs[node]; addr != "" {
 		at = append(at, addr)
 	}
 	slices.Sort(at)

@@ -22,11 +22,11 @@ type calls struct {
 	cfg  Config
 	raft *raft.Raft
 	// inFlight tracks the Raft calls that have not returned yet.
-	underWay *notify.Gate
+	inFlight *notify.Gate
 	leaving  chan struct{}
 	failure  *notify.Failure
 	// transferTimeoutTerm is the last term in which a leadership transfer timed out.
-	transferred atomic.Uint64
+	transferTimeoutTerm atomic.Uint64
 	// contact tracks which peers are not answering heartbeats, and since when.
 	contact *guard.Contacts
 	// clusterVersion returns the Set's cluster version, which limits the commands that may be
@@ -103,12 +103,12 @@ func (c *calls) await(ctx context.Context, call func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if !c.underWay.Enter() {
+	if !c.inFlight.Enter() {
 		return ErrStopping
 	}
 	done := make(chan error, 1)
 	go func() {
-		defer c.underWay.Leave()
+		defer c.inFlight.Leave()
 		done <- call()
 	}()
 	select {

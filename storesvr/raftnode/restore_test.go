@@ -37,7 +37,7 @@ func testFSM(identity durable.IdentityStore) (f *fsm, failures *[]error) {
 
 // bootstrappedSnapshot returns a snapshot of a bootstrapped Set with one key, at the given applied
 // index.
-func founded(t *testing.T, applied uint64) []byte {
+func bootstrappedSnapshot(t *testing.T, applied uint64) []byte {
 	t.Helper()
 	st := state.New(durable.NewMemoryKeys())
 	st.Apply(1, state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll())
@@ -54,10 +54,10 @@ func founded(t *testing.T, applied uint64) []byte {
 }
 
 // The identity write fails after the keys have been replaced, so the node must stop applying.
-func TestARestoreThatCannotBeFinishedFailsTheNode(t *testing.T) {
+func TestRestoreFailsNodeWhenIdentityCannotBeSaved(t *testing.T) {
 	f, failures := testFSM(fullDisk{&durable.MemoryIdentity{}})
 	var ie *files.IOError
-	if err := f.Restore(io.NopCloser(bytes.NewReader(founded(t, 10)))); !errors.As(err, &ie) {
+	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); !errors.As(err, &ie) {
 		t.Fatalf("restore: %v", err)
 	}
 	if len(*failures) != 1 || !errors.As((*failures)[0], &ie) {
@@ -70,7 +70,7 @@ func TestARestoreThatCannotBeFinishedFailsTheNode(t *testing.T) {
 
 // The node has lost its state but kept its identity, and then hears from a leader with another
 // cluster ID or bootstrap ID.
-func TestAForeignFoundingIsNotApplied(t *testing.T) {
+func TestFSMRejectsGenesisAndSnapshotOfAnotherBootstrap(t *testing.T) {
 	genesis := func(id, founding string) state.Genesis {
 		return state.Genesis{Cluster: "c", ClusterID: id, Founding: founding, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
 	}
@@ -110,9 +110,9 @@ func TestAForeignFoundingIsNotApplied(t *testing.T) {
 	}
 }
 
-func TestABadSnapshotDoesNotFailTheNode(t *testing.T) {
+func TestCorruptSnapshotDoesNotFailNode(t *testing.T) {
 	f, failures := testFSM(&durable.MemoryIdentity{})
-	snap := founded(t, 10)
+	snap := bootstrappedSnapshot(t, 10)
 	snap[len(snap)-1] ^= 1
 	var se *files.SnapshotError
 	if err := f.Restore(io.NopCloser(bytes.NewReader(snap))); !errors.As(err, &se) || len(*failures) != 0 {
@@ -121,9 +121,9 @@ func TestABadSnapshotDoesNotFailTheNode(t *testing.T) {
 }
 
 // A large restore takes minutes, during which the follower must still be able to report its status.
-func TestAFollowerAnswersWhileItRestores(t *testing.T) {
+func TestRestoreDoesNotBlockReaders(t *testing.T) {
 	f, _ := testFSM(&durable.MemoryIdentity{})
-	snap := founded(t, 10)
+	snap := bootstrappedSnapshot(t, 10)
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() { done <- f.Restore(r) }()
@@ -155,18 +155,18 @@ func TestAFollowerAnswersWhileItRestores(t *testing.T) {
 }
 
 // recordingSink is a snapshot sink that records whether it was closed or canceled.
-type cancelled struct {
+type recordingSink struct {
 	bytes.Buffer
 	closed, canceled bool
 }
 
-func (c *cancelled) ID() string    { return "s" }
-func (c *cancelled) Close() error  { c.closed = true; return nil }
-func (c *cancelled) Cancel() error { c.canceled = true; return nil }
+func (c *recordingSink) ID() string    { return "s" }
+func (c *recordingSink) Close() error  { c.closed = true; return nil }
+func (c *recordingSink) Cancel() error { c.canceled = true; return nil }
 
-func TestASnapshotIsGivenUpWhenANewerOneIsInstalled(t *testing.T) {
+func TestSnapshotIsCanceledWhenNewerOneIsInstalled(t *testing.T) {
 	f, _ := testFSM(&durable.MemoryIdentity{})
-	if err := f.Restore(io.NopCloser(bytes.NewReader(founded(t, 10)))); err != nil {
+	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); err != nil {
 		t.Fatal(err)
 	}
 	for _, overtaken := range []bool{false, true} {
@@ -175,11 +175,11 @@ func TestASnapshotIsGivenUpWhenANewerOneIsInstalled(t *testing.T) {
 			t.Fatal(err)
 		}
 		if overtaken {
-			if err := f.Restore(io.NopCloser(bytes.NewReader(founded(t, 20)))); err != nil {
+			if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 20)))); err != nil {
 				t.Fatal(err)
 			}
 		}
-		var sink cancelled
+		var sink recordingSink
 		err = snap.Persist(&sink)
 		snap.Release()
 		if (err != nil) != overtaken || sink.closed == overtaken || sink.canceled != overtaken {

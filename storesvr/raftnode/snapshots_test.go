@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-func TestAStoppingNodeGivesItsSnapshotUp(t *testing.T) {
+func TestStoppingNodeCancelsSnapshot(t *testing.T) {
 	f, failures := testFSM(&durable.MemoryIdentity{})
-	if err := f.Restore(io.NopCloser(bytes.NewReader(founded(t, 10)))); err != nil {
+	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -23,7 +23,7 @@ func TestAStoppingNodeGivesItsSnapshotUp(t *testing.T) {
 	}
 	defer snap.Release()
 	cancel()
-	var sink cancelled
+	var sink recordingSink
 	if err := snap.Persist(&sink); !errors.Is(err, ErrStopping) || sink.closed || !sink.canceled || len(*failures) != 0 {
 		t.Errorf("%v, closed %v, canceled %v, the node was told %v", err, sink.closed, sink.canceled, *failures)
 	}

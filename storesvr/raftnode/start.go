@@ -18,12 +18,12 @@ import (
 // closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
-		calls: calls{cfg: cfg, underWay: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
+		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
 		st:    st, log: cfg.Logger, leads: make(chan bool, 16),
 	}
 	g.clusterVersion = g.ClusterVersion
 	g.compared = newComparison(g)
-	g.host = &host{Group: g, born: map[string]string{}, told: map[string]string{}}
+	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}}
 	if err := g.start(tr); err != nil {
 		return nil, errors.Join(err, guard.CloseTransport(tr), st.Close())
 	}
@@ -76,7 +76,7 @@ func (g *Group) start(tr raft.Transport) error {
 	if g.introducer != nil {
 		g.introducer.SetHost(g.host)
 	}
-	g.wg.Go(g.host.meetPeers)
+	g.wg.Go(g.host.runPeerExchange)
 	g.wg.Go(g.compared.run)
 	g.wg.Go(func() { g.contact.Run(g.leaving) })
 	return nil

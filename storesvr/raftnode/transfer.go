@@ -52,7 +52,7 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 // term, so no further transfer is attempted in a term in which one has timed out.
 func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 	term := c.raft.CurrentTerm()
-	if c.transferred.Load() == term {
+	if c.transferTimeoutTerm.Load() == term {
 		return errTransferOnce
 	}
 	try := func() error {
@@ -70,7 +70,7 @@ func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 		err = try()
 	}
 	if err != nil && (time.Since(began) >= c.cfg.Timeout || errors.As(err, new(*UnknownOutcomeError))) {
-		c.transferred.Store(term)
+		c.transferTimeoutTerm.Store(term)
 	}
 	return err
 }

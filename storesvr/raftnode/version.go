@@ -44,7 +44,7 @@ func (g *Group) CheckMembersSupport(ctx context.Context, version uint32) error {
 			if g.contact.Since(s.ID) > 0 {
 				return fmt.Errorf("store %s does not answer heartbeats", s.ID)
 			}
-			p, err := g.host.visit(s)
+			p, err := g.host.handshake(s)
 			if err != nil {
 				return fmt.Errorf("store %s is unreachable", s.ID)
 			}

@@ -63,7 +63,7 @@ func validGenesis(g *Genesis) bool {
 	if !validText(g.Cluster) || !validText(g.ClusterID) || !validText(g.Set) ||
 		g.Sections == 0 || g.Sections > SectionsMax ||
 		sets.CheckSpaces(g.Spaces) != nil ||
-		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > leaseMost {
+		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
 	// A new Set owns either everything (the directory Set) or nothing, since the directory would
@@ -116,8 +116,8 @@ func (c SetDraining) apply(s *State, _ uint64, _ *Reply) Refusal {
 }
 
 func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
-	if !s.Bugs.TrustOldStore && s.forgot(b.Session, b.Incarnation, b.Acked) {
-		return s.closeOldStore(index, b.Session, b.Acked, rep)
+	if !s.Bugs.TrustOldStore && s.isStale(b.Session, b.Incarnation, b.Acked) {
+		return s.closeAsStale(index, b.Session, b.Acked, rep)
 	}
 	if refusal := s.admitBatch(&b); refusal != OK {
 		return refusal
@@ -157,7 +157,7 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 			results[i] = s.extend(sec, op)
 		case OpReturn, OpAdvance:
 			if op.Kind == OpReturn {
-				results[i] = s.handBack(b.Session, op)
+				results[i] = s.releaseKey(b.Session, op)
 			} else {
 				results[i] = s.advance(b.Session, sec, op)
 			}

@@ -90,14 +90,14 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	case rec.Epoch != 0 && rec.Moved:
 		return bad("acquired, but marked as if not since it came here")
 	}
-	if err := checkLedger(rec, gaps); err != nil {
+	if err := checkGaps(rec, gaps); err != nil {
 		return bad(err.Error())
 	}
 	return nil
 }
 
 // checkGaps verifies that a key's gaps are well formed and consistent with its record.
-func checkLedger(rec Record, gaps []Gap) error {
+func checkGaps(rec Record, gaps []Gap) error {
 	if len(gaps) > GapsMax {
 		return errors.New("ledger too long")
 	}

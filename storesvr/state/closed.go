@@ -100,7 +100,7 @@ func (m *Meta) SkipDirectoryVersions() {
 
 // isStale reports whether a session has received the reply to a batch that this state does not
 // include, which proves that the state is an old copy.
-func (m *Meta) forgot(id terms.SessionID, incarnation terms.Incarnation, acked terms.BatchSeq) bool {
+func (m *Meta) isStale(id terms.SessionID, incarnation terms.Incarnation, acked terms.BatchSeq) bool {
 	if acked == 0 {
 		return false
 	}
@@ -112,7 +112,7 @@ func (m *Meta) forgot(id terms.SessionID, incarnation terms.Incarnation, acked t
 }
 
 // closeAsStale closes the Set because one session has shown that the state is stale.
-func (s *State) closeOldStore(index uint64, id terms.SessionID, acked terms.BatchSeq, rep *Reply) Refusal {
+func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.BatchSeq, rep *Reply) Refusal {
 	Close{Reason: fmt.Sprintf(
 		"session %d was answered batch %d, which the stores do not know: an old copy of their data was put back", id, acked)}.apply(s, index, rep)
 	rep.Detail = s.Meta.Closed
@@ -127,13 +127,13 @@ func (s *State) closeOldStore(index uint64, id terms.SessionID, acked terms.Batc
 
 // record returns a key's record with any pending restore margin applied. hole is the resulting gap,
 // which is not stored yet, or zero if there is none.
-func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.raise(s.Keys.Get(k)) }
+func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
 
 // withMargin returns a record with any pending restore margin applied, and the resulting gap. It
 // never changes a record that a live owner holds, because closing the Set ends all sessions and no
 // key is acquired while it is closed.
-func (s *State) raise(rec Record, known bool) (Record, Gap) {
-	by := s.behind(&rec, known)
+func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
+	by := s.pendingMargin(&rec, known)
 	if by == 0 {
 		return rec, Gap{}
 	}
@@ -149,7 +149,7 @@ func (s *State) raise(rec Record, known bool) (Record, Gap) {
 }
 
 // pendingMargin returns the restore margin that has not been applied to a record yet.
-func (s *State) behind(rec *Record, known bool) terms.Seq {
+func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	switch {
 	case s.Bugs.ForgetRaise:
 		return 0
@@ -164,17 +164,17 @@ func (s *State) behind(rec *Record, known bool) terms.Seq {
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {
-		s.writeRaise(k, &rec, known)
+		s.storeMargin(k, &rec, known)
 	}
 	return rec
 }
 
-func (s *State) writeRaise(k terms.Key, rec *Record, known bool) {
-	if s.behind(rec, known) == 0 {
+func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
+	if s.pendingMargin(rec, known) == 0 {
 		return
 	}
 	var hole Gap
-	if *rec, hole = s.raise(*rec, known); hole.To != 0 {
+	if *rec, hole = s.withMargin(*rec, known); hole.To != 0 {
 		declare(s.Keys, k, hole)
 	}
 	s.put(k, *rec)

@@ -12,7 +12,7 @@ import (
 )
 
 // changeDirectory applies a change to the directory, and puts the reason for any rejection in rep.
-func direct(s *State, index uint64, rep *Reply, change func(*sets.Directory) error) Refusal {
+func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Directory) error) Refusal {
 	d := s.Directory
 	if d == nil {
 		return notTheDirectory(rep)
@@ -38,7 +38,7 @@ func notTheDirectory(rep *Reply) Refusal {
 }
 
 func (c AddSpace) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error {
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error {
 		version := d.Map.Version
 		err := d.AddSpace(c.Space, s.Spaces())
 		if d.Map.Version != version {
@@ -49,31 +49,31 @@ func (c AddSpace) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 func (c CreateSet) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.CreateSet(c.Name, c.Stores) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.CreateSet(c.Name, c.Stores) })
 }
 
 func (c UpdateSet) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.UpdateSet(c.Name, c.Stores) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.UpdateSet(c.Name, c.Stores) })
 }
 
 func (c RetireSet) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.RetireSet(c.Name) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.RetireSet(c.Name) })
 }
 
 func (c OpenPart) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.OpenPart(c.Move, c.Part, c.Range) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.OpenPart(c.Move, c.Part, c.Range) })
 }
 
 func (c CommitPart) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.CommitPart(c.Move, c.Part, c.Keys, c.Checksum, c.FrozenUS) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.CommitPart(c.Move, c.Part, c.Keys, c.Checksum, c.FrozenUS) })
 }
 
 func (c AbortPart) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.AbortPart(c.Move, c.Part, c.Reason) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.AbortPart(c.Move, c.Part, c.Reason) })
 }
 
 func (c EndPart) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error {
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error {
 		err := d.EndPart(c.Move, c.Part, c.NowMS)
 		if err == nil && c.Next != (sets.Range{}) {
 			_ = d.OpenPart(c.Move, c.Part+1, c.Next) // fails harmlessly if the migration was aborted meanwhile
@@ -83,11 +83,11 @@ func (c EndPart) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 func (c AbortMove) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.AbortMove(c.Move, c.Reason, c.NowMS) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.AbortMove(c.Move, c.Reason, c.NowMS) })
 }
 
 func (c StartMove) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) (err error) {
+	return changeDirectory(s, index, rep, func(d *sets.Directory) (err error) {
 		rep.Move, err = d.StartMove(c.From, c.To, c.Ranges, s.Spaces(), c.NowMS)
 		return err
 	})
@@ -100,7 +100,7 @@ func (c PutMap) apply(s *State, index uint64, _ *Reply) Refusal {
 	if !s.validMap(c.Published) {
 		return RefusedInvalid
 	}
-	s.learn(index, c.Published)
+	s.cacheMap(index, c.Published)
 	return OK
 }
 
@@ -125,7 +125,7 @@ func startsWith(all, first []terms.Space) bool {
 
 // cacheMap stores p if it is newer than the cached map. It does nothing in the directory Set, which
 // holds the original.
-func (m *Meta) learn(index uint64, p sets.Published) {
+func (m *Meta) cacheMap(index uint64, p sets.Published) {
 	if m.Directory == nil && p.Map.Version > m.Published.Map.Version {
 		m.Published = p
 		m.RouteVersion = index

@@ -17,9 +17,9 @@ func (w *world) disaster() {
 		n := w.nodes[w.intn(len(w.nodes))]
 		w.arenas = append(w.arenas, arenaCopy{n, n.arena.clone()})
 	case 6, 7:
-		w.putBackArena()
+		w.restoreOldArena()
 	case 8:
-		w.putBackStores()
+		w.restoreOldStores()
 	case 9:
 		w.closeSet()
 	default:
@@ -44,7 +44,7 @@ func (a arena) clone() arena {
 // restoreOldArena restarts a node from an old copy of its arena. It picks only a copy that the
 // state machine can detect, because a later batch was applied. The leader detects other stale
 // arenas through heartbeats.
-func (w *world) putBackArena() {
+func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return
 	}
@@ -60,7 +60,7 @@ func (w *world) putBackArena() {
 
 // restoreOldStores replaces the stores' state with an old copy. A node that has the reply to a
 // later batch then closes the Set. If there is no such node, the operator closes it.
-func (w *world) putBackStores() {
+func (w *world) restoreOldStores() {
 	if len(w.stores) == 0 {
 		return
 	}
@@ -95,7 +95,7 @@ func (w *world) reopen() {
 		return
 	}
 	for _, n := range w.nodes {
-		n.leased = n.leased && w.s.Meta.Sessions[n.arena.session] != nil && w.knows(n)
+		n.leased = n.leased && w.s.Meta.Sessions[n.arena.session] != nil && w.sessionMatches(n)
 	}
 	margin := terms.Seq(0)
 	for k, h := range w.seen {

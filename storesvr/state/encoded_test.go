@@ -15,7 +15,7 @@ import (
 
 // Every reachable meta state must survive encoding, and a truncated or padded encoding must be
 // rejected.
-func TestEveryStateReadsBack(t *testing.T) {
+func TestMetaEncodingRoundTripsForReachableStates(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {
 		b := codec.EncodeMeta(nil, &m)

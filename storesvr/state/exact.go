@@ -41,7 +41,7 @@ type (
 )
 
 func (c SetExact) apply(s *State, index uint64, rep *Reply) Refusal {
-	return direct(s, index, rep, func(d *sets.Directory) error { return d.SetExact(c.Space, c.Exact, c.NowMS, s.Spaces()) })
+	return changeDirectory(s, index, rep, func(d *sets.Directory) error { return d.SetExact(c.Space, c.Exact, c.NowMS, s.Spaces()) })
 }
 
 func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
@@ -154,7 +154,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	}
 	res := OpResult{Floor: last, Bound: last + op.Step}
 	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(s.Keys.Gaps(op.Key), last)
+		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
 	// Moved lets the last owner repeat its release, whose reply it may not have received.
 	rec.HoleAtFloor, rec.Moved = false, true
@@ -174,7 +174,7 @@ func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 	for len(gaps) > 0 && gaps[len(gaps)-1].To > res.Floor {
 		gaps = gaps[:len(gaps)-1]
 	}
-	res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(gaps, res.Floor)
+	res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(gaps, res.Floor)
 	res.Replayed = true
 	return res
 }

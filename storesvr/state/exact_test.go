@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// oneOwner is a Set with one section and one key. Session 1 owns the section; session 2 owns nothing.
+// checkSingleOwner is a Set with one section and one key. Session 1 owns the section; session 2 owns nothing.
 type oneOwner struct {
 	*State
 	t   *testing.T
@@ -76,7 +76,7 @@ func (w *oneOwner) expect(session terms.SessionID, op Op, want OpResult) {
 
 func allocOp(id byte, n terms.Seq) Op { return Op{Kind: OpAlloc, ID: [16]byte{id}, Step: n} }
 
-func TestAnySessionAllocatesAndRepeatsExactNumbers(t *testing.T) {
+func TestAnySessionCanAllocateAndReplayInExactSpace(t *testing.T) {
 	w := newOneOwner(t)
 	w.setExact(true)
 	w.expect(2, allocOp(1, 3), OpResult{Bound: 3})
@@ -91,7 +91,7 @@ func TestAnySessionAllocatesAndRepeatsExactNumbers(t *testing.T) {
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
 }
 
-func TestAKeyIsEitherReservedOrExact(t *testing.T) {
+func TestReservationAndExactAllocationExcludeEachOther(t *testing.T) {
 	w := newOneOwner(t)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
 	w.must(Op{Kind: OpExtend, Step: 100})
@@ -109,7 +109,7 @@ func TestAKeyIsEitherReservedOrExact(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
 }
 
-func TestAReservationLostDuringASwitchIsADeclaredGap(t *testing.T) {
+func TestReservationLostDuringSwitchToExactBecomesGap(t *testing.T) {
 	w := newOneOwner(t)
 	w.must(Op{Kind: OpExtend, Step: 100})
 	w.setExact(true)
@@ -123,7 +123,7 @@ func TestAReservationLostDuringASwitchIsADeclaredGap(t *testing.T) {
 	w.expect(2, allocOp(1, 1), first)
 }
 
-func TestAnExactKeyEndsAtMaxSeq(t *testing.T) {
+func TestExactAllocationStopsAtMaxSeq(t *testing.T) {
 	w := newOneOwner(t)
 	w.setExact(true)
 	w.must(Op{Kind: OpAdvanceExact, To: terms.MaxSeq - 1, Issued: true})

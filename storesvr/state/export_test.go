@@ -27,4 +27,4 @@ func (e *Events) Bytes() (n int) {
 	return n
 }
 
-func (s *State) Join(kr KeyedRecord) { s.join(&kr) }
+func (s *State) Join(kr KeyedRecord) { s.mergeRecord(&kr) }

@@ -33,7 +33,7 @@ func (c Preload) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedRange
 	}
 	for i := range c.Records {
-		s.join(&c.Records[i])
+		s.mergeRecord(&c.Records[i])
 	}
 	return OK
 }

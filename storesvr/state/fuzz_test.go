@@ -39,7 +39,7 @@ func fuzzDecoder[T any](f *testing.F, enc func([]byte, T) []byte, dec func([]byt
 }
 
 func FuzzDecodeCommand(f *testing.F) {
-	for _, c := range fuzzPlay() {
+	for _, c := range sampleCommands() {
 		f.Add(codec.EncodeCommand(nil, c))
 	}
 	fuzzDecoder(f, codec.EncodeCommand, codec.DecodeCommand)
@@ -47,7 +47,7 @@ func FuzzDecodeCommand(f *testing.F) {
 
 func FuzzDecodeReply(f *testing.F) {
 	s := New(NewMapKeys())
-	for i, c := range fuzzPlay() {
+	for i, c := range sampleCommands() {
 		f.Add(codec.EncodeReply(nil, s.Apply(uint64(i), c)))
 	}
 	fuzzDecoder(f, codec.EncodeReply, codec.DecodeReply)
@@ -55,7 +55,7 @@ func FuzzDecodeReply(f *testing.F) {
 
 func FuzzDecodeMeta(f *testing.F) {
 	s := New(NewMapKeys())
-	for i, c := range fuzzPlay() {
+	for i, c := range sampleCommands() {
 		s.Apply(uint64(i), c)
 		f.Add(codec.EncodeMeta(nil, &s.Meta))
 	}
@@ -97,13 +97,13 @@ func FuzzDecodeRecords(f *testing.F) {
 // and the final state can be encoded and decoded.
 func FuzzApply(f *testing.F) {
 	var play []byte
-	for _, c := range fuzzPlay() {
+	for _, c := range sampleCommands() {
 		play = appendFramed(play, c)
 	}
 	f.Add(play)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := New(NewMapKeys())
-		s.Apply(1, fuzzPlay()[0])
+		s.Apply(1, sampleCommands()[0])
 		for index := uint64(2); len(b) >= 2; index++ {
 			n := min(int(binary.BigEndian.Uint16(b)), len(b)-2)
 			c, err := codec.DecodeCommand(b[2 : 2+n])
@@ -135,7 +135,7 @@ func appendFramed(b []byte, c Command) []byte {
 }
 
 // sampleCommands returns a short cluster history that covers most kinds of command.
-func fuzzPlay() []Command {
+func sampleCommands() []Command {
 	key, name := uid(5), terms.Key{Space: 2, Hi: 1, Lo: 2}
 	part := sets.Range{Space: 1, Last: 511}
 	return []Command{
@@ -202,12 +202,12 @@ func fuzzPlay() []Command {
 		SetLease{TTL: 10 * time.Second},
 		SetLease{TTL: time.Second},
 		SettleLease{TTL: time.Second},
-		PutUser{User: boss(1).List[0], Key: "k"},
+		PutUser{User: adminUsers(1).List[0], Key: "k"},
 		PutUser{User: access.User{Name: "app", Role: access.Read, Space: "conv", Prefix: "im:", Rate: 9}},
 		DropUser{Name: "app"},
 		BeginCutover{Cutover: fromRedis, Key: "k"},
 		EndCutover{ID: fromRedis.ID},
-		PutUsers{Users: boss(9)},
+		PutUsers{Users: adminUsers(9)},
 		Note{Events: []Event{{TimeMS: 5, Kind: "drain", Set: "s", About: "a1", User: "boss", From: "h:1", Detail: "d", Failed: true}}},
 		Close{Reason: "r"},
 		Register{Node: "d", Addr: "d:1"},

@@ -81,7 +81,7 @@ func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 		next = *in
 	}
 	for i := range c.Records {
-		if s.join(&c.Records[i]) {
+		if s.mergeRecord(&c.Records[i]) {
 			next.Keys++
 		}
 	}
@@ -122,7 +122,7 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 
 // mergeRecord keeps the newer record of a key, and reports whether anything changed. It applies no
 // restore margin, because the source has applied its own and any local leftover is older.
-func (s *State) join(kr *KeyedRecord) bool {
+func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
 	if !s.Bugs.RaiseImports {
@@ -162,7 +162,7 @@ func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	case in == nil || in.Phase == InDiscarded:
 		return RefusedOldPart
 	case in.Phase == InActive:
-		s.learn(index, c.Published)
+		s.cacheMap(index, c.Published)
 		return OK
 	case sets.OverlapAny(s.Meta.Ranges, in.Range):
 		return RefusedRange
@@ -173,7 +173,7 @@ func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	active := *in
 	active.Phase = InActive
 	s.Meta.In[c.Move] = &active
-	s.learn(index, c.Published)
+	s.cacheMap(index, c.Published)
 	s.Meta.RouteVersion = index
 	return OK
 }

@@ -21,7 +21,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	var rec Record
 	var refusal Refusal
 	if old.Epoch == op.Epoch {
-		rec, refusal = raised(old, op)
+		rec, refusal = extendedRecord(old, op)
 	} else {
 		rec, refusal = s.acquired(sec, old, op)
 	}
@@ -34,7 +34,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	}
 	res := OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = holeAt(s.Keys.Gaps(op.Key), rec.Floor)
+		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), rec.Floor)
 	}
 	return res
 }
@@ -65,7 +65,7 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 
 // extendedRecord returns the record after a further reservation in the same epoch. Cur is 0 if the
 // owner lost the reply to its first reservation.
-func raised(rec Record, op *Op) (Record, Refusal) {
+func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
 	}
@@ -82,13 +82,13 @@ func raised(rec Record, op *Op) (Record, Refusal) {
 
 // releaseKey releases a key at exactly the last number that the owner issued. It is the only
 // operation that lowers a bound.
-func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
+func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
 	}
 	rec := s.touch(op.Key)
 	last := op.Cur
-	if beforeHole(s.Keys, op.Key, rec, op.Cur) {
+	if onlyGapAbove(s.Keys, op.Key, rec, op.Cur) {
 		last = rec.Floor
 	}
 	switch {
@@ -98,7 +98,7 @@ func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
 	case rec.Moved && last < rec.Floor:
 		// This is a retry too, and the key has since been migrated, seeded or allocated exactly.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
-	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.saidAll(session, op.Key):
+	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
 	}
 	s.put(op.Key, Record{
@@ -113,11 +113,11 @@ func (s *State) handBack(session terms.SessionID, op *Op) OpResult {
 // the floor. An owner at cur is then consistent but has not learned of the gap, for example because
 // it lost the replies to a release and an advance. Any other cur below the floor means that the
 // owner has forgotten numbers that it issued.
-func beforeHole(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
+func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
 	}
-	from, _, _ := holeAt(keys.Gaps(k), rec.Floor)
+	from, _, _ := gapEndingAt(keys.Gaps(k), rec.Floor)
 	return from <= cur+1
 }
 
@@ -138,7 +138,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 		if op.Cur == 0 {
 			back.Cur = rec.Floor // the owner lost the reply to its first reservation, and issued nothing
 		}
-		if res := s.handBack(session, &back); res.Refusal != OK {
+		if res := s.releaseKey(session, &back); res.Refusal != OK {
 			return res
 		}
 		rec, _ = s.record(op.Key)
@@ -209,7 +209,7 @@ func withGap(old []Gap, g Gap) []Gap {
 		gaps = append(gaps, g)
 	}
 	if len(gaps) > GapsMax {
-		gaps[1] = joined(gaps[0], gaps[1])
+		gaps[1] = mergeGaps(gaps[0], gaps[1])
 		gaps = gaps[1:]
 	}
 	return gaps
@@ -217,11 +217,11 @@ func withGap(old []Gap, g Gap) []Gap {
 
 // mergeGaps returns a gap that spans both a and b. If either was caused by machine loss, so is the
 // result.
-func joined(a, b Gap) Gap {
-	return Gap{From: a.From, To: b.To, Cause: graver(a.Cause, b.Cause), Epoch: b.Epoch, Merged: true}
+func mergeGaps(a, b Gap) Gap {
+	return Gap{From: a.From, To: b.To, Cause: dominantCause(a.Cause, b.Cause), Epoch: b.Epoch, Merged: true}
 }
 
-func graver(a, b Cause) Cause {
+func dominantCause(a, b Cause) Cause {
 	if a == CauseMachineLoss || b == CauseMachineLoss {
 		return CauseMachineLoss
 	}
@@ -231,14 +231,14 @@ func graver(a, b Cause) Cause {
 // gapEndingAt returns the newest gap if it ends at floor, extended by the earlier gaps that are
 // adjacent to it. No number is known to have been issued between adjacent gaps, so clients may not
 // have been told of any of them.
-func holeAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
+func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]
 		switch {
 		case to == 0 && g.To == floor:
 			from, to, cause = g.From, g.To, g.Cause
 		case to != 0 && g.To+1 == from && !g.Merged:
-			from, cause = g.From, graver(g.Cause, cause)
+			from, cause = g.From, dominantCause(g.Cause, cause)
 		default:
 			return from, to, cause
 		}

@@ -11,10 +11,10 @@ import (
 // leaseExceedsMax simulates a leader that changes the lease duration, and sends SettleLease once
 // every holder has the new duration. It reports whether an outstanding lease ever exceeded
 // LeaseMax.
-func leaseOutlives(seed uint64, bugs Bugs) bool {
+func leaseExceedsMax(seed uint64, bugs Bugs) bool {
 	r := rand.New(rand.NewPCG(seed, 5))
 	s := New(NewMapKeys())
-	s.Apply(1, fuzzPlay()[0])
+	s.Apply(1, sampleCommands()[0])
 	s.Bugs = bugs
 	holders := make([]time.Duration, 3)
 	for range 40 {
@@ -37,13 +37,13 @@ func leaseOutlives(seed uint64, bugs Bugs) bool {
 	return false
 }
 
-func TestNoLeaseOutlivesTheLongest(t *testing.T) {
+func TestNoOutstandingLeaseExceedsLeaseMax(t *testing.T) {
 	missed := true
 	for seed := range uint64(1000) {
-		if leaseOutlives(seed, Bugs{}) {
+		if leaseExceedsMax(seed, Bugs{}) {
 			t.Fatalf("seed %d: a lease is out that the leader does not count with", seed)
 		}
-		missed = missed && !leaseOutlives(seed, Bugs{ForgetLongLease: true})
+		missed = missed && !leaseExceedsMax(seed, Bugs{ForgetLongLease: true})
 	}
 	if missed {
 		t.Error("a state that forgets longer leases did as well")

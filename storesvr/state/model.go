@@ -254,7 +254,7 @@ type KeyedRecord struct {
 // For a key that this Set does not own, Effective keeps the bound and epoch, so the result equals
 // the owning Set's only if it was fully imported. Effective reads only the meta state of st.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
-	rec, hole := st.raise(rec, true)
+	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {
 		gaps = withGap(gaps, hole)
 	}
@@ -282,7 +282,7 @@ func (kr *KeyedRecord) check() error {
 	if kr.Epoch != 0 || kr.Floor != kr.Bound {
 		return fmt.Errorf("key %v: numbers of it are at risk", kr.Key)
 	}
-	return checkLedger(kr.record(), kr.Gaps)
+	return checkGaps(kr.record(), kr.Gaps)
 }
 
 // MapKeys is an in-memory implementation of Keys, for simulations and as a reference in tests.

@@ -12,7 +12,7 @@ func seeded(seed uint64, bugs Bugs) *world {
 	return newWorld(bugs, rand.New(rand.NewPCG(seed, 0)).IntN)
 }
 
-func TestManySeededClustersKeepTheGuarantees(t *testing.T) {
+func TestRandomizedClustersIssueUniqueOrderedNumbers(t *testing.T) {
 	testenv.Slow(t)
 	issued := 0
 	for seed := range uint64(1500) {
@@ -37,7 +37,7 @@ func TestManySeededClustersKeepTheGuarantees(t *testing.T) {
 	}
 }
 
-func TestEachMechanismIsMissedWhenSwitchedOff(t *testing.T) {
+func TestSimulationDetectsEachDisabledSafetyMechanism(t *testing.T) {
 	testenv.Slow(t)
 	for name, bugs := range map[string]Bugs{
 		"epoch fence":       {SkipEpochFence: true},

@@ -11,12 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-type posting struct {
+type chunkID struct {
 	move sets.MoveID
 	part sets.Part
 }
 
-type posted struct {
+type inFlightCommand struct {
 	set string
 	c   Command
 }
@@ -63,7 +63,7 @@ func (w *moveWorld) resolve(set string) {
 
 // abandonTarget ends a migration without the target's acknowledgment. Sometimes it then runs enough
 // other migrations for the directory to forget this one.
-func (w *moveWorld) giveUp(m sets.Move) {
+func (w *moveWorld) abandonTarget(m sets.Move) {
 	w.post(m.From, Thaw{Move: m.ID, Part: m.Part, Forced: true})
 	if out := w.sets[m.From].Meta.Out[m.ID]; out == nil || out.Part != m.Part || out.Phase != OutThawed {
 		return
@@ -83,7 +83,7 @@ func (w *moveWorld) giveUp(m sets.Move) {
 // post sends a command over an unreliable network, which may delay, duplicate or drop it.
 func (w *moveWorld) post(set string, c Command) Reply {
 	if w.intn(4) == 0 && len(w.flight) < 24 {
-		w.flight = append(w.flight, posted{set, c})
+		w.flight = append(w.flight, inFlightCommand{set, c})
 	}
 	if w.intn(8) == 0 {
 		return Reply{Refusal: RefusedInvalid} // the command is lost
@@ -167,7 +167,7 @@ func (w *moveWorld) drive() {
 		}
 	case sets.PartAborted:
 		if m.State == sets.MoveAborting && w.intn(2) == 0 {
-			w.giveUp(m)
+			w.abandonTarget(m)
 			return
 		}
 		w.post(m.To, Discard{Move: m.ID, Part: m.Part})
@@ -206,7 +206,7 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 			w.post(m.To, w.importOf(&m, src))
 			// One delivered import must make the two Sets agree, because a frozen range does not
 			// change.
-			if w.differs[posting{id, p}]++; w.differs[posting{id, p}] > 20 {
+			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
 			return
@@ -233,7 +233,7 @@ func (w *moveWorld) importOf(m *sets.Move, records []KeyedRecord) Import {
 
 // stuckImports lists the ended migrations for which a target Set is still importing after it has
 // consulted the directory.
-func (w *moveWorld) standing() (out []string) {
+func (w *moveWorld) stuckImports() (out []string) {
 	for _, name := range w.names {
 		w.resolve(name)
 		for id, in := range w.sets[name].Meta.In {

@@ -25,18 +25,18 @@ type moveWorld struct {
 	sets  map[string]*State
 	names []string
 	// owners maps each Set's name to its AllocSvr.
-	owners map[string]*mover
+	owners map[string]*setOwner
 	// flight holds the delayed and duplicated commands that are still in flight.
-	flight []posted
+	flight []inFlightCommand
 	keys   []terms.Key
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
-	said map[terms.Key]terms.Seq
+	highestRead map[terms.Key]terms.Seq
 	// early and lax simulate driver bugs: activating before the commit, and comparing only the
 	// floors.
 	early, lax bool
 	// differs counts, for each chunk, the comparisons in which source and target differed.
-	differs map[posting]int
+	differs map[chunkID]int
 	moved   int
 	// raised is the sum of all restore margins.
 	raised terms.Seq
@@ -56,7 +56,7 @@ type settling struct {
 }
 
 // setOwner is a Set's only AllocSvr.
-type mover struct {
+type setOwner struct {
 	session terms.SessionID
 	epoch   map[terms.Section]terms.Epoch
 	seq     terms.BatchSeq
@@ -70,8 +70,8 @@ var neverServed = uid(terms.BlockSize + 1)
 
 func newMoveWorld(bugs Bugs, intn func(int) int) *moveWorld {
 	w := &moveWorld{
-		intn: intn, sets: map[string]*State{}, owners: map[string]*mover{}, seen: map[terms.Key]*history{}, said: map[terms.Key]terms.Seq{}, listed: map[settling]bool{},
-		names: []string{"a", "b"}, early: bugs.ActivateBeforeCommit, lax: bugs.KeepLeftovers, differs: map[posting]int{},
+		intn: intn, sets: map[string]*State{}, owners: map[string]*setOwner{}, seen: map[terms.Key]*history{}, highestRead: map[terms.Key]terms.Seq{}, listed: map[settling]bool{},
+		names: []string{"a", "b"}, early: bugs.ActivateBeforeCommit, lax: bugs.KeepLeftovers, differs: map[chunkID]int{},
 	}
 	spaces := []terms.Space{{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 4*terms.BlockSize - 1}}
 	for _, name := range w.names {
@@ -113,7 +113,7 @@ func (w *moveWorld) apply(set string, c Command) Reply {
 // register starts a new AllocSvr and assigns all sections to it.
 func (w *moveWorld) register(set string) {
 	r := w.apply(set, Register{Node: set, Addr: "x"})
-	m := &mover{session: r.Session.ID, epoch: map[terms.Section]terms.Epoch{}, cells: map[terms.Key]*cell{}}
+	m := &setOwner{session: r.Session.ID, epoch: map[terms.Section]terms.Epoch{}, cells: map[terms.Key]*cell{}}
 	var as []Assignment
 	for sec := range terms.Section(moveSections) {
 		as = append(as, Assignment{Section: sec, To: m.session})
@@ -133,8 +133,8 @@ func (w *moveWorld) run(steps int) {
 				w.violated("set %s: %v", name, err)
 			}
 		}
-		w.oneOwner()
-		w.neverBack()
+		w.checkSingleOwner()
+		w.checkMonotonicReads()
 		if w.wrong != nil {
 			return
 		}
@@ -142,7 +142,7 @@ func (w *moveWorld) run(steps int) {
 }
 
 // checkSingleOwner verifies that no key can be acquired in both Sets.
-func (w *moveWorld) oneOwner() {
+func (w *moveWorld) checkSingleOwner() {
 	for _, k := range w.keys {
 		if w.sets["a"].AdmitKey(k) == OK && w.sets["b"].AdmitKey(k) == OK {
 			w.violated("both sets serve %v", k)
@@ -151,14 +151,14 @@ func (w *moveWorld) oneOwner() {
 }
 
 // checkMonotonicReads verifies that a key never reads lower than it did before in any Set.
-func (w *moveWorld) neverBack() {
+func (w *moveWorld) checkMonotonicReads() {
 	for _, k := range append(w.keys, neverServed) {
 		for _, name := range w.names {
 			if s := w.sets[name]; s.MaySpeak(k) {
-				if v := s.Value(k); v < w.said[k] {
-					w.violated("key %v reads as %d in set %s, and read as %d before", k, v, name, w.said[k])
+				if v := s.Value(k); v < w.highestRead[k] {
+					w.violated("key %v reads as %d in set %s, and read as %d before", k, v, name, w.highestRead[k])
 				} else {
-					w.said[k] = v
+					w.highestRead[k] = v
 				}
 			}
 		}
@@ -290,19 +290,19 @@ func (w *moveWorld) evict(set string) {
 func (w *moveWorld) closeOrReopen(set string) {
 	s := w.sets[set]
 	if s.Meta.Closed == "" {
-		w.lose(set, 6)
+		w.allowGap(set, 6)
 		w.apply(set, Close{Reason: "r"})
 		w.register(set)
 		return
 	}
 	margin := terms.Seq(w.intn(4))
-	w.lose(set, margin)
+	w.allowGap(set, margin)
 	w.raised += margin
 	w.apply(set, Reopen{Margin: margin})
 }
 
 // allowGap lets each key that a Set owns or is importing skip that many more numbers.
-func (w *moveWorld) lose(set string, numbers terms.Seq) {
+func (w *moveWorld) allowGap(set string, numbers terms.Seq) {
 	coming := func(k terms.Key) bool {
 		for _, in := range w.sets[set].Meta.In {
 			if in.Range.Contains(k.Space, k.Position()) {
@@ -352,7 +352,7 @@ func (w *moveWorld) vacate(set string) {
 // die simulates the machine loss of a Set's owner, and registers a replacement.
 func (w *moveWorld) die(set string) {
 	m := w.owners[set]
-	w.lose(set, 6)
+	w.allowGap(set, 6)
 	w.apply(set, Expire{Session: m.session, Incarnation: 1})
 	w.register(set)
 }
@@ -406,7 +406,7 @@ func movesOf(seed uint64, bugs Bugs) *moveWorld {
 	return newMoveWorld(bugs, rand.New(rand.NewPCG(seed, 4)).IntN)
 }
 
-func TestMovesThereAndBackKeepTheGuarantees(t *testing.T) {
+func TestRandomizedMigrationsIssueUniqueOrderedNumbers(t *testing.T) {
 	testenv.Slow(t)
 	issued, moved, givenUp, forgotten := 0, 0, 0, 0
 	for seed := range uint64(150) {
@@ -415,7 +415,7 @@ func TestMovesThereAndBackKeepTheGuarantees(t *testing.T) {
 		if w.wrong != nil {
 			t.Fatalf("seed %d: %v", seed, w.wrong)
 		}
-		if s := w.standing(); len(s) > 0 || w.wrong != nil {
+		if s := w.stuckImports(); len(s) > 0 || w.wrong != nil {
 			t.Fatalf("seed %d: part of a move that is over stands still: %v %v", seed, s, w.wrong)
 		}
 		givenUp += w.givenUp
@@ -431,7 +431,7 @@ func TestMovesThereAndBackKeepTheGuarantees(t *testing.T) {
 	}
 }
 
-func TestEachMechanismOfMovesIsMissedWhenSwitchedOff(t *testing.T) {
+func TestSimulationDetectsEachDisabledMigrationSafeguard(t *testing.T) {
 	testenv.Long(t)
 	for name, bugs := range map[string]Bugs{
 		"fence of ranges":      {ExtendOutsideRanges: true},

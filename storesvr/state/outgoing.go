@@ -186,7 +186,7 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	case o.Phase == OutThawed:
 		return RefusedThawed
 	case o.Phase == OutGone:
-		m.learn(index, c.Published)
+		m.cacheMap(index, c.Published)
 		return OK
 	case o.Phase == OutFrozen:
 		// Only a sealed chunk can have been committed.
@@ -196,7 +196,7 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	}
 	m.Ranges = sets.Without(m.Ranges, o.Range)
 	m.Out[c.Move] = &Outgoing{Move: o.Move, Part: o.Part, Range: o.Range, To: o.To, Phase: OutGone, Frozen: o.Frozen}
-	m.learn(index, c.Published)
+	m.cacheMap(index, c.Published)
 	m.RouteVersion = index
 	return OK
 }
@@ -226,7 +226,7 @@ func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 
 // hasReleasedRange reports whether the key is in a frozen or sealed chunk that is not waiting for
 // the session. The session then cannot have issued a number that the record does not show.
-func (out Outgoings) saidAll(session terms.SessionID, k terms.Key) bool {
+func (out Outgoings) hasReleasedRange(session terms.SessionID, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {
 		return false

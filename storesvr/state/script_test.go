@@ -65,44 +65,44 @@ func (sc *script) run(t *testing.T, d *datadriven.TestData) string {
 	node := textArg(d, "node", "")
 	switch d.Cmd {
 	case "found":
-		return said(sc.apply(Genesis{
+		return formatReply(sc.apply(Genesis{
 			Cluster: "c", ClusterID: "id", Set: "s1",
 			Sections: arg[uint32](t, d, "sections"), Spaces: terms.DefaultSpaces(), Lease: durationArg(t, d, "lease"),
 		}.OwningAll()))
 	case "register":
-		return said(sc.apply(Register{Node: node, Addr: node + ":1"}))
+		return formatReply(sc.apply(Register{Node: node, Addr: node + ":1"}))
 	case "resume":
-		return said(sc.apply(Resume{
+		return formatReply(sc.apply(Resume{
 			Session: session, From: inc, Addr: "back:1",
 			Acked: arg[terms.BatchSeq](t, d, "acked"), Sent: arg[terms.BatchSeq](t, d, "sent"),
 		}))
 	case "expire":
-		return said(sc.apply(Expire{Session: session, Incarnation: inc}))
+		return formatReply(sc.apply(Expire{Session: session, Incarnation: inc}))
 	case "leave":
-		return said(sc.apply(Leave{Session: session, Incarnation: inc, Done: d.HasArg("done")}))
+		return formatReply(sc.apply(Leave{Session: session, Incarnation: inc, Done: d.HasArg("done")}))
 	case "drain", "undrain":
-		return said(sc.apply(SetDraining{Node: node, Draining: d.Cmd == "drain"}))
+		return formatReply(sc.apply(SetDraining{Node: node, Draining: d.Cmd == "drain"}))
 	case "put-store":
-		return said(sc.apply(PutStore{Node: StoreNode{ID: node, RPCAddr: textArg(d, "addr", "")}}))
+		return formatReply(sc.apply(PutStore{Node: StoreNode{ID: node, RPCAddr: textArg(d, "addr", "")}}))
 	case "drop-store":
-		return said(sc.apply(DropStore{ID: node}))
+		return formatReply(sc.apply(DropStore{ID: node}))
 	case "assign":
-		return said(sc.apply(Assign{Assignments: assignments(t, d)}))
+		return formatReply(sc.apply(Assign{Assignments: assignments(t, d)}))
 	case "settle":
-		return said(sc.apply(Settle{
+		return formatReply(sc.apply(Settle{
 			Section: arg[terms.Section](t, d, "section"), Epoch: arg[terms.Epoch](t, d, "epoch"),
 			Keys: keysArg(t, d), Done: d.HasArg("done"),
 		}))
 	case "close":
-		return said(sc.apply(Close{Reason: textArg(d, "reason", "")}))
+		return formatReply(sc.apply(Close{Reason: textArg(d, "reason", "")}))
 	case "reopen":
-		return said(sc.apply(Reopen{Margin: arg[terms.Seq](t, d, "margin")}))
+		return formatReply(sc.apply(Reopen{Margin: arg[terms.Seq](t, d, "margin")}))
 	case "set-lease":
-		return said(sc.apply(SetLease{TTL: durationArg(t, d, "ttl")})) + sc.lease()
+		return formatReply(sc.apply(SetLease{TTL: durationArg(t, d, "ttl")})) + sc.lease()
 	case "settle-lease":
-		return said(sc.apply(SettleLease{TTL: durationArg(t, d, "ttl")})) + sc.lease()
+		return formatReply(sc.apply(SettleLease{TTL: durationArg(t, d, "ttl")})) + sc.lease()
 	case "batch":
-		return said(sc.apply(Batch{
+		return formatReply(sc.apply(Batch{
 			Session: session, Incarnation: inc, Seq: arg[terms.BatchSeq](t, d, "seq"),
 			Acked: arg[terms.BatchSeq](t, d, "acked"), Ops: ops(t, d),
 		}))
@@ -198,7 +198,7 @@ func ops(t *testing.T, d *datadriven.TestData) []Op {
 	return ops
 }
 
-func said(r Reply) string {
+func formatReply(r Reply) string {
 	var b strings.Builder
 	fmt.Fprintln(&b, r.Refusal)
 	if r.Detail != "" {

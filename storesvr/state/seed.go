@@ -5,7 +5,7 @@ import "github.com/seqsvr/seqsvr/internal/terms"
 // Lookup is like Value, and also reports whether the key exists.
 func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 	rec, exists := s.Keys.Get(k)
-	rec, _ = s.raise(rec, exists)
+	rec, _ = s.withMargin(rec, exists)
 	value := rec.Floor
 	if s.lost(k.Section(s.Genesis.Sections), k, rec) {
 		value = rec.Bound

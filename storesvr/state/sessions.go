@@ -44,8 +44,8 @@ func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
 	}
-	if !s.Bugs.TrustOldStore && s.forgot(c.Session, c.From, c.Acked) {
-		return s.closeOldStore(index, c.Session, c.Acked, rep)
+	if !s.Bugs.TrustOldStore && s.isStale(c.Session, c.From, c.Acked) {
+		return s.closeAsStale(index, c.Session, c.Acked, rep)
 	}
 	ses, ok := s.Meta.Sessions[c.Session]
 	if !ok {
@@ -128,13 +128,13 @@ func (m *Meta) Eligible(id terms.SessionID) bool {
 
 // maxLeaseDuration is the longest allowed lease, which is also how long a lost AllocSvr's sections
 // stay unavailable.
-const leaseMost = 24 * time.Hour
+const maxLeaseDuration = 24 * time.Hour
 
 // apply sets the duration of future leases. Until SettleLease, LeaseMax keeps the longest duration
 // that may still be outstanding.
 func (c SetLease) apply(s *State, _ uint64, rep *Reply) Refusal {
-	if c.TTL <= 0 || c.TTL > leaseMost {
-		rep.Detail = fmt.Sprintf("a lease of %v: the longest is %v", c.TTL, leaseMost)
+	if c.TTL <= 0 || c.TTL > maxLeaseDuration {
+		rep.Detail = fmt.Sprintf("a lease of %v: the longest is %v", c.TTL, maxLeaseDuration)
 		return RefusedInvalid
 	}
 	s.Meta.Lease = c.TTL

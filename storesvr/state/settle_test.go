@@ -10,16 +10,16 @@ import (
 
 // An owner releases a frozen range and is then lost. The chunk is unfrozen after the key is settled
 // but before the epoch is done. The key's value must not decrease.
-func TestAValueStaysWhenAPartThawsWhileItsEpochIsSettled(t *testing.T) {
-	if fallsInSettling(t, Bugs{}) {
+func TestValueDoesNotDecreaseWhenChunkUnfreezesDuringSettle(t *testing.T) {
+	if valueDecreasesDuringSettle(t, Bugs{}) {
 		t.Error("the value went back")
 	}
-	if !fallsInSettling(t, Bugs{SkipVacated: true}) {
+	if !valueDecreasesDuringSettle(t, Bugs{SkipVacated: true}) {
 		t.Error("a state that leaves vacated keys as they are did as well")
 	}
 }
 
-func fallsInSettling(t *testing.T, bugs Bugs) (falls bool) {
+func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 	s := New(NewMapKeys())
 	s.Bugs = bugs
 	k := uid(7)
@@ -49,7 +49,7 @@ func fallsInSettling(t *testing.T, bugs Bugs) (falls bool) {
 
 // A restore margin changes a frozen chunk's records after they were compared with the target's
 // copies. If the chunk were still sealed, its keys would continue too low in the target Set.
-func TestAPartThatWasComparedIsNotSealedOnceItsSetWasRaised(t *testing.T) {
+func TestFrozenChunkCannotBeSealedAfterReopenWithMargin(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())
 		s.Bugs.ReopenKeepsFrozen = bug

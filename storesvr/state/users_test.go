@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func boss(version uint64) access.Users {
+func adminUsers(version uint64) access.Users {
 	return access.Users{Version: version, Key: "k", List: []access.User{{Name: "boss", Role: access.Admin, Token: access.HashToken("b")}}}
 }
 
@@ -25,10 +25,10 @@ func directorySet() *State {
 	return s
 }
 
-func TestOnlyTheDirectoryChangesUsers(t *testing.T) {
-	first := PutUser{User: boss(1).List[0], Key: "k"}
+func TestOnlyDirectorySetChangesUsers(t *testing.T) {
+	first := PutUser{User: adminUsers(1).List[0], Key: "k"}
 	home := directorySet()
-	if r := home.Apply(2, first); r.Refusal != OK || !reflect.DeepEqual(home.Meta.Users, boss(1)) {
+	if r := home.Apply(2, first); r.Refusal != OK || !reflect.DeepEqual(home.Meta.Users, adminUsers(1)) {
 		t.Fatalf("%+v: %+v", r, home.Meta.Users)
 	}
 	if r := home.Apply(3, PutUser{User: access.User{Name: "x", Role: access.Read, Space: "uid", Prefix: "a"}}); r.Refusal != RefusedDirectory || !strings.Contains(r.Detail, "no names") {
@@ -42,13 +42,13 @@ func TestOnlyTheDirectoryChangesUsers(t *testing.T) {
 	if r := other.Apply(2, first); r.Refusal != RefusedDirectory {
 		t.Errorf("another Set took a user: %+v", r)
 	}
-	other.Apply(3, PutUsers{Users: boss(7)})
-	if other.Apply(5, PutUsers{Users: boss(6)}); other.Meta.Users.Version != 7 {
+	other.Apply(3, PutUsers{Users: adminUsers(7)})
+	if other.Apply(5, PutUsers{Users: adminUsers(6)}); other.Meta.Users.Version != 7 {
 		t.Errorf("an older list was taken: %+v", other.Meta.Users)
 	}
 }
 
-func TestTheLogOfEventsIsBoundedAndReadsBack(t *testing.T) {
+func TestEventLogIsBoundedAndSurvivesEncoding(t *testing.T) {
 	testenv.Slow(t)
 	s := directorySet()
 	const events = 5000

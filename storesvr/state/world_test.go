@@ -19,10 +19,10 @@ type world struct {
 	intn  func(n int) int
 	nodes []*node
 	// flight holds the Batch and Resume commands in flight. Delivering one may leave a duplicate.
-	flight []letter
+	flight []message
 	// timeoutOdds makes a process time out on its batch with probability 1/timeoutOdds per delivery
 	// step. Lower values put more batches in flight.
-	patience int
+	timeoutOdds int
 	// stores and arenas hold old copies that may be restored. rewound is set once old stores have
 	// been restored.
 	stores  []storeCopy
@@ -67,7 +67,7 @@ type arenaCopy struct {
 	arena
 }
 
-type letter struct {
+type message struct {
 	from *node
 	c    Command
 }
@@ -105,7 +105,7 @@ func newWorld(bugs Bugs, intn func(int) int) *world {
 	w := &world{s: New(NewMapKeys()), intn: intn, seen: map[terms.Key]*history{}}
 	w.apply(Genesis{Cluster: "c", ClusterID: "id", Set: "s", Sections: worldSections, Spaces: terms.DefaultSpaces()}.OwningAll())
 	w.s.Bugs = bugs
-	w.patience = 2 + 6*intn(2)
+	w.timeoutOdds = 2 + 6*intn(2)
 	for i := range uint64(4) {
 		k := uid(i << (terms.BlockShift - 1)) // two keys per section
 		w.keys = append(w.keys, k)
@@ -146,7 +146,7 @@ func (w *world) step() {
 	case dice < 50:
 		w.send(n)
 	case dice < 75:
-		if w.intn(w.patience) == 0 {
+		if w.intn(w.timeoutOdds) == 0 {
 			n.awaits = 0 // the node times out waiting for its batch
 		} else {
 			w.deliver()
@@ -264,7 +264,7 @@ func (w *world) send(n *node) {
 	}
 	n.seq++
 	n.awaits, n.arena.sent = n.seq, max(n.arena.sent, n.seq)
-	w.flight = append(w.flight, letter{n, Batch{
+	w.flight = append(w.flight, message{n, Batch{
 		Session: n.arena.session, Incarnation: n.arena.incarnation, Seq: n.seq, Acked: n.arena.acked, Ops: ops,
 	}})
 }
@@ -280,7 +280,7 @@ func (w *world) deliver() {
 	if w.intn(4) > 0 || len(w.flight) > 8 {
 		w.flight = slices.Delete(w.flight, i, i+1)
 	}
-	if w.intn(8) == 0 || !w.knows(from) {
+	if w.intn(8) == 0 || !w.sessionMatches(from) {
 		return
 	}
 	b, isBatch := c.(Batch)
@@ -308,7 +308,7 @@ func (w *world) deliver() {
 
 // sessionMatches models the leader's check that a session ID belongs to the node that uses it.
 // After old stores are restored, a forgotten session's ID may be assigned to another node.
-func (w *world) knows(n *node) bool {
+func (w *world) sessionMatches(n *node) bool {
 	ses := w.s.Meta.Sessions[n.arena.session]
 	return ses == nil || ses.Node == n.name
 }
@@ -387,7 +387,7 @@ func (w *world) heartbeat(n *node) {
 	if !n.alive {
 		return
 	}
-	if w.s.Meta.Sessions[n.arena.session] == nil || !w.knows(n) {
+	if w.s.Meta.Sessions[n.arena.session] == nil || !w.sessionMatches(n) {
 		n.arena, n.leased = arena{}, false
 		w.start(n)
 		return
@@ -427,11 +427,11 @@ func (w *world) start(n *node) {
 // process may die before it gets the reply.
 func (w *world) resume(n *node) bool {
 	c := Resume{Session: n.arena.session, From: n.arena.incarnation, Addr: "x", Acked: n.arena.acked, Sent: n.arena.sent}
-	if !w.knows(n) {
+	if !w.sessionMatches(n) {
 		return false
 	}
 	if w.intn(8) == 0 {
-		w.flight = append(w.flight, letter{n, c})
+		w.flight = append(w.flight, message{n, c})
 	}
 	r := w.apply(c)
 	switch r.Refusal {

@@ -136,7 +136,7 @@ func (r *File) Grow(size int64) error {
 	}
 	r.size = size
 	if r.HugePages {
-		r.huge()
+		r.collapseHugePages()
 	}
 	return nil
 }

@@ -9,7 +9,7 @@ const hugePageBytes = 2 << 20
 // unused, so the conversion blocks no caller. A huge page may extend up to 2 MB past the end of the
 // file, and later growth uses that memory. A failure (an older kernel, a file on disk, fragmented
 // memory) only costs speed, and the memory stays reserved.
-func (r *File) huge() {
+func (r *File) collapseHugePages() {
 	for r.size > r.hugeEnd && r.hugeEnd+hugePageBytes <= int64(len(r.mem)) {
 		r.hugeErr = makeHuge(r.mem[r.hugeEnd : r.hugeEnd+hugePageBytes])
 		r.hugeEnd += hugePageBytes

@@ -78,7 +78,7 @@ func hugeMapped(t *testing.T, path string) (kb int64) {
 	return kb
 }
 
-func TestSharedMemoryIsInHugePagesFromItsFirstUse(t *testing.T) {
+func TestSharedMemoryUsesHugePagesFromFirstUse(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "seqsvr-test-")
 	if err != nil {
 		t.Skip("no shared memory:", err)

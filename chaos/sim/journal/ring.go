@@ -17,9 +17,9 @@ type Ring struct {
 	full   bool
 	// overview keeps only faults and log lines, so it reaches further back. It is nil in the
 	// overview ring itself.
-	story *Ring
+	overview *Ring
 	// logCounts counts the processes' log messages by text.
-	said map[string]int
+	logCounts map[string]int
 	// Wrong is called when a process logs an unexpected error.
 	Wrong func(format string, args ...any)
 }
@@ -35,9 +35,9 @@ type event struct {
 func New(size int) *Ring {
 	now := time.Now()
 	return &Ring{
-		Start: now, events: make([]event, size), said: map[string]int{},
-		Wrong: func(string, ...any) {},
-		story: &Ring{Start: now, events: make([]event, size/4)},
+		Start: now, events: make([]event, size), logCounts: map[string]int{},
+		Wrong:    func(string, ...any) {},
+		overview: &Ring{Start: now, events: make([]event, size/4)},
 	}
 }
 
@@ -56,26 +56,26 @@ func (r *Ring) Add(format string, args ...any) {
 // Tell adds an event to both the ring and its longer-lived overview.
 func (r *Ring) Tell(format string, args ...any) {
 	r.Add(format, args...)
-	r.story.Add(format, args...)
+	r.overview.Add(format, args...)
 }
 
 // count counts one occurrence of a log message.
 func (r *Ring) count(message string) {
 	r.mu.Lock()
-	r.said[message]++
+	r.logCounts[message]++
 	r.mu.Unlock()
 }
 
 func (r *Ring) Counted(message string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.said[message]
+	return r.logCounts[message]
 }
 
 // Dump writes the overview and then the recent events, oldest first.
 func (r *Ring) Dump(w io.Writer) {
-	if r.story != nil {
-		r.story.Dump(w)
+	if r.overview != nil {
+		r.overview.Dump(w)
 		fmt.Fprintln(w, "\nand all of the last events:")
 	}
 	r.mu.Lock()

@@ -71,7 +71,9 @@ type Message struct {
 // changesMembership reports whether the message adds or removes a store by name. Such messages are
 // never duplicated: a late copy could affect a different store that has since taken the name, which
 // no real connection or operator would cause.
-func (m *Message) names() bool { return m.Method == "AddStore" || m.Method == "RemoveStore" }
+func (m *Message) changesMembership() bool {
+	return m.Method == "AddStore" || m.Method == "RemoveStore"
+}
 
 // Verdict is a hook's decision about a message. With the zero Verdict, the network's Weather
 // applies.
@@ -97,7 +99,7 @@ type Network struct {
 	hook    func(*Message) Verdict
 	// serverLanes holds the server-to-client direction of the newest stream, by caller and method,
 	// so that scenarios can forge messages.
-	downs map[[2]string]any
+	serverLanes map[[2]string]any
 	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
 	// down is closed at the end of the run, which cancels all waits.
@@ -143,7 +145,7 @@ type Process struct {
 func New(seed uint64, events *journal.Ring) *Network {
 	return &Network{
 		seed: seed, events: events, weather: Calm(),
-		hosts: map[string]*host{}, links: map[[2]string]*link{}, downs: map[[2]string]any{},
+		hosts: map[string]*host{}, links: map[[2]string]*link{}, serverLanes: map[[2]string]any{},
 		down: make(chan struct{}),
 	}
 }
@@ -318,7 +320,7 @@ func (n *Network) Close() {
 }
 
 // spawn runs f in a goroutine that Close waits for. It returns false if the network is closed.
-func (n *Network) fly(f func()) bool {
+func (n *Network) spawn(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
@@ -363,7 +365,7 @@ func (n *Network) plan(m *Message) plan {
 			p.again = r.Between(time.Millisecond, 50*time.Millisecond)
 		}
 	}
-	if m.names() {
+	if m.changesMembership() {
 		p.again = 0
 	}
 	if hook != nil {

@@ -41,7 +41,7 @@ func (e *echo) WatchRoutes(req *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServ
 }
 
 // withNetwork runs f on a network with one server "a" and one caller "c".
-func bench(t *testing.T, f func(n *Network, srv *echo, proc *Process, c SeqConn)) {
+func withNetwork(t *testing.T, f func(n *Network, srv *echo, proc *Process, c SeqConn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
@@ -55,8 +55,8 @@ func bench(t *testing.T, f func(n *Network, srv *echo, proc *Process, c SeqConn)
 
 var ask = &seqpb.AllocRequest{Space: "uid", Uids: []uint64{7}}
 
-func TestOnlyADeadTargetRefusesACall(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, proc *Process, c SeqConn) {
+func TestCallToDeadProcessIsRefused(t *testing.T) {
+	withNetwork(t, func(n *Network, srv *echo, proc *Process, c SeqConn) {
 		if rep, err := c.Alloc(context.Background(), ask); err != nil || rep.First[0] != 7 {
 			t.Fatalf("got %v, %v", rep, err)
 		}
@@ -70,8 +70,8 @@ func TestOnlyADeadTargetRefusesACall(t *testing.T) {
 	})
 }
 
-func TestALostReplyLeavesTheOutcomeOpen(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
+func TestLostReplyTimesOutAfterServerExecutesCall(t *testing.T) {
+	withNetwork(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
 		n.Hook(func(m *Message) Verdict { return Verdict{Drop: m.Reply} })
 		if _, err := c.Alloc(context.Background(), ask); !errors.Is(err, ErrTimeout) {
 			t.Fatalf("got %v", err)
@@ -83,7 +83,7 @@ func TestALostReplyLeavesTheOutcomeOpen(t *testing.T) {
 }
 
 func TestACrashDuringACallResetsIt(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, proc *Process, c SeqConn) {
+	withNetwork(t, func(n *Network, srv *echo, proc *Process, c SeqConn) {
 		srv.took = 100 * time.Millisecond
 		time.AfterFunc(50*time.Millisecond, func() { n.Kill(proc, false) })
 		if _, err := c.Alloc(context.Background(), ask); !errors.Is(err, ErrReset) {
@@ -92,8 +92,8 @@ func TestACrashDuringACallResetsIt(t *testing.T) {
 	})
 }
 
-func TestACopyArrivesLaterAndItsReplyIsDropped(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
+func TestDuplicateRequestIsDeliveredWhenHookReleasesIt(t *testing.T) {
+	withNetwork(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
 		again := make(chan struct{})
 		n.Hook(func(m *Message) Verdict {
 			if m.Reply {
@@ -116,8 +116,8 @@ func TestACopyArrivesLaterAndItsReplyIsDropped(t *testing.T) {
 	})
 }
 
-func TestAPausedHostAnswersWhenItRunsAgain(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
+func TestPausedHostReceivesRequestAfterResume(t *testing.T) {
+	withNetwork(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
 		n.Pause("a")
 		if _, err := c.Alloc(context.Background(), ask); !errors.Is(err, ErrTimeout) {
 			t.Fatalf("got %v", err)
@@ -134,7 +134,7 @@ func TestAPausedHostAnswersWhenItRunsAgain(t *testing.T) {
 }
 
 func TestAOneWayPartitionStopsOneDirection(t *testing.T) {
-	bench(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
+	withNetwork(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
 		n.Cut("a", "c")
 		if _, err := c.Alloc(context.Background(), ask); !errors.Is(err, ErrTimeout) {
 			t.Fatalf("got %v", err)
@@ -145,8 +145,8 @@ func TestAOneWayPartitionStopsOneDirection(t *testing.T) {
 	})
 }
 
-func TestAStreamIsOrderedAndEnds(t *testing.T) {
-	bench(t, func(n *Network, _ *echo, _ *Process, c SeqConn) {
+func TestStreamDeliversInOrderAndEndsWithEOF(t *testing.T) {
+	withNetwork(t, func(n *Network, _ *echo, _ *Process, c SeqConn) {
 		w := Rough()
 		w.Straggle = 0.5
 		n.SetWeather(w)
@@ -218,8 +218,8 @@ func TestALongPartitionBreaksAStreamAndAShortOneOnlyDelaysIt(t *testing.T) {
 		n := New(1, journal.New(1000))
 		a, b := newEnd(context.Background()), newEnd(context.Background())
 		l := newLane[seqpb.RouteTable](n, "a", "b", "x", a, b)
-		l.patience = time.Second
-		n.fly(l.pump)
+		l.timeout = time.Second
+		n.spawn(l.pump)
 		n.Cut("a", "b")
 		time.AfterFunc(900*time.Millisecond, func() { n.Heal("a", "b") })
 		start := time.Now()
@@ -251,12 +251,12 @@ func (c *counter) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New(
 func (c *counter) Restore(io.ReadCloser) error         { return nil }
 
 // acceptAllHost is a raftnet.Host that accepts every peer.
-type anybody struct{}
+type acceptAllHost struct{}
 
-func (anybody) Preamble(string) raftnet.Preamble    { return raftnet.Preamble{} }
-func (anybody) Meet(raftnet.Preamble) error         { return nil }
-func (anybody) NodeAt(string) string                { return "" }
-func (anybody) Whereabouts(string) ([]string, bool) { return nil, true }
+func (acceptAllHost) Preamble(string) raftnet.Preamble    { return raftnet.Preamble{} }
+func (acceptAllHost) Meet(raftnet.Preamble) error         { return nil }
+func (acceptAllHost) NodeAt(string) string                { return "" }
+func (acceptAllHost) Whereabouts(string) ([]string, bool) { return nil, true }
 
 func TestRaftElectsAndReplicatesOverTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -272,7 +272,7 @@ func TestRaftElectsAndReplicatesOverTheNetwork(t *testing.T) {
 		for _, s := range names {
 			p := n.Start(s)
 			tr := NewRaftTransport(n, p, s+":1")
-			tr.SetHost(anybody{})
+			tr.SetHost(acceptAllHost{})
 			n.Listen(p, tr)
 			st := raft.NewInmemStore()
 			cfg := raft.DefaultConfig()

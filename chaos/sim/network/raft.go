@@ -139,7 +139,7 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 	m := &Message{From: t.proc.Host, To: hostOf(string(to)), Addr: string(to), Method: "Raft " + what, Body: args}
 	flight := n.plan(m)
 	done := make(chan answer[*R], 1)
-	ok := n.fly(func() {
+	ok := n.spawn(func() {
 		if !n.carry(m, flight) {
 			return
 		}

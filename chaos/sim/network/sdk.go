@@ -67,7 +67,7 @@ func startCall[Q, R any](c clientConn, deadline time.Time, req Q, call func(cont
 		}
 		told(rep, c.notSent(err))
 	}
-	if !c.net.fly(begin) {
+	if !c.net.spawn(begin) {
 		go told(*new(R), c.notSent(ErrRefused))
 	}
 	return started(cancel)

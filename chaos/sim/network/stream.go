@@ -69,7 +69,7 @@ type lane[T any, P pointer[T]] struct {
 	receiver   *end
 	queue      chan item[P]
 	out        chan item[P]
-	patience   time.Duration
+	timeout    time.Duration
 	breakAfter time.Duration
 }
 
@@ -178,7 +178,7 @@ func (l *lane[T, P]) pump() {
 // cross waits for a partitioned link to heal, up to the lane's timeout.
 func (l *lane[T, P]) cross() bool {
 	n := l.net
-	timer := time.NewTimer(l.patience)
+	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()
 	for {
 		cut := n.cutBetween(l.from, l.to, l.addr)
@@ -216,7 +216,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 		return nil, ErrRefused
 	}
 	arrived := make(chan bool, 1)
-	n.fly(func() { arrived <- n.carry(dialing, plan{delay: p.delay}) })
+	n.spawn(func() { arrived <- n.carry(dialing, plan{delay: p.delay}) })
 	timer := time.NewTimer(callTimeout)
 	defer timer.Stop()
 	select {
@@ -248,11 +248,11 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 		down: newLane[D, DP](n, srv.Host, from.Host, method, server, caller),
 	}
 	s.up.addr = addr
-	s.up.patience, s.down.patience = r.Between(200*time.Millisecond, 4*time.Second), r.Between(200*time.Millisecond, 4*time.Second)
+	s.up.timeout, s.down.timeout = r.Between(200*time.Millisecond, 4*time.Second), r.Between(200*time.Millisecond, 4*time.Second)
 	s.up.breakAfter, s.down.breakAfter = r.Between(0, 3*time.Second), r.Between(0, 3*time.Second)
 
 	n.mu.Lock()
-	n.downs[[2]string{from.Host, method}] = s.down
+	n.serverLanes[[2]string{from.Host, method}] = s.down
 	n.mu.Unlock()
 
 	// Each side learns of the other's end after a short delay, or after a timeout if the other's
@@ -268,20 +268,20 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 		wait := p.delay
 		n.mu.Lock()
 		if proc.silent {
-			wait = s.up.patience
+			wait = s.up.timeout
 		}
 		n.mu.Unlock()
 		n.sleep(wait)
 		peer.fail(ErrReset)
 	}
-	if !n.fly(s.up.pump) || !n.fly(s.down.pump) ||
-		!n.fly(func() { watch(caller, server, from) }) || !n.fly(func() { watch(server, caller, srv) }) {
+	if !n.spawn(s.up.pump) || !n.spawn(s.down.pump) ||
+		!n.spawn(func() { watch(caller, server, from) }) || !n.spawn(func() { watch(server, caller, srv) }) {
 		caller.fail(ErrReset)
 		server.fail(ErrReset)
 		srv.Handlers.Done()
 		return nil, ErrReset
 	}
-	started := n.fly(func() {
+	started := n.spawn(func() {
 		defer srv.Handlers.Done()
 		err := h(&serverSide[U, D, UP, DP]{s: s})
 		s.down.finish(err)
@@ -301,7 +301,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 // the AllocSvr has no session.
 func (n *Network) Tell(node string, d *seqpb.SessionDown) bool {
 	n.mu.Lock()
-	down, ok := n.downs[[2]string{node, "Session"}].(*lane[seqpb.SessionDown, *seqpb.SessionDown])
+	down, ok := n.serverLanes[[2]string{node, "Session"}].(*lane[seqpb.SessionDown, *seqpb.SessionDown])
 	n.mu.Unlock()
 	return ok && down.send(d) == nil
 }

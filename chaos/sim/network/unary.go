@@ -115,11 +115,11 @@ func call[Q, R any, QP pointer[Q], RP pointer[R]](
 		done <- answer[RP]{reply: back.Body.(RP)}
 	}
 
-	n.fly(func() { deliver(m, p, true) })
+	n.spawn(func() { deliver(m, p, true) })
 	if p.again > 0 || p.verdict.Again != nil {
 		dup := *m
 		dup.Copy = true
-		n.fly(func() {
+		n.spawn(func() {
 			if p.verdict.Again != nil && !n.await(p.verdict.Again) {
 				return
 			}

@@ -111,7 +111,7 @@ func TestStuckDraftDelaysNothingElseAndCanBeAbandoned(t *testing.T) {
 	})
 }
 
-func TestPurgedHistoryIsNoLoss(t *testing.T) {
+func TestPurgedMessagesAreNotReportedAsLost(t *testing.T) {
 	store := NewMemory()
 	store.Lose = func(m Message) bool { return m.Seq == 95 }
 	s, d := newChat(store)

@@ -73,7 +73,7 @@ func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 func (c *Chain) StartAfter(floor int64) {
 	c.Tell(floor)
 	for _, open := range c.Open() {
-		c.fill(open.cut(Span{1, floor}), Purged)
+		c.fill(open.intersect(Span{1, floor}), Purged)
 	}
 }
 
@@ -159,13 +159,13 @@ type Evidence struct {
 // still declare a gap that contains it.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
-		if open = open.cut(Span{1, e.Upto}); open.Len() < 1 {
+		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
 			break
 		}
 		tail := open.From > e.Top
 		from := open.From
 		for _, g := range e.Gaps {
-			hole := open.cut(Span{max(from, g.From), g.To})
+			hole := open.intersect(Span{max(from, g.From), g.To})
 			if hole.Len() < 1 {
 				continue
 			}
@@ -262,7 +262,7 @@ func (c *Chain) Unread(read int64) int64 {
 		}
 	}
 	for _, b := range c.blanks {
-		n -= max(0, b.cut(Span{read + 1, max(c.done, c.top)}).Len())
+		n -= max(0, b.intersect(Span{read + 1, max(c.done, c.top)}).Len())
 	}
 	return n
 }
@@ -275,7 +275,7 @@ func Badge(current, read int64, gaps []client.Gap) int64 {
 	unread := Span{read + 1, current}
 	n := max(0, unread.Len())
 	for _, g := range gaps {
-		n -= max(0, unread.cut(Span{g.From, g.To}).Len())
+		n -= max(0, unread.intersect(Span{g.From, g.To}).Len())
 	}
 	return n
 }

@@ -10,18 +10,18 @@ import (
 )
 
 // trueHistory is the actual history of a conversation, against which a Chain is checked.
-type line struct {
+type trueHistory struct {
 	stored []Message
 	lost   map[int64]Message // messages that the store acknowledged and then lost
-	nobody map[int64]bool    // numbers issued to an attempt whose reply was lost
+	unused map[int64]bool    // numbers issued to an attempt whose reply was lost
 	gaps   []client.Gap
 	last   int64
 }
 
 // drawHistory generates a random conversation. As in the real service, a machine loss leaves a gap
 // that may include numbers that were issued.
-func drawLine(t *rapid.T) *line {
-	l := &line{lost: map[int64]Message{}, nobody: map[int64]bool{}}
+func drawHistory(t *rapid.T) *trueHistory {
+	l := &trueHistory{lost: map[int64]Message{}, unused: map[int64]bool{}}
 	next, floor := int64(1), int64(0)
 	var hole *client.Hole
 	for i := range rapid.IntRange(1, 40).Draw(t, "messages") {
@@ -40,7 +40,7 @@ func drawLine(t *rapid.T) *line {
 		case "nobody", "nobody, and lost":
 			// The retry gets the next number and records the stray range, but its message may be
 			// lost too.
-			l.nobody[next] = true
+			l.unused[next] = true
 			m.Stray = &Span{max(1, next-rapid.Int64Range(0, 3).Draw(t, "stray from")), next}
 			m.Seq, m.Prev, m.Hole = next+1, next, nil
 			next++
@@ -74,17 +74,17 @@ func drawLine(t *rapid.T) *line {
 	return l
 }
 
-func (l *line) declared(n int64) bool {
+func (l *trueHistory) declared(n int64) bool {
 	return slices.ContainsFunc(l.gaps, func(g client.Gap) bool { return g.From <= n && n <= g.To })
 }
 
-func (l *line) has(n int64) bool {
+func (l *trueHistory) has(n int64) bool {
 	return slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n })
 }
 
-func TestAChainSaysMissingOfExactlyWhatWasLost(t *testing.T) {
+func TestChainReportsExactlyTheLostMessagesAsMissing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := drawLine(t)
+		l := drawHistory(t)
 		var c Chain
 		shown := map[int64]int{}
 		add := func(ms []Message) {
@@ -164,7 +164,7 @@ func msg(seq int64) Message {
 	return Message{Draft: Draft{ID: ID{byte(seq), 1}}, Seq: seq, Prev: seq - 1}
 }
 
-func TestWhatIsAbsentAndWhy(t *testing.T) {
+func TestChainClassifiesAbsentNumbers(t *testing.T) {
 	after := func(m Message, from int64) Message {
 		m.Hole = &client.Hole{From: from, To: m.Prev}
 		return m
@@ -211,7 +211,7 @@ func TestWhatIsAbsentAndWhy(t *testing.T) {
 	}
 }
 
-func TestBadgesDoNotCountHoles(t *testing.T) {
+func TestBadgeExcludesGaps(t *testing.T) {
 	gaps := []client.Gap{{From: 951, To: 1000}, {From: 2001, To: 3000}}
 	for _, c := range []struct{ current, read, want int64 }{
 		{1003, 900, 53}, {1003, 1000, 3}, {1003, 1003, 0}, {1000, 1003, 0}, {3000, 2000, 0}, {3001, 2500, 1}, {950, 900, 50}, {0, 0, 0},

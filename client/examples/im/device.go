@@ -27,11 +27,11 @@ type Device struct {
 	Again time.Duration
 
 	mu    sync.Mutex
-	convs map[string]*following
+	convs map[string]*conversationState
 }
 
 // conversationState is a device's state for one conversation.
-type following struct {
+type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
@@ -47,15 +47,15 @@ const (
 	againMax     = 5 * time.Second
 )
 
-func (d *Device) conv(name string) *following {
+func (d *Device) conv(name string) *conversationState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f := d.convs[name]
 	if f == nil {
 		if d.convs == nil {
-			d.convs = map[string]*following{}
+			d.convs = map[string]*conversationState{}
 		}
-		f = &following{}
+		f = &conversationState{}
 		d.convs[name] = f
 	}
 	return f
@@ -69,7 +69,7 @@ func (d *Device) Push(m Message) {
 	d.add(f, m)
 }
 
-func (d *Device) add(f *following, m Message) {
+func (d *Device) add(f *conversationState, m Message) {
 	if f.chain.Add(m) {
 		d.Show(m)
 	}
@@ -92,14 +92,14 @@ func (d *Device) Sync(ctx context.Context, convs ...string) error {
 	}
 	for i, diff := range diffs {
 		if diff.Err == nil && diff.Missing > 0 {
-			err = errors.Join(err, d.caughtUp(ctx, convs[i], diff.Current))
+			err = errors.Join(err, d.syncUpTo(ctx, convs[i], diff.Current))
 		}
 	}
 	return err
 }
 
 // syncUpTo records a conversation's last number, and reads the missing messages up to it.
-func (d *Device) caughtUp(ctx context.Context, conv string, current int64) error {
+func (d *Device) syncUpTo(ctx context.Context, conv string, current int64) error {
 	f := d.conv(conv)
 	d.mu.Lock()
 	f.chain.Tell(current)
@@ -112,7 +112,7 @@ func (d *Device) caughtUp(ctx context.Context, conv string, current int64) error
 
 // catchUp reads the missing messages from the store. It classifies the numbers that are still
 // absent once no pending draft can fill them.
-func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
+func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState) error {
 	f.syncing.Lock()
 	defer f.syncing.Unlock()
 	if open, err := d.read(ctx, conv, f); !open || err != nil {
@@ -167,7 +167,7 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *following) error {
 }
 
 // read fetches the messages that the device lacks, and reports whether any numbers are still open.
-func (d *Device) read(ctx context.Context, conv string, f *following) (open bool, err error) {
+func (d *Device) read(ctx context.Context, conv string, f *conversationState) (open bool, err error) {
 	d.mu.Lock()
 	last := max(f.chain.done, f.chain.top)
 	spans := slices.DeleteFunc(f.chain.Open(), func(s Span) bool { return s.From > last })
@@ -188,7 +188,7 @@ func (d *Device) read(ctx context.Context, conv string, f *following) (open bool
 	return d.Behind(conv) > 0, nil
 }
 
-func (d *Device) readSpan(ctx context.Context, conv string, f *following, span Span) error {
+func (d *Device) readSpan(ctx context.Context, conv string, f *conversationState, span Span) error {
 	for span.Len() > 0 {
 		limit := int(min(span.Len(), pageMax))
 		page, err := d.Store.Range(ctx, conv, span.From-1, limit)
@@ -224,7 +224,7 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	news := make(chan struct{}, 1)
-	fresh := newFreshness(convs)
+	fresh := newStaleConversations(convs)
 	watched := make(chan error, 1)
 	go func() {
 		keys := make([]client.Key, len(convs))
@@ -259,7 +259,7 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 			return <-watched
 		}
 		for conv, current := range fresh.take() {
-			if err := d.caughtUp(ctx, conv, current); err != nil || d.Behind(conv) > 0 {
+			if err := d.syncUpTo(ctx, conv, current); err != nil || d.Behind(conv) > 0 {
 				fresh.note(conv, current)
 			}
 		}
@@ -270,22 +270,22 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 }
 
 // staleConversations holds the conversations that need to be read, with their last numbers.
-type freshness struct {
+type staleConversations struct {
 	mu sync.Mutex
 	of map[string]int64
 }
 
-func newFreshness(convs []string) *freshness {
-	return &freshness{of: make(map[string]int64, len(convs))}
+func newStaleConversations(convs []string) *staleConversations {
+	return &staleConversations{of: make(map[string]int64, len(convs))}
 }
 
-func (f *freshness) note(conv string, current int64) {
+func (f *staleConversations) note(conv string, current int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.of[conv] = max(f.of[conv], current)
 }
 
-func (f *freshness) take() map[string]int64 {
+func (f *staleConversations) take() map[string]int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	all := f.of
@@ -293,7 +293,7 @@ func (f *freshness) take() map[string]int64 {
 	return all
 }
 
-func (f *freshness) any() bool {
+func (f *staleConversations) any() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.of) > 0

@@ -71,7 +71,7 @@ func send(t *testing.T, s *Sender, d Draft) Message {
 	return m
 }
 
-func TestAMessageWhoseAnswersAreLostIsStoredOnceUnderOneNumber(t *testing.T) {
+func TestMessageIsStoredOnceDespiteLostReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		lost := 0
@@ -95,7 +95,7 @@ func TestAMessageWhoseAnswersAreLostIsStoredOnceUnderOneNumber(t *testing.T) {
 	})
 }
 
-func TestADraftOfAProcessThatDiedIsFinishedByAnother(t *testing.T) {
+func TestResumeFinishesDraftOfDeadProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}
@@ -135,7 +135,7 @@ func TestADraftOfAProcessThatDiedIsFinishedByAnother(t *testing.T) {
 }
 
 // The first attempt's reply is lost, and then a machine loss clears the deduplication cache.
-func TestANumberThatNobodyGotIsNoMissingMessage(t *testing.T) {
+func TestStrayNumberIsNotReportedAsMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}
@@ -176,7 +176,7 @@ func msgOf(conv string, seq int64) Message {
 	return m
 }
 
-func TestALostMessageIsFoundAndAHoleIsNone(t *testing.T) {
+func TestDeviceReportsLostMessageButNotGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		store.Lose = func(m Message) bool { return m.Seq == 3 }
@@ -209,7 +209,7 @@ func TestALostMessageIsFoundAndAHoleIsNone(t *testing.T) {
 	})
 }
 
-func TestAFollowerIsToldAndAsksForNothingWhileNothingHappens(t *testing.T) {
+func TestFollowReceivesMessagesAndMakesNoCallsWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		dev := newScreen(n, store)
@@ -253,7 +253,7 @@ func TestAFollowerIsToldAndAsksForNothingWhileNothingHappens(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeSentIsRefusedBeforeItBegins(t *testing.T) {
+func TestSendRejectsInvalidDraftsBeforeRecordingThem(t *testing.T) {
 	n, store := newNumbers(), NewMemory()
 	s := &Sender{Numbers: n, Store: store}
 	for _, d := range []Draft{{Conv: "a"}, draft("", 1), draft(strings.Repeat("a", 129), 1), draft("\xff", 1)} {
@@ -270,7 +270,7 @@ func TestWhatCannotBeSentIsRefusedBeforeItBegins(t *testing.T) {
 	}
 }
 
-func TestAStoreKeepsOneMessageAnIDAndOneANumber(t *testing.T) {
+func TestStoreKeepsOneMessagePerIDAndPerNumber(t *testing.T) {
 	s, ctx := NewMemory(), t.Context()
 	m := Message{Draft: draft("a", 1), Seq: 5, Prev: 4}
 	for range 2 {

@@ -37,8 +37,8 @@ const (
 	convBytesMax = 128
 	defaultSkew  = time.Second
 	// The delay between attempts doubles from retryFirst to retryLongest.
-	againFirst   = 20 * time.Millisecond
-	againLongest = time.Second
+	retryFirst   = 20 * time.Millisecond
+	retryLongest = time.Second
 )
 
 // Send numbers and stores a draft. It retries until ctx ends or a failure is permanent. The draft
@@ -74,7 +74,7 @@ func (s *Sender) finish(ctx context.Context, d Draft, step func(context.Context,
 	if len(d.Conv) == 0 || len(d.Conv) > convBytesMax || !utf8.ValidString(d.Conv) {
 		return Message{}, fmt.Errorf("conversation %q: want a name of 1 to %d bytes in UTF-8", d.Conv, convBytesMax)
 	}
-	if err := again(ctx, func() error { m, err = step(ctx, d); return err }); err != nil {
+	if err := retryUntilDone(ctx, func() error { m, err = step(ctx, d); return err }); err != nil {
 		return Message{}, d.failed(err)
 	}
 	return m, nil
@@ -148,7 +148,7 @@ func (s *Sender) Resume(ctx context.Context) error {
 		return err
 	}
 	var failures error
-	err = again(ctx, func() (retry error) {
+	err = retryUntilDone(ctx, func() (retry error) {
 		drafts = slices.DeleteFunc(drafts, func(d Draft) bool {
 			_, err := s.attempt(ctx, d)
 			switch {
@@ -174,8 +174,8 @@ func permanent(err error) bool {
 }
 
 // retryUntilDone calls try until it succeeds, fails permanently, or ctx ends.
-func again(ctx context.Context, try func() error) error {
-	pause := againFirst
+func retryUntilDone(ctx context.Context, try func() error) error {
+	pause := retryFirst
 	for {
 		err := try()
 		if err == nil || permanent(err) {
@@ -188,6 +188,6 @@ func again(ctx context.Context, try func() error) error {
 			t.Stop()
 			return fmt.Errorf("%w; the last failure: %w", ctx.Err(), err)
 		}
-		pause = min(2*pause, againLongest)
+		pause = min(2*pause, retryLongest)
 	}
 }

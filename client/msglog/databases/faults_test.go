@@ -60,7 +60,7 @@ const appVariable = "MSGLOG_TEST_APP"
 // bin is the directory that buildBinaries writes to.
 var bin string
 
-var programs = sync.OnceValue(func() error {
+var buildBinaries = sync.OnceValue(func() error {
 	build := exec.Command("go", "-C", "../../..", "build", "-o", bin, "./cmd/storesvr", "./cmd/allocsvr", "./cmd/seqctl")
 	build.Stderr = os.Stderr
 	return build.Run()
@@ -169,8 +169,8 @@ func startApp(t *testing.T, cfg appConfig, kills *atomic.Int64) string {
 }
 
 func startSeqsvr(t testing.TB, stores, allocs int) *cluster.Processes {
-	must(t, programs())
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	must(t, buildBinaries())
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Stores: stores, Allocs: allocs, Sections: 16})
 	must(t, err)
@@ -226,7 +226,7 @@ func follow(ctx context.Context, messages *msglog.Log, room string, limit int, f
 func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 	const devices, messagesEach, readers = 3, 24, 3
 	onEachDatabase(t, func(t *testing.T, d database) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 		defer cancel()
 		db, seqsvr := d.open(t), startSeqsvr(t, 1, 2)
 		var (

@@ -22,7 +22,7 @@ import (
 )
 
 // testTimeout is generous, to allow for a machine that is busy with other tests.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 type database struct {
 	Dialect        msglog.Dialect
@@ -137,7 +137,7 @@ func (s *server) serve(d database, stop os.Signal, program string, args ...strin
 func eventually(t testing.TB, what string, done func() bool) {
 	t.Helper()
 	for start := time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Since(start) > patience {
+		if time.Since(start) > testTimeout {
 			t.Fatalf("timed out waiting until %s", what)
 		}
 	}

@@ -19,7 +19,7 @@ type fake struct {
 	start uint64
 	calls int
 	// tamper may alter the results of a call. Its invocations are serialized.
-	bend func(call int, keys []int, got []number)
+	tamper func(call int, keys []int, got []number)
 	// delay is how long a call takes.
 	delay func(call int) time.Duration
 }
@@ -51,8 +51,8 @@ func (f *fake) alloc(keys []int, into []number) {
 		f.last[k]++
 		into[i] = number{seq: f.start + f.last[k]}
 	}
-	if f.bend != nil {
-		f.bend(call, keys, into)
+	if f.tamper != nil {
+		f.tamper(call, keys, into)
 	}
 	f.mu.Unlock()
 	d := 50 * time.Microsecond
@@ -66,7 +66,7 @@ func (f *fake) alloc(keys []int, into []number) {
 func (f *fake) skip(key int) { f.last[key]++ }
 
 // runFake benchmarks a fake target through the normal code path, and returns the report and stderr.
-func benched(t *testing.T, f *fake, c config) (*reportJSON, string, error) {
+func runFake(t *testing.T, f *fake, c config) (*reportJSON, string, error) {
 	t.Helper()
 	c.target, c.mode = targetNative, modeSingle
 	c.dist, c.space, c.output = distUniform, "uid", "json"

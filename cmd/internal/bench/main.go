@@ -95,11 +95,11 @@ func bench(ctx context.Context, c *config, open func(context.Context, *config) (
 			return err
 		}
 	}
-	return m.verdict(r, stderr)
+	return m.conclusion(r, stderr)
 }
 
-// finalError prints violations and warnings, and returns the error that the run exits with, if any.
-func (m *measurement) verdict(r *reportJSON, stderr io.Writer) error {
+// conclusion prints violations and warnings, and returns the error that the run exits with, if any.
+func (m *measurement) conclusion(r *reportJSON, stderr io.Writer) error {
 	if r.Violations > 0 {
 		for _, text := range m.verify.found {
 			fmt.Fprintf(stderr, "violation: %s\n", text)

@@ -22,7 +22,7 @@ func seqbench(args ...string) (code int, out, errs string) {
 	return code, o.String(), e.String()
 }
 
-func TestWrongUsageIsExitTwo(t *testing.T) {
+func TestInvalidUsageExitsWithStatusTwo(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--target http --mode coalesced", "each call by itself"},
 		{"--workload mail", "plain or chat"},
@@ -48,7 +48,7 @@ func TestWrongUsageIsExitTwo(t *testing.T) {
 	}
 }
 
-func TestNoServerIsExitOneWithARemedy(t *testing.T) {
+func TestUnreachableServerExitsWithStatusOneAndHint(t *testing.T) {
 	testenv.Slow(t)
 	for _, target := range []string{"native", "grpc", "redis"} {
 		code, out, errs := seqbench("--target", target, "--server", "127.0.0.1:1", "--timeout", "300ms")
@@ -125,7 +125,7 @@ func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
 	})
 }
 
-func TestJSONHasTheFieldsOfTheContract(t *testing.T) {
+func TestJSONReportHasAllStableFields(t *testing.T) {
 	var out bytes.Buffer
 	if err := (&reportJSON{}).print(&out, "json"); err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestJSONHasTheFieldsOfTheContract(t *testing.T) {
 	}
 }
 
-func TestFiguresForPeople(t *testing.T) {
+func TestDurationAndThousandsFormatting(t *testing.T) {
 	for ns, want := range map[int64]string{7: "7ns", 1234: "1.23µs", 45678: "45.7µs", 12345678: "12.3ms", 1234567890: "1.23s"} {
 		if got := duration(ns); got != want {
 			t.Errorf("%d ns: %s, want %s", ns, got, want)
@@ -150,9 +150,9 @@ func TestFiguresForPeople(t *testing.T) {
 	}
 }
 
-func TestNothingIsLeftRunning(t *testing.T) {
+func TestRunLeaksNoGoroutines(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	if r, errs, err := benched(t, &fake{}, config{callers: 8, keys: 10, duration: 20 * time.Millisecond}); err != nil || !r.Verified {
+	if r, errs, err := runFake(t, &fake{}, config{callers: 8, keys: 10, duration: 20 * time.Millisecond}); err != nil || !r.Verified {
 		t.Errorf("%v %s", err, errs)
 	}
 }

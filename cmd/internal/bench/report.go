@@ -110,14 +110,14 @@ func (r *reportJSON) print(w io.Writer, format string) error {
 		note = fmt.Sprintf(" (of one call in %d)", r.LatencySampled)
 	}
 	row("latency", "p50 %s  p90 %s  p99 %s  p99.9 %s  max %s%s", inMicros(l.P50), inMicros(l.P90), inMicros(l.P99), inMicros(l.P999), inMicros(l.Max), note)
-	row("verified", "%s", r.verdict())
+	row("verified", "%s", r.conclusion())
 	if r.Interrupted {
 		row("interrupted", "yes")
 	}
 	return t.Flush()
 }
 
-func (r *reportJSON) verdict() string {
+func (r *reportJSON) conclusion() string {
 	switch {
 	case r.Violations > 0:
 		return fmt.Sprintf("NO: %d violations", r.Violations)

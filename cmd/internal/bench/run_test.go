@@ -14,7 +14,7 @@ import (
 
 // One call stalls for a second. Because latency is measured from the scheduled time, the hundred
 // calls queued behind it also count as slow.
-func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
+func TestFixedRateLatencyIncludesQueueingBehindStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stall := func(call int) time.Duration {
 			if call == 100 {
@@ -22,7 +22,7 @@ func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
 			}
 			return time.Millisecond
 		}
-		paced, _, err := benched(t, &fake{delay: stall}, config{callers: 1, keys: 10, duration: 10 * time.Second, rate: 100})
+		paced, _, err := runFake(t, &fake{delay: stall}, config{callers: 1, keys: 10, duration: 10 * time.Second, rate: 100})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
 		if p99 := paced.Latency.P99; p99 < 800_000 || paced.Latency.P50 > 1100 {
 			t.Errorf("p50 %v µs, p99 %v µs", paced.Latency.P50, p99)
 		}
-		free, _, _ := benched(t, &fake{delay: stall}, config{callers: 1, keys: 10, duration: 10 * time.Second})
+		free, _, _ := runFake(t, &fake{delay: stall}, config{callers: 1, keys: 10, duration: 10 * time.Second})
 		if free.Latency.P99 > 1100 || free.Latency.Max < 999_000 {
 			t.Errorf("as fast as it goes: p99 %v µs, max %v µs", free.Latency.P99, free.Latency.Max)
 		}
@@ -43,7 +43,7 @@ func TestFixedRateChargesAStallToAllCallsThatItHeldUp(t *testing.T) {
 func TestWarmUpIsCheckedButNotMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return time.Millisecond }}
-		r, _, err := benched(t, f, config{callers: 1, keys: 10, warmup: 3 * time.Second, duration: time.Second, touch: true})
+		r, _, err := runFake(t, f, config{callers: 1, keys: 10, warmup: 3 * time.Second, duration: time.Second, touch: true})
 		if err != nil || !r.Verified || r.Seconds < 0.99 || r.Seconds > 1.01 || r.Allocations < 990 || r.Allocations > 1001 {
 			t.Errorf("%v %+v", err, r)
 		}
@@ -53,7 +53,7 @@ func TestWarmUpIsCheckedButNotMeasured(t *testing.T) {
 	})
 }
 
-func TestAnInterruptedRunReportsWhatItHas(t *testing.T) {
+func TestInterruptedRunReportsPartialResults(t *testing.T) {
 	for name, warmup := range map[string]time.Duration{"measuring": 0, "warming up": time.Minute} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -81,10 +81,10 @@ func TestAnInterruptedRunReportsWhatItHas(t *testing.T) {
 	}
 }
 
-func TestATargetThatAlwaysFailsIsNotFlooded(t *testing.T) {
+func TestCallersBackOffWhenTargetAlwaysFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{bend: func(_ int, keys []int, got []number) { fail(got[:len(keys)], errFake, false) }, delay: func(int) time.Duration { return 0 }}
-		r, _, err := benched(t, f, config{callers: 1, keys: 10, duration: 10 * time.Second, noVerify: true})
+		f := &fake{tamper: func(_ int, keys []int, got []number) { fail(got[:len(keys)], errFake, false) }, delay: func(int) time.Duration { return 0 }}
+		r, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: 10 * time.Second, noVerify: true})
 		if err == nil || !strings.Contains(err.Error(), "all") || r.FirstError != errFake.Error() || f.calls > 200 {
 			t.Errorf("%v, %d calls, %+v", err, f.calls, r)
 		}
@@ -95,7 +95,7 @@ func TestHistogramFileHasEveryCall(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "h.hgrm")
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return 2 * time.Millisecond }}
-		if _, _, err := benched(t, f, config{callers: 1, keys: 10, duration: time.Second, histogram: path}); err != nil {
+		if _, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: time.Second, histogram: path}); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -108,11 +108,11 @@ func TestHistogramFileHasEveryCall(t *testing.T) {
 	}
 }
 
-func TestSecondsFileHasALineForEach(t *testing.T) {
+func TestSecondsFileHasOneLinePerSecond(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seconds")
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(call int) time.Duration { return time.Duration(1+call/500) * 2 * time.Millisecond }}
-		if _, _, err := benched(t, f, config{callers: 1, keys: 10, duration: 3500 * time.Millisecond, seconds: path}); err != nil {
+		if _, _, err := runFake(t, f, config{callers: 1, keys: 10, duration: 3500 * time.Millisecond, seconds: path}); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -125,7 +125,7 @@ func TestSecondsFileHasALineForEach(t *testing.T) {
 	}
 }
 
-func TestChoicesRepeatAndStayInRange(t *testing.T) {
+func TestKeyChooserIsDeterministicAndInRange(t *testing.T) {
 	for _, dist := range distNames {
 		c := &config{keys: 1000, dist: dist, seed: 7}
 		a, b, other := newChooser(c, 1), newChooser(c, 1), newChooser(c, 2)

@@ -38,7 +38,7 @@ type caller interface {
 type number struct {
 	seq uint64
 	// gap is set if the reply declared a gap before seq.
-	hole bool
+	gap bool
 	// err is set if the allocation failed. If unknown is also set, a number may have been issued
 	// anyway.
 	err     error
@@ -100,11 +100,11 @@ func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 		}
 		return cli.Usagef("there is no space %q: the cluster has %s", c.space, strings.Join(names, ", "))
 	}
-	return fits(space, c, ks)
+	return checkKeyRange(space, c, ks)
 }
 
 // checkKeyRange sets whether the keys are names, and rejects uids beyond the space's maximum.
-func fits(space terms.Space, c *config, ks *keyset) error {
+func checkKeyRange(space terms.Space, c *config, ks *keyset) error {
 	ks.names = space.Kind == terms.KindName
 	if last := c.firstKey + uint64(c.keys) - 1; !ks.names && last > space.MaxUID {
 		return cli.Usagef("--first-key %d --keys %d: the last key is above %d, the largest of space %s: use less", c.firstKey, c.keys, space.MaxUID, space.Name)

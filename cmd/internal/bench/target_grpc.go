@@ -19,7 +19,7 @@ import (
 
 // grpcTarget sends gRPC requests directly to one node. It uses the SDK only to find that node's
 // keys and to read counters.
-type plain struct {
+type grpcTarget struct {
 	ks      *keyset
 	space   string
 	sdk     *client.Client
@@ -29,7 +29,7 @@ type plain struct {
 }
 
 func openGRPC(ctx context.Context, c *config) (_ target, err error) {
-	p := &plain{ks: newKeyset(c), space: c.space, timeout: c.timeout, token: c.token}
+	p := &grpcTarget{ks: newKeyset(c), space: c.space, timeout: c.timeout, token: c.token}
 	if p.sdk, err = dialSDK(ctx, c); err != nil {
 		return nil, err
 	}
@@ -53,13 +53,13 @@ func openGRPC(ctx context.Context, c *config) (_ target, err error) {
 const (
 	// foreignKeysMax limits how many names or uid blocks of other nodes are skipped in the search
 	// for one node's keys.
-	strangersMax = 1 << 20
+	foreignKeysMax = 1 << 20
 	// nameNumberMax is the largest number used in a generated name.
 	nameNumberMax = 1 << 62
 )
 
 // choose finds the requested number of keys that the node at --server owns.
-func (p *plain) choose(c *config) error {
+func (p *grpcTarget) choose(c *config) error {
 	t := p.sdk.Routes()
 	space, _ := t.Space(c.space)
 	last := uint64(nameNumberMax)
@@ -70,7 +70,7 @@ func (p *plain) choose(c *config) error {
 	chosen := []uint64{}
 	probe := &keyset{first: p.ks.first, names: p.ks.names}
 	for i, lookups := 0, 0; len(chosen) < c.keys; i, lookups = i+1, lookups+1 {
-		if lookups >= c.keys+strangersMax || probe.uid(i) > last {
+		if lookups >= c.keys+foreignKeysMax || probe.uid(i) > last {
 			return fmt.Errorf("the node at %s owns %d of the keys %d to %d, %d are wanted: name one of %s in --server, or use fewer --keys",
 				c.servers[0], len(chosen), c.firstKey, probe.uid(i), c.keys, strings.Join(slices.Sorted(maps.Keys(owners)), ", "))
 		}
@@ -102,22 +102,22 @@ func idOf(space terms.Space, ks *keyset, i int) (terms.Key, error) {
 	return space.UID(ks.uid(i))
 }
 
-func (p *plain) keys() *keyset  { return p.ks }
-func (p *plain) caller() caller { return &plainCaller{p: p} }
-func (p *plain) bulk() caller   { return &plainCaller{p: p} }
+func (p *grpcTarget) keys() *keyset  { return p.ks }
+func (p *grpcTarget) caller() caller { return &grpcCaller{p: p} }
+func (p *grpcTarget) bulk() caller   { return &grpcCaller{p: p} }
 
-func (p *plain) current(ctx context.Context, keys []int, into []uint64) error {
+func (p *grpcTarget) current(ctx context.Context, keys []int, into []uint64) error {
 	return sdkCurrent(ctx, p.sdk, func(i int) client.Key { return client.In(p.space, p.ks.text(i)) }, keys, into)
 }
 
-func (p *plain) close() error { return errors.Join(p.conn.Close(), p.sdk.Close()) }
+func (p *grpcTarget) close() error { return errors.Join(p.conn.Close(), p.sdk.Close()) }
 
-type plainCaller struct {
-	p *plain
+type grpcCaller struct {
+	p *grpcTarget
 	requester
 }
 
-func (a *plainCaller) alloc(keys []int, into []number) {
+func (a *grpcCaller) alloc(keys []int, into []number) {
 	ctx, cancel := context.WithTimeout(access.WithToken(context.Background(), a.p.token), a.p.timeout)
 	defer cancel()
 	rep, err := a.p.conn.Alloc(ctx, a.request(a.p.space, a.p.ks, keys))
@@ -127,7 +127,7 @@ func (a *plainCaller) alloc(keys []int, into []number) {
 		fail(into, err, !definite)
 		return
 	}
-	believe(rep, into)
+	readReply(rep, into)
 }
 
 // requester builds one caller's requests, reusing their memory.
@@ -148,7 +148,7 @@ func (r *requester) request(space string, ks *keyset, keys []int) *seqpb.AllocRe
 var errShortReply = errors.New("the reply does not answer every key")
 
 // readReply converts a reply to one result per key.
-func believe(rep *seqpb.AllocReply, into []number) {
+func readReply(rep *seqpb.AllocReply, into []number) {
 	if len(rep.First) != len(into) {
 		fail(into, errShortReply, true)
 		return
@@ -163,7 +163,7 @@ func believe(rep *seqpb.AllocReply, into []number) {
 	}
 	for _, d := range rep.Discontinuities {
 		if int(d.Index) < len(into) {
-			into[d.Index].hole = true
+			into[d.Index].gap = true
 		}
 	}
 }

@@ -135,7 +135,7 @@ func (h *httpTarget) alloc(keys []int, into []number) {
 		fail(into, err, true)
 	}
 	for i, r := range results {
-		if into[i] = (number{seq: r.First, hole: r.Discontinuity}); r.Error != nil {
+		if into[i] = (number{seq: r.First, gap: r.Discontinuity}); r.Error != nil {
 			into[i] = number{err: r.Error, unknown: true}
 		}
 	}

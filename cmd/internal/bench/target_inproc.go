@@ -58,7 +58,7 @@ func openInproc(ctx context.Context, c *config) (_ target, err error) {
 	if p.space, ok = p.server.Routes().Load().Space(c.space); !ok {
 		return nil, cli.Usagef("there is no space %q: see --space", c.space)
 	}
-	if err = fits(p.space, c, p.ks); err != nil {
+	if err = checkKeyRange(p.space, c, p.ks); err != nil {
 		return nil, err
 	}
 	if p.ks.names {
@@ -118,7 +118,7 @@ func (a *inprocCaller) alloc(keys []int, into []number) {
 			into[0] = number{err: err, unknown: unknownOutcome(err)}
 			return
 		}
-		into[0] = number{seq: uint64(r.First), hole: r.HoleTo != 0}
+		into[0] = number{seq: uint64(r.First), gap: r.HoleTo != 0}
 		return
 	}
 	rep, err := a.p.server.Alloc(context.Background(), a.request(a.p.space.Name, a.p.ks, keys))
@@ -126,5 +126,5 @@ func (a *inprocCaller) alloc(keys []int, into []number) {
 		fail(into, err, unknownOutcome(err))
 		return
 	}
-	believe(rep, into)
+	readReply(rep, into)
 }

@@ -13,21 +13,21 @@ type native struct {
 	cfg *config
 	// measured is the callers' client, and setup is the client for unmeasured bulk calls. They
 	// differ only in single mode, where the callers' client must not coalesce calls.
-	measured, whole *client.Client
+	measured, setup *client.Client
 }
 
 func openNative(ctx context.Context, c *config) (target, error) {
 	n := &native{ks: newKeyset(c), cfg: c}
 	var err error
-	if n.whole, err = dialSDK(ctx, c); err != nil {
+	if n.setup, err = dialSDK(ctx, c); err != nil {
 		return nil, err
 	}
-	n.measured = n.whole
-	if err = kindOfSpace(n.whole, c, n.ks); err == nil && c.mode == modeSingle {
+	n.measured = n.setup
+	if err = kindOfSpace(n.setup, c, n.ks); err == nil && c.mode == modeSingle {
 		n.measured, err = dialSDK(ctx, c, client.WithMaxBatch(1), client.WithInFlight(c.callers))
 	}
 	if err != nil {
-		n.whole.Close()
+		n.setup.Close()
 		return nil, err
 	}
 	return n, nil
@@ -45,15 +45,15 @@ func (n *native) key(i int) client.Key {
 
 func (n *native) keys() *keyset  { return n.ks }
 func (n *native) caller() caller { return &nativeCaller{n: n, c: n.measured} }
-func (n *native) bulk() caller   { return &nativeCaller{n: n, c: n.whole} }
+func (n *native) bulk() caller   { return &nativeCaller{n: n, c: n.setup} }
 
 func (n *native) current(ctx context.Context, keys []int, into []uint64) error {
-	return sdkCurrent(ctx, n.whole, n.key, keys, into)
+	return sdkCurrent(ctx, n.setup, n.key, keys, into)
 }
 
 func (n *native) close() error {
-	err := n.whole.Close()
-	if n.measured != n.whole {
+	err := n.setup.Close()
+	if n.measured != n.setup {
 		err = errors.Join(err, n.measured.Close())
 	}
 	return err
@@ -94,5 +94,5 @@ func numberOf(r *client.Result, err error) number {
 	if err != nil {
 		return number{err: err, unknown: errors.Is(err, client.ErrUnknownResult)}
 	}
-	return number{seq: uint64(r.First), hole: r.Discontinuity != nil}
+	return number{seq: uint64(r.First), gap: r.Discontinuity != nil}
 }

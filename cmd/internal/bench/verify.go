@@ -62,7 +62,7 @@ func (v *verifier) before(keys []int, reached []uint64) {
 func (v *verifier) after(keys []int, reached []uint64, got []number) {
 	for i, k := range keys {
 		n := &got[i]
-		if n.hole || n.unknown {
+		if n.gap || n.unknown {
 			v.allow(k)
 		}
 		if n.err != nil {

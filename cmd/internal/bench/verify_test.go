@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestVerificationCatches(t *testing.T) {
+func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 	const at = 40 // the call whose result is altered
 	for _, c := range []struct {
 		name string
@@ -65,7 +65,7 @@ func TestVerificationCatches(t *testing.T) {
 					if call == at {
 						f.skip(keys[0])
 						got[0].seq++
-						got[0].hole = true
+						got[0].gap = true
 					}
 				}
 			},
@@ -98,9 +98,9 @@ func TestVerificationCatches(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &fake{start: 1000}
 				if c.bend != nil {
-					f.bend = c.bend(f)
+					f.tamper = c.bend(f)
 				}
-				r, errs, err := benched(t, f, config{callers: 3, keys: 5, duration: 50 * time.Millisecond})
+				r, errs, err := runFake(t, f, config{callers: 3, keys: 5, duration: 50 * time.Millisecond})
 				if r.Allocations == 0 || r.Errors != c.errors {
 					t.Errorf("%d allocations, %d errors, want %d", r.Allocations, r.Errors, c.errors)
 				}
@@ -119,7 +119,7 @@ func TestVerificationCatches(t *testing.T) {
 }
 
 // A duplicate and a gap together leave the count correct, so only the hash sum detects them.
-func TestVerificationSeesThroughARightCount(t *testing.T) {
+func TestVerifierDetectsDuplicateAndGapWhenCountMatches(t *testing.T) {
 	v := newVerifier(&keyset{}, 1)
 	v.setBase(0, 10)
 	// All calls begin before any returns, so the order check cannot find the duplicate.
@@ -132,10 +132,10 @@ func TestVerificationSeesThroughARightCount(t *testing.T) {
 	}
 }
 
-func TestWithoutVerificationNothingIsClaimed(t *testing.T) {
+func TestNoVerifyRunIsNotReportedAsVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{bend: func(_ int, _ []int, got []number) { got[0].seq = 7 }}
-		if r, _, err := benched(t, f, config{callers: 1, keys: 1, duration: 10 * time.Millisecond, noVerify: true}); err != nil || r.Verified {
+		f := &fake{tamper: func(_ int, _ []int, got []number) { got[0].seq = 7 }}
+		if r, _, err := runFake(t, f, config{callers: 1, keys: 1, duration: 10 * time.Millisecond, noVerify: true}); err != nil || r.Verified {
 			t.Errorf("%v %+v", err, r)
 		}
 	})

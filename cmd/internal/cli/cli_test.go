@@ -51,7 +51,7 @@ func TestExitCodesAndMessages(t *testing.T) {
 	}
 }
 
-func TestTheFirstSignalAsksAndTheSecondForces(t *testing.T) {
+func TestFirstSignalStopsGracefullyAndSecondForcesExit(t *testing.T) {
 	first, second, release := Signals(context.Background())
 	defer release()
 	kill := func() {

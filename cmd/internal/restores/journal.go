@@ -104,5 +104,5 @@ func (e Entry) follows(f backup.Summary) bool {
 	if e.Cluster != f.Meta.Genesis.Cluster || slices.Contains(f.Meta.Recovery.Restores, e.TimeMS) {
 		return false
 	}
-	return e.TimeMS >= f.Made.Add(-clocksDiffer).UnixMilli()
+	return e.TimeMS >= f.Made.Add(-maxClockSkew).UnixMilli()
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // maxClockSkew is the clock skew that the base margin absorbs.
-const clocksDiffer = 10 * time.Second
+const maxClockSkew = 10 * time.Second
 
 // Assumption is a restore margin and an explanation of how it was estimated.
 type Assumption struct {
@@ -47,7 +47,7 @@ func (m Assumption) Announce(w io.Writer, data string) {
 // clock is well behind made.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
-	if age < -clocksDiffer {
+	if age < -maxClockSkew {
 		return 0, fmt.Errorf("the backup is dated %s, in the future for both this machine and the cluster: nothing was "+
 			"advanced: correct the clocks, or pass a restore margin (--margin N)", made.Format(time.RFC3339))
 	}

@@ -50,7 +50,7 @@ func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http
 			RedisAddr: daemon.Advertised(redis, c.RedisAdvertise),
 			HTTPAddr:  daemon.Advertised(http, c.HTTPAdvertise),
 			Stores:    c.Stores, ArenaPath: c.Arena, ArenaMaxBytes: int64(c.ArenaMaxMB) << 20, DataDir: c.Data,
-			IdleAfter: orNever(c.IdleAfter), ArenaHighWater: orNever(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
+			IdleAfter: negativeIfZero(c.IdleAfter), ArenaHighWater: negativeIfZero(c.ArenaHighWater), ArenaHugePages: c.ArenaHugePages,
 			Steps: steps, NameSteps: nameSteps, Spaces: c.SpaceSettings, Window: c.Requests.Window, WindowEntriesMax: c.Requests.EntriesMax,
 			MaxN: c.MaxN, MaxBatchKeys: c.MaxBatchKeys, MaxInFlight: c.MaxInFlight, MaxWatchedKeys: c.MaxWatchedKeys,
 			StopLinger: c.StopLinger, StopTimeout: c.StopTimeout, Logger: log,
@@ -63,7 +63,7 @@ func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http
 
 // negativeIfZero converts 0, which disables a setting in the configuration file, to -1, which
 // disables it in package allocsvr.
-func orNever[T ~int | ~int64](v T) T {
+func negativeIfZero[T ~int | ~int64](v T) T {
 	if v == 0 {
 		return -1
 	}

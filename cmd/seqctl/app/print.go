@@ -41,10 +41,10 @@ func (a *App) BadIf(bad bool, text any) string {
 // Table collects rows and prints them in aligned columns, without borders. A ">" before a heading
 // right-aligns the column, and a "?" omits the column if it is empty.
 type Table struct {
-	heads []string
-	align tw.Alignment
-	maybe []bool
-	rows  [][]string
+	heads    []string
+	align    tw.Alignment
+	optional []bool
+	rows     [][]string
 }
 
 func NewTable(heads ...string) *Table {
@@ -55,7 +55,7 @@ func NewTable(heads ...string) *Table {
 		if h[0] == '>' {
 			align = tw.AlignRight
 		}
-		t.heads, t.align, t.maybe = append(t.heads, name), append(t.align, align), append(t.maybe, h[0] == '?')
+		t.heads, t.align, t.optional = append(t.heads, name), append(t.align, align), append(t.optional, h[0] == '?')
 	}
 	return t
 }
@@ -76,7 +76,7 @@ func (t *Table) shown() []int {
 		for _, r := range t.rows {
 			empty = empty && r[i] == ""
 		}
-		if !empty || !t.maybe[i] {
+		if !empty || !t.optional[i] {
 			columns = append(columns, i)
 		}
 	}

@@ -158,7 +158,7 @@ func (ex *exporting) addUIDs(ctx context.Context) error {
 }
 
 func (ex *exporting) add(ctx context.Context, row counterfile.Row, key client.Key) error {
-	if ex.rows, ex.batch = append(ex.rows, row), append(ex.batch, key); len(ex.batch) < raiserBatch {
+	if ex.rows, ex.batch = append(ex.rows, row), append(ex.batch, key); len(ex.batch) < advanceBatchSize {
 		return nil
 	}
 	return ex.flush(ctx)
@@ -169,7 +169,7 @@ func (ex *exporting) flush(ctx context.Context) error {
 	if len(ex.batch) == 0 {
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(raiserPatience, ex.Timeout))
+	ctx, cancel := context.WithTimeout(ctx, max(advanceBatchTimeout, ex.Timeout))
 	defer cancel()
 	readings, err := ex.client.CurrentMany(ctx, ex.batch)
 	if err != nil {

@@ -32,12 +32,12 @@ func (j *ImportJSON) count(r *client.Advanced) {
 const (
 	// advanceBatchSize is the number of counters per batch, and advanceBatchesInFlight the number
 	// of concurrent batches, so that the stores write one batch while the next is being sent.
-	raiserBatch = 2048
-	raiserCalls = 4
+	advanceBatchSize       = 2048
+	advanceBatchesInFlight = 4
 	// advanceBatchTimeout bounds one batch. It is long enough to outlast a failover.
-	raiserPatience = time.Minute
+	advanceBatchTimeout = time.Minute
 	// reportedRejectionsMax is how many rejected rows are reported individually.
-	saidMax = 10
+	reportedRejectionsMax = 10
 )
 
 // Raiser advances large numbers of counters in concurrent batches. It never lowers a counter, so an
@@ -63,12 +63,12 @@ type Raiser struct {
 }
 
 func NewRaiser(a *app.App, cl *client.Client, what string, dry bool) *Raiser {
-	return &Raiser{App: a, Cl: cl, bar: app.NewProgress(a, what, "keys"), dry: dry, slots: make(chan struct{}, raiserCalls)}
+	return &Raiser{App: a, Cl: cl, bar: app.NewProgress(a, what, "keys"), dry: dry, slots: make(chan struct{}, advanceBatchesInFlight)}
 }
 
 // Add queues one advance. It returns an error once any batch has failed.
 func (r *Raiser) Add(ctx context.Context, t client.Target) error {
-	if r.batch = append(r.batch, t); len(r.batch) < raiserBatch {
+	if r.batch = append(r.batch, t); len(r.batch) < advanceBatchSize {
 		return nil
 	}
 	return r.send(ctx)
@@ -89,7 +89,7 @@ func (r *Raiser) AddSteps(ctx context.Context, steps []client.Target) error {
 func (r *Raiser) send(ctx context.Context) error {
 	batch, earlier := r.batch, r.earlier
 	r.earlier = nil
-	r.batch = make([]client.Target, 0, raiserBatch)
+	r.batch = make([]client.Target, 0, advanceBatchSize)
 	if len(batch) == 0 {
 		return r.failure()
 	}
@@ -104,7 +104,7 @@ func (r *Raiser) send(ctx context.Context) error {
 	}
 	r.calls.Go(func() {
 		defer func() { <-r.slots }()
-		r.raise(ctx, earlier, batch)
+		r.runBatch(ctx, earlier, batch)
 	})
 	return nil
 }
@@ -115,13 +115,13 @@ func (r *Raiser) failure() error {
 	return r.err
 }
 
-func (r *Raiser) raise(ctx context.Context, earlier [][]client.Target, batch []client.Target) {
-	ctx, cancel := context.WithTimeout(ctx, max(raiserPatience, r.Timeout))
+func (r *Raiser) runBatch(ctx context.Context, earlier [][]client.Target, batch []client.Target) {
+	ctx, cancel := context.WithTimeout(ctx, max(advanceBatchTimeout, r.Timeout))
 	defer cancel()
 	var results []client.Advanced
 	var err error
 	if r.dry {
-		results, err = r.look(ctx, batch)
+		results, err = r.preview(ctx, batch)
 	} else {
 		results, err = r.advance(ctx, earlier, batch)
 	}
@@ -159,7 +159,7 @@ func (r *Raiser) advance(ctx context.Context, earlier [][]client.Target, batch [
 }
 
 // preview returns the results that advancing the batch would have, without changing any counter.
-func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Advanced, error) {
+func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.Advanced, error) {
 	keys := make([]client.Key, len(batch))
 	for i := range batch {
 		keys[i] = batch[i].Key
@@ -175,7 +175,7 @@ func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Adva
 			out[i].Current = k.Current
 		}
 	}
-	if err := r.lookAtRefused(ctx, batch, out); err != nil {
+	if err := r.previewRefused(ctx, batch, out); err != nil {
 		return nil, err
 	}
 	return out, nil
@@ -183,7 +183,7 @@ func (r *Raiser) look(ctx context.Context, batch []client.Target) ([]client.Adva
 
 // previewRefused reads keys by advancing them to 0, because nodes refuse ordinary reads of keys
 // under cutover.
-func (r *Raiser) lookAtRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
+func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target
 	for i := range out {
@@ -215,9 +215,9 @@ func (r *Raiser) reject(format string, args ...any) {
 
 func (r *Raiser) rejectedLocked(format string, args ...any) {
 	switch r.Rejected++; {
-	case r.Rejected <= saidMax:
+	case r.Rejected <= reportedRejectionsMax:
 		cli.Print(r.App.Err, fmt.Errorf("rejected: "+format, args...))
-	case r.Rejected == saidMax+1:
+	case r.Rejected == reportedRejectionsMax+1:
 		cli.Print(r.App.Err, errors.New("further rejections are counted but not listed"))
 	}
 }

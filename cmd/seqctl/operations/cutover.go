@@ -54,10 +54,10 @@ The Redis password is read from REDIS_PASSWORD.`,
 const (
 	// cutoverConns is the number of connections to the old Redis server. cutoverTimeout bounds one
 	// call, and is long enough to outlast a failover.
-	cutoverConns    = 4
-	cutoverPatience = time.Minute
+	cutoverConns   = 4
+	cutoverTimeout = time.Minute
 	// listedClientsMax is how many direct Redis clients the report lists.
-	saidKeysMax = 10
+	listedClientsMax = 10
 )
 
 // cutover is the active cutover and the connection to its old Redis server.
@@ -86,7 +86,7 @@ func (x *cutover) confirm(c *cobra.Command, what string) error {
 
 func openCutover(a *app.App, at access.Cutover, cl marks.Cluster, flags cutoverFlags) *cutover {
 	at.Password = os.Getenv("REDIS_PASSWORD")
-	return &cutover{a, at, flags, marks.Open(at, cl, cutoverConns, max(cutoverPatience, a.Timeout))}
+	return &cutover{a, at, flags, marks.Open(at, cl, cutoverConns, max(cutoverTimeout, a.Timeout))}
 }
 
 func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cutover) error) error {
@@ -159,7 +159,7 @@ func (j *cutoverJSON) directClients() string {
 	return strconv.Itoa(len(j.Direct))
 }
 
-func (x *cutover) now(ctx context.Context) (*cutoverJSON, error) {
+func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 	state, err := x.marks.State(ctx)
 	if err != nil {
 		return nil, err
@@ -191,14 +191,14 @@ func (x *cutover) now(ctx context.Context) (*cutoverJSON, error) {
 
 // nodesTimeout is longer than a node needs to learn that a cutover has started or ended, and to act
 // on that.
-const nodesPatience = 20 * time.Second
+const nodesTimeout = 20 * time.Second
 
 // await waits until every node with a Redis port has registered with the old server or, if asking
 // is false, has deregistered. On a timeout, the error lists the remaining nodes, followed by the
 // text in but.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
-	for end := time.Now().Add(max(x.Timeout, nodesPatience)); ; {
-		j, err := x.now(ctx)
+	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
+		j, err := x.currentState(ctx)
 		if err != nil {
 			return err
 		}
@@ -216,7 +216,7 @@ func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 }
 
 func (x *cutover) report(ctx context.Context) error {
-	j, err := x.now(ctx)
+	j, err := x.currentState(ctx)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (x *cutover) report(ctx context.Context) error {
 		next = "check why these nodes are not connected to Redis: " + strings.Join(j.Missing, ", ")
 	}
 	fmt.Fprintf(&x.Out, "counting  %s\nnodes     %d connected to Redis\nnext      %s\nclients   Redis has %s direct clients\n", where, len(j.Asking), next, j.directClients())
-	for _, d := range j.Direct[:min(saidKeysMax, len(j.Direct))] {
+	for _, d := range j.Direct[:min(listedClientsMax, len(j.Direct))] {
 		fmt.Fprintf(&x.Out, "          %s %s: %s, %d s ago\n", d.Addr, d.Name, d.Command, d.IdleSeconds)
 	}
 	return nil

@@ -30,7 +30,7 @@ func (c clusterCounters) Current(ctx context.Context, items []*dispatch.Item) er
 }
 
 func (c clusterCounters) Advance(ctx context.Context, items []*dispatch.Item) error {
-	ctx, cancel := context.WithTimeout(ctx, cutoverPatience)
+	ctx, cancel := context.WithTimeout(ctx, cutoverTimeout)
 	defer cancel()
 	targets := make([]client.Target, len(items))
 	for i, it := range items {

@@ -45,7 +45,7 @@ It is refused unless allocation has been switched to seqsvr and Redis is intact.
 
 func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	ctx := c.Context()
-	j, err := x.now(ctx)
+	j, err := x.currentState(ctx)
 	switch {
 	case errors.As(err, new(*marks.Error)):
 		return fmt.Errorf("%w; to end without it, pass --lost", err)
@@ -64,7 +64,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 		return errors.New("allocation has not been switched to seqsvr: run seqctl cutover here first, or pass --abandon to leave the keys to Redis")
 	}
 	if err == nil {
-		err = x.follow(ctx)
+		err = x.handOverKeys(ctx)
 	}
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (x *cutover) endLost(c *cobra.Command) error {
 		err = x.marks.Recover(ctx)
 	}
 	if x.skipUnusable = true; err == nil {
-		err = x.follow(ctx)
+		err = x.handOverKeys(ctx)
 	}
 	if ctx.Err() != nil || err != nil && !errors.As(err, new(*marks.Error)) {
 		return errors.Join(err, ctx.Err())

@@ -132,7 +132,7 @@ func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return x.turn(ctx, state.Here)
+	return x.switchSide(ctx, state.Here)
 }
 
 // nameSpace returns the space to which the Redis ports map the applications' text keys.

@@ -26,7 +26,7 @@ notice nothing; those that still use the old server get errors instead of number
 				if err := x.prepareHere(c, lost); err != nil {
 					return err
 				}
-				return x.turn(c.Context(), true)
+				return x.switchSide(c.Context(), true)
 			})
 		},
 	}
@@ -44,7 +44,7 @@ func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
 		}
 		return x.marks.Recover(c.Context())
 	}
-	j, err := x.now(c.Context())
+	j, err := x.currentState(c.Context())
 	if err != nil || j.Counts == "here" {
 		return err
 	}
@@ -79,7 +79,7 @@ func (x *cutover) back(ctx context.Context) error {
 	if state, err := x.marks.State(ctx); err == nil && state.Restarted {
 		fmt.Fprintf(x.Err, "warning: Redis may have restarted or failed over since seqctl cutover here; %s\n", missingKeysWarning)
 	}
-	return x.turn(ctx, false)
+	return x.switchSide(ctx, false)
 }
 
 const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
@@ -87,14 +87,14 @@ const missingKeysWarning = "a key that Redis has lost or never had starts at 1 t
 
 // switchSide moves allocation to seqsvr if here is true, and otherwise to Redis. It then hands over
 // all matching keys.
-func (x *cutover) turn(ctx context.Context, here bool) error {
+func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
 		return err
 	}
 	if err := x.marks.Turn(ctx, here); err != nil {
 		return err
 	}
-	if err := x.follow(ctx); err != nil {
+	if err := x.handOverKeys(ctx); err != nil {
 		return fmt.Errorf("the new phase has begun, but not all keys have followed: %w", err)
 	}
 	return x.report(ctx)
@@ -102,7 +102,7 @@ func (x *cutover) turn(ctx context.Context, here bool) error {
 
 // handOverKeys hands every matching key over to the side that allocates, and records its value in
 // the cluster. A key that is used before handOverKeys reaches it is handed over on that use.
-func (x *cutover) follow(ctx context.Context) error {
+func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {
 		total = x.marks.Total(ctx)

@@ -30,7 +30,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
 				Lasts: true, Repeatable: adminrpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
 				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
-			}, d.follow)
+			}, d.handOverKeys)
 			if err != nil {
 				return err
 			}
@@ -62,8 +62,8 @@ func (d *drain) total() answers.Drained {
 	return answers.Drained{Node: d.node, Moved: d.before.Moved + d.last.Moved, MS: d.before.MS + d.last.MS, Lost: d.before.Lost + d.last.Lost}
 }
 
-// follow requests the drain and reports its progress until it is done.
-func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
+// handOverKeys requests the drain and reports its progress until it is done.
+func (d *drain) handOverKeys(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 	d.before, d.last = d.total(), answers.Drained{}
 	// The receiver sets refusal and err, then closes messages. The loop below reads until then.
 	var refusal *seqpb.Refusal

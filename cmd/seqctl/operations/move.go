@@ -145,12 +145,12 @@ func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.Mo
 			continue
 		case <-tick.C:
 		case <-ctx.Done():
-			return nil, moveGoesOn(id)
+			return nil, errMoveContinues(id)
 		}
 		next, err := askMoves(ctx, a, id)
 		switch {
 		case ctx.Err() != nil:
-			return nil, moveGoesOn(id)
+			return nil, errMoveContinues(id)
 		case err != nil:
 			return nil, fmt.Errorf("%w: the move continues: watch it with seqctl set status %d", err, id)
 		case len(next) != 1:
@@ -161,7 +161,7 @@ func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.Mo
 	return m, nil
 }
 
-func moveGoesOn(id uint64) error {
+func errMoveContinues(id uint64) error {
 	return fmt.Errorf("interrupted: the move continues: watch it with seqctl set status %d, or stop it with seqctl set abort %d", id, id)
 }
 

@@ -54,7 +54,7 @@ func setListCommand(a *app.App) *cobra.Command {
 				return nil
 			}
 			// Ignore a failure: the table then merely omits the details of migrations.
-			moves, _ := movesUnderWay(c.Context(), a)
+			moves, _ := movesInProgress(c.Context(), a)
 			printSets(a, j, moves)
 			return nil
 		},

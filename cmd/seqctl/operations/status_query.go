@@ -102,7 +102,7 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 	defer cancel()
 	list, err := askSets(ctx, a)
 	if err == nil {
-		moves, err = movesUnderWay(ctx, a)
+		moves, err = movesInProgress(ctx, a)
 	}
 	if err != nil {
 		unheard = append(unheard, "The directory Set does not answer, so migrations are paused and other Sets are not shown")
@@ -171,7 +171,7 @@ func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetSta
 }
 
 // movesInProgress returns the migrations that have not ended. It tries each server once.
-func movesUnderWay(ctx context.Context, a *app.App) (out []answers.Move, err error) {
+func movesInProgress(ctx context.Context, a *app.App) (out []answers.Move, err error) {
 	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	for _, m := range rep.GetMoves() {
 		if j := answers.MoveOf(m); j.UnderWay() {

@@ -28,7 +28,7 @@ func tableOf(t *testing.T, version uint64, nodes map[terms.SessionID]string, own
 	return table
 }
 
-func TestChangesOfTheRoutes(t *testing.T) {
+func TestRouteChangesAreReportedAsEvents(t *testing.T) {
 	type owners = []terms.SessionID
 	two := map[terms.SessionID]string{1: "a1", 2: "a2"}
 	three := map[terms.SessionID]string{1: "a1", 2: "a2", 3: "a3"}

@@ -66,7 +66,7 @@ func backupDir(a *app.App, path, dir string) error {
 	if err != nil {
 		return fmt.Errorf("no backup was made of %s: %w", dir, app.OneLine(err))
 	}
-	return backedUp(a, path)
+	return verifyAndReport(a, path)
 }
 
 func backupSets(ctx context.Context, a *app.App, file, only string) error {
@@ -93,7 +93,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		if err != nil {
 			return fmt.Errorf("no backup of set %s was made: %w", s.Name, app.OneLine(err))
 		}
-		if err := backedUp(a, path); err != nil {
+		if err := verifyAndReport(a, path); err != nil {
 			return err
 		}
 	}
@@ -104,7 +104,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 }
 
 // verifyAndReport reads a new backup back, as a restore would, and prints its summary.
-func backedUp(a *app.App, path string) error {
+func verifyAndReport(a *app.App, path string) error {
 	j, s, err := readBackup(path)
 	if err != nil {
 		return err

@@ -14,11 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (r *restoring) raiseAll(ctx context.Context, cl *client.Client, paths []string) (err error) {
+func (r *restoring) advanceAll(ctx context.Context, cl *client.Client, paths []string) (err error) {
 	to := numbers.NewRaiser(r.App, cl, "restore", false)
 	to.Total = r.Keys
 	for i, path := range paths {
-		if err = r.raiseFile(ctx, to, path, r.files[i].Meta.CutoverFence()); err != nil {
+		if err = r.advanceFromFile(ctx, to, path, r.files[i].Meta.CutoverFence()); err != nil {
 			break
 		}
 	}
@@ -30,7 +30,7 @@ func (r *restoring) raiseAll(ctx context.Context, cl *client.Client, paths []str
 	return err
 }
 
-func (r *restoring) raiseFile(ctx context.Context, to *numbers.Raiser, path string, fence terms.Key) error {
+func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, path string, fence terms.Key) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAnInterruptedRestoreSaysThatSetsStayClosed(t *testing.T) {
+func TestInterruptedRestoreReportsThatSetsStayClosed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, closes := range []bool{false, true} {

@@ -107,7 +107,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	if err := r.read(paths); err != nil {
 		return err
 	}
-	if err := r.look(ctx); err != nil {
+	if err := r.inspectSets(ctx); err != nil {
 		return err
 	}
 	if err := r.setMargin(); err != nil {
@@ -127,7 +127,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	}
 	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
 	r.announceEarlier()
-	if err := r.Confirm(c, r.yes, r.says()); err != nil {
+	if err := r.Confirm(c, r.yes, r.confirmationText()); err != nil {
 		return err
 	}
 	if r.close {
@@ -202,7 +202,7 @@ func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []stri
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err
 	}
-	if err := r.withClient(ctx, func(cl *client.Client) error { return r.raiseAll(ctx, cl, paths) }); err != nil {
+	if err := r.withClient(ctx, func(cl *client.Client) error { return r.advanceAll(ctx, cl, paths) }); err != nil {
 		return err
 	}
 	return r.resumeCutover(ctx)
@@ -225,11 +225,11 @@ func (r *restoring) setMargin() error {
 }
 
 // inspectSets finds the cluster's Sets and which of them are closed.
-func (r *restoring) look(ctx context.Context) (err error) {
+func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	if r.sets, err = operations.AllSets(ctx, r.App, ""); err != nil {
 		return err
 	}
-	if err := r.missing(); err != nil {
+	if err := r.checkMissingSets(); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
@@ -246,7 +246,7 @@ func (r *restoring) look(ctx context.Context) (err error) {
 // checkMissingSets refuses the restore if the backed-up cluster had a Set that is neither in this
 // cluster nor among the files. That Set may still be running, and its keys would then be served
 // twice.
-func (r *restoring) missing() error {
+func (r *restoring) checkMissingSets() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
 			here := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Name == name })
@@ -260,7 +260,7 @@ func (r *restoring) missing() error {
 	return nil
 }
 
-func (r *restoring) says() string {
+func (r *restoring) confirmationText() string {
 	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
 	if r.close {
 		text += "; all Sets stop serving until that is done"

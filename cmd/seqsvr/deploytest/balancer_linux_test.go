@@ -24,7 +24,7 @@ const (
 	viaBalancer = asAdmin + "SEQ_SERVER=" + balancer + ":7100; "
 )
 
-func TestHAProxyIsTheOnlyReachableAddress(t *testing.T) {
+func TestClusterWorksWhenOnlyHAProxyIsReachable(t *testing.T) {
 	if _, err := exec.LookPath("haproxy"); err != nil {
 		t.Skip("needs haproxy")
 	}
@@ -72,7 +72,7 @@ func TestHAProxyIsTheOnlyReachableAddress(t *testing.T) {
 }
 
 func checkEveryProtocol(n *network, c *client.Client) {
-	ctx, cancel := context.WithTimeout(n.Context(), patience)
+	ctx, cancel := context.WithTimeout(n.Context(), waitTimeout)
 	defer cancel()
 	token := n.read("app.token")
 	grpc, err := rpc.Dialer{TLS: n.tls(), Token: func() string { return token }}.Seq(balancer + ":7100")

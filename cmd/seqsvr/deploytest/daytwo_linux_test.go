@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-func TestDayTwoPagesUnderLoad(t *testing.T) {
+func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 	isolated(t, func(n *network) {
 		// Six nodes share this machine, so use long timeouts: a stall must not look like a node
 		// failure.

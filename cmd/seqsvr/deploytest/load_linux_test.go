@@ -19,7 +19,7 @@ func uid(i int) uint64 { return 1000 + uint64(i)*35<<terms.BlockShift }
 
 func (s *shell) dial(servers string, opts ...client.Option) (c *client.Client) {
 	s.await("a connection to "+servers, func() bool {
-		c, _ = client.Dial(s.Context(), strings.Split(servers, ","), append(opts, client.WithBudget(patience/2))...)
+		c, _ = client.Dial(s.Context(), strings.Split(servers, ","), append(opts, client.WithBudget(waitTimeout/2))...)
 		return c != nil
 	})
 	s.Cleanup(func() { _ = c.Close() })

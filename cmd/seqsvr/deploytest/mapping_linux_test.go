@@ -72,7 +72,7 @@ func TestRelayGivesNoExtraAccess(t *testing.T) {
 	store := s.dial(addr).Routes().Sets[0].Stores[0]
 	d := &relay.Dialer{Mode: relay.Always, Servers: []string{addr}}
 	refused := func(target, want string) bool {
-		c, err := d.Dial(target, patience)
+		c, err := d.Dial(target, waitTimeout)
 		if err == nil {
 			c.Close()
 		}

@@ -33,7 +33,7 @@ func (n *network) refused(line, want string) {
 
 const plainCtl = "seqctl --timeout 30s --server " + allNodes + " "
 
-func TestOnlyMembersServe(t *testing.T) {
+func TestNodesThatAreNotMembersAreRefused(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.run("mkdir aside")
 		single := n.start(plain(1, "n1", ""))
@@ -80,7 +80,7 @@ func TestOnlyMembersServe(t *testing.T) {
 	})
 }
 
-func TestAllAddressesChange(t *testing.T) {
+func TestClusterSurvivesChangeOfAllAddresses(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.startPlain("")
 		k := counters{s: n.shell}

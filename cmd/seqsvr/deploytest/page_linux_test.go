@@ -9,7 +9,7 @@ import (
 
 const allNodes = "10.0.0.1:7100,10.0.0.2:7100,10.0.0.3:7100"
 
-func TestDeploymentPageSurvivesTheLossOfEachMachine(t *testing.T) {
+func TestDocumentedDeploymentSurvivesLossOfEachMachine(t *testing.T) {
 	isolated(t, func(n *network) {
 		status := n.follow(n.blocks("Bootstrap a cluster"))
 		if strings.Count(status, "follower") != 2 || strings.Count(status, " serving ")+strings.Count(status, " idle ") != 3 {

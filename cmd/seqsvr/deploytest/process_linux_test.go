@@ -22,7 +22,7 @@ import (
 const binVariable = "DEPLOYTEST_BIN"
 
 // waitTimeout bounds every wait, only to keep a failing test from hanging.
-const patience = time.Minute
+const waitTimeout = time.Minute
 
 var (
 	bin   = os.Getenv(binVariable)
@@ -110,7 +110,7 @@ func (s *shell) fails(script, want string) {
 
 func (s *shell) await(what string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !done(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
 			s.Fatalf("timed out waiting for %s", what)
 		}

@@ -55,7 +55,7 @@ func checkOrders(n *network, c *client.Client, all []*process, orders ...[][]int
 	}
 }
 
-func TestStoppingNodesInAnyOrderSkipsNothing(t *testing.T) {
+func TestStoppingNodesInAnyOrderSkipsNoNumbers(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.follow(n.blocks("Bootstrap a cluster"))
 		checkOrders(n, n.dialAsApp(allNodes), n.nodes, [][]int{{0, 1, 2}}, [][]int{{0}, {1}, {2}}, [][]int{{1, 2}, {0}})
@@ -63,7 +63,7 @@ func TestStoppingNodesInAnyOrderSkipsNothing(t *testing.T) {
 	})
 }
 
-func TestStoppingTiersInAnyOrderSkipsNothing(t *testing.T) {
+func TestStoppingTiersInAnyOrderSkipsNoNumbers(t *testing.T) {
 	isolated(t, func(n *network) {
 		const peers = "s1=10.0.0.1:7120/10.0.0.1:7110,s2=10.0.0.2:7120/10.0.0.2:7110,s3=10.0.0.3:7120/10.0.0.3:7110"
 		var stores, allocs []*process
@@ -99,7 +99,7 @@ func TestStoppingTiersInAnyOrderSkipsNothing(t *testing.T) {
 	})
 }
 
-func TestSingleNodeSkipsNothing(t *testing.T) {
+func TestSingleNodeSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	testenv.Slow(t)
 	s := newShell(t)
 	p := s.start("seqsvr run --data data --arena-dir shm" + freePorts)
@@ -123,7 +123,7 @@ func TestSingleNodeSkipsNothing(t *testing.T) {
 	next("a reboot and a move")
 }
 
-func TestLoopbackNodeCanBeExposedAndGrown(t *testing.T) {
+func TestLoopbackNodeCanBeExposedAndJoinedByOtherNodes(t *testing.T) {
 	isolated(t, func(n *network) {
 		const run = "seqsvr run --data /var/lib/seqsvr"
 		first := n.start(on("10.0.0.1", run))

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestUnitIsNotifiedAndRestartsACrash(t *testing.T) {
+func TestSystemdIsNotifiedAndCrashExitCodeAllowsRestart(t *testing.T) {
 	s := newShell(t)
 	unit, err := os.ReadFile("../../../deploy/package/seqsvr.service")
 	s.must(err)
@@ -25,7 +25,7 @@ func TestUnitIsNotifiedAndRestartsACrash(t *testing.T) {
 	s.must(err)
 	defer socket.Close()
 	p := s.start("prlimit --core=0 env NOTIFY_SOCKET=n " + setting("Environment") + " seqsvr run --data data --arena-dir shm" + freePorts)
-	s.must(socket.SetDeadline(time.Now().Add(patience)))
+	s.must(socket.SetDeadline(time.Now().Add(waitTimeout)))
 	message := make([]byte, 100)
 	n, _, err := socket.ReadFrom(message)
 	if err != nil || string(message[:n]) != "READY=1" {
@@ -40,7 +40,7 @@ func TestUnitIsNotifiedAndRestartsACrash(t *testing.T) {
 	s.run("seqsvr run --lease-ttl soon || test $? = 2")
 }
 
-func TestEndlessSettingsFilesAreRefused(t *testing.T) {
+func TestOversizedSettingsFilesAreRefused(t *testing.T) {
 	s := newShell(t)
 	for _, command := range []string{
 		"seqsvr run --config", "seqsvr health --config", "storesvr --config", "allocsvr --config",

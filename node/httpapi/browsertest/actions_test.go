@@ -2,7 +2,7 @@ package browsertest
 
 import "testing"
 
-func TestSectionsAreSpreadFromThePage(t *testing.T) {
+func TestConsoleRebalancesSections(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "served")
 	p.click(`#sets [data-rebalance="s1"]`)
@@ -14,7 +14,7 @@ func TestSectionsAreSpreadFromThePage(t *testing.T) {
 
 // fakeMigration is a script that adds a fake migration to the page's status, because a real one
 // finishes too quickly to abort.
-const underWay = `{
+const fakeMigration = `{
 	const ask = fetch;
 	fetch = async (path, o) => {
 		const a = await ask(path, o);
@@ -25,8 +25,8 @@ const underWay = `{
 	};
 }`
 
-func TestAMoveIsShownAndStoppedFromThePage(t *testing.T) {
-	p := open(t, "#overview", underWay)
+func TestConsoleShowsAndAbortsMigration(t *testing.T) {
+	p := open(t, "#overview", fakeMigration)
 	p.sees("#moves", "500 of about 1\u202f000 keys, 9 s left")
 	p.click("#moves [data-abort]")
 	p.sees("#ask", "set abort 7")
@@ -34,7 +34,7 @@ func TestAMoveIsShownAndStoppedFromThePage(t *testing.T) {
 	p.sees("#done", "there is no move 7") // the cluster's reply, since the migration is fake
 }
 
-func TestAnActionWithoutAnAnswerIsNotCalledDone(t *testing.T) {
+func TestConsoleReportsUnknownOutcomeOfUnansweredAction(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "served")
 	p.run(`{ const ask = fetch; fetch = (path, o) => path.startsWith("v1/admin/") ? Promise.reject(new Error("cut off")) : ask(path, o); }`)

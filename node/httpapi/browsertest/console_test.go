@@ -21,7 +21,7 @@ import (
 )
 
 // pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
-const patience = 60 * time.Second
+const pageTimeout = 60 * time.Second
 
 // bin is the directory of the built binaries. cluster is shared by all tests, except those that
 // need to stop their own.
@@ -105,7 +105,7 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx, chromedp.WithErrorf(func(string, ...any) {})) // chromedp logs errors for event types that it does not know
 	t.Cleanup(cancel)
-	ctx, cancel = context.WithTimeout(ctx, patience)
+	ctx, cancel = context.WithTimeout(ctx, pageTimeout)
 	t.Cleanup(cancel)
 	chromedp.ListenTarget(ctx, func(event any) {
 		if e, ok := event.(*runtime.EventExceptionThrown); ok {
@@ -148,7 +148,7 @@ func (p page) sees(selector, text string) {
 	p.Fatalf("%s shows %q, not %q", selector, got, text)
 }
 
-func TestALostMessageIsFoundByTheNumbersAndFetched(t *testing.T) {
+func TestDemoDetectsAndFetchesLostMessage(t *testing.T) {
 	p := open(t, "") // the default view
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -159,7 +159,7 @@ func TestALostMessageIsFoundByTheNumbersAndFetched(t *testing.T) {
 	p.sees("#phone1 header", "complete")
 }
 
-func TestAKilledProcessLosesNothing(t *testing.T) {
+func TestDemoShowsNoGapAfterProcessKill(t *testing.T) {
 	p := open(t, "#try")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -172,7 +172,7 @@ func TestAKilledProcessLosesNothing(t *testing.T) {
 	p.sees("#events", "restarted")
 }
 
-func TestAPulledPlugLeavesADeclaredHoleThatNoPhoneWaitsFor(t *testing.T) {
+func TestDemoClientsSkipDeclaredGapAfterMachineLoss(t *testing.T) {
 	p := open(t, "#try")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -188,7 +188,7 @@ func TestAPulledPlugLeavesADeclaredHoleThatNoPhoneWaitsFor(t *testing.T) {
 	p.sees("#events", "was lost")
 }
 
-func TestAPageGoesOnWhenItsServerIsBack(t *testing.T) {
+func TestConsoleReconnectsAfterServerRestart(t *testing.T) {
 	needsBrowser(t)
 	data := t.TempDir()
 	d := startDev("--data", data, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
@@ -204,7 +204,7 @@ func TestAPageGoesOnWhenItsServerIsBack(t *testing.T) {
 }
 
 // TestWriteREADMEPictures writes the screenshots for the README: PICTURES=1 go test -run Pictures .
-func TestPictures(t *testing.T) {
+func TestWriteREADMEPictures(t *testing.T) {
 	if os.Getenv("PICTURES") == "" {
 		t.Skip("PICTURES=1 writes them")
 	}
@@ -234,7 +234,7 @@ func TestPictures(t *testing.T) {
 	}
 }
 
-func TestANodeIsDrainedAndUndrainedFromThePage(t *testing.T) {
+func TestConsoleDrainsAndUndrainsNode(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "Every key is served")
 	p.click(`[data-alloc="a2"] button`)
@@ -261,7 +261,7 @@ func withLog(events string) string {
 	}`
 }
 
-func TestTheLogIsReadableWithManyEventsWithNoneAndWhenStale(t *testing.T) {
+func TestConsoleShowsLongEmptyAndStaleEventLogs(t *testing.T) {
 	p := open(t, "#overview", withLog(`[
 		...Array.from({length: 40}, (_, i) => [300, "node joined", "n" + i]),
 		[200, "node lost", "n5"], [200, "node lost", "n6"],
@@ -282,7 +282,7 @@ func TestTheLogIsReadableWithManyEventsWithNoneAndWhenStale(t *testing.T) {
 	p.sees("#events", "No events")
 }
 
-func TestAKeyIsShownLive(t *testing.T) {
+func TestConsoleUpdatesKeyViewLive(t *testing.T) {
 	p := open(t, "#key/conv/live")
 	p.sees("#holes", "no number yet")
 	p.do(chromedp.Evaluate(`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`, nil))
@@ -305,7 +305,7 @@ func seqctl(t *testing.T, token string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func TestWhoMustLogInIsAskedForAToken(t *testing.T) {
+func TestConsolePromptsForTokenWhenLoginIsRequired(t *testing.T) {
 	needsBrowser(t)
 	token := seqctl(t, "", "user", "add", "ann", "--role", "admin")
 	t.Cleanup(func() { seqctl(t, token, "user", "remove", "ann") })

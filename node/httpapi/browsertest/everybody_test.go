@@ -20,7 +20,7 @@ const audit = `axe.run(document, {resultTypes: ["violations"]}).then(r => r.viol
 	.map(v => v.id + ": " + v.nodes.map(n => n.target + " " + n.failureSummary).join("; ")).join("\n"))`
 
 // checkAccessibility fails the test if axe-core finds a serious or critical violation.
-func (p page) audited(state string) {
+func (p page) checkAccessibility(state string) {
 	p.Helper()
 	var found string
 	p.do(chromedp.Evaluate(audit, &found, func(q *runtime.EvaluateParams) *runtime.EvaluateParams { return q.WithAwaitPromise(true) }))
@@ -50,7 +50,7 @@ const noQuorum = `{
 	};
 }`
 
-func TestNothingSeriousStandsInAnybodysWay(t *testing.T) {
+func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 	for _, look := range []struct {
 		scheme string
 		width  int64
@@ -68,37 +68,37 @@ func TestNothingSeriousStandsInAnybodysWay(t *testing.T) {
 			p.sees("#service", "serves")
 			p.click("#phone0 form button")
 			p.sees("#say", "It got")
-			p.audited("two phones")
+			p.checkAccessibility("two phones")
 			p.run(`location.hash = "#key/uid/42"`)
 			p.sees("#facts", "served by")
-			p.audited("a key")
+			p.checkAccessibility("a key")
 			p.run(`location.hash = "#overview"`)
 			p.sees("#verdict", "served")
 			p.sees("#events", "joined")
-			p.audited("overview")
+			p.checkAccessibility("overview")
 			p.click(`[data-alloc="a2"] button`)
 			p.sees("#ask", "drain a2")
-			p.audited("a question")
+			p.checkAccessibility("a question")
 			p.click("#ask .acts button") // the Cancel button
 			p.run(`fetch = () => Promise.reject(new Error("cut off"))`)
 			p.sees("#verdict", "No answer")
-			p.audited("stale")
+			p.checkAccessibility("stale")
 			p.run(`location.hash = "#key/uid/42"`)
 			p.sees("#asof", "as of")
-			p.audited("a stale key")
+			p.checkAccessibility("a stale key")
 
 			p = open(t, "#overview", noQuorum)
 			p.do(as...)
 			p.run(axe)
 			p.sees("#verdict", "not served")
 			p.sees("#problems", "has no leader")
-			p.audited("no quorum")
+			p.checkAccessibility("no quorum")
 		})
 	}
 }
 
 // Every control must be reachable without a mouse, and show a visible focus.
-func TestTheKeyboardReachesEverything(t *testing.T) {
+func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees(`[data-alloc="a2"]`, "Drain")
 	// Send the key and its text in one event, as a real keyboard does. chromedp.KeyEvent sends the

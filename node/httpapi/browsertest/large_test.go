@@ -26,12 +26,12 @@ const large = `{
 
 // renderCost is the CPU time that a page used. Unlike elapsed time, it does not depend on other
 // load on the machine.
-type looked struct {
+type renderCost struct {
 	Paint   time.Duration // CPU time before the first contentful paint
 	Longest time.Duration // CPU time of the longest main-thread task
 }
 
-func TestAHundredSetsKeepNobodyWaiting(t *testing.T) {
+func TestConsoleStaysResponsiveWithHundredSets(t *testing.T) {
 	needsBrowser(t)
 	p := cluster.open(t, "healthz", large)
 	l := p.traced(func() {
@@ -50,7 +50,7 @@ func TestAHundredSetsKeepNobodyWaiting(t *testing.T) {
 
 // TestMeasureConsoleCPUCosts prints a cluster's CPU usage with and without an open console:
 // FIGURES=1 go test -run Costs -v .
-func TestWhatAConsoleCosts(t *testing.T) {
+func TestMeasureConsoleCPUCosts(t *testing.T) {
 	if os.Getenv("FIGURES") == "" {
 		t.Skip("FIGURES=1 measures for a minute")
 	}

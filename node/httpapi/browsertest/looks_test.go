@@ -14,7 +14,7 @@ import (
 
 // TestWriteScreenshotsOfAllViews saves a screenshot of each view and state for visual review:
 // LOOKS=DIR go test -run Screenshots .
-func TestLooks(t *testing.T) {
+func TestWriteScreenshotsOfAllViews(t *testing.T) {
 	dir := os.Getenv("LOOKS")
 	if dir == "" {
 		t.Skip("LOOKS=DIR writes pictures there")

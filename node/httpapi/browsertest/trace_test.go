@@ -21,7 +21,7 @@ type step struct {
 }
 
 // traced runs do under a browser trace, and returns the CPU cost of the page that do loads.
-func (p page) traced(do func()) (l looked) {
+func (p page) traced(do func()) (l renderCost) {
 	p.Helper()
 	var steps []step
 	done := make(chan struct{})

@@ -31,7 +31,7 @@ const (
 	nodes    = 4
 	sections = 8
 	// waitTimeout is far longer than any call needs. Reaching it fails the test.
-	patience = 30 * time.Second
+	waitTimeout = 30 * time.Second
 )
 
 // place is the location of a key's owner, relative to the node that clients call.
@@ -89,7 +89,7 @@ func must(t *testing.T, err error) {
 
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !done(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("timed out waiting for " + what)
 		}
@@ -97,7 +97,7 @@ func await(t *testing.T, what string, done func() bool) {
 }
 
 func start(t *testing.T) *fixture {
-	f := &fixture{web: &http.Client{Transport: &http.Transport{}, Timeout: patience}, Cluster: cluster.StartFor(t, cluster.Options{
+	f := &fixture{web: &http.Client{Transport: &http.Transport{}, Timeout: waitTimeout}, Cluster: cluster.StartFor(t, cluster.Options{
 		Sets: 2, Stores: 1, Allocs: nodes / 2, Sections: sections, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		LeaseTTL: 10 * time.Second,
 		Alloc: func(c *node.AllocConfig) {
@@ -108,7 +108,7 @@ func start(t *testing.T) *fixture {
 	var err error
 	f.conn, err = rpc.Dialer{Token: admin.token}.Admin(f.Endpoints().RPC)
 	must(t, err)
-	f.sdk, err = client.Dial(t.Context(), f.Addrs(), client.WithTokenSource(admin.token), client.WithBudget(patience))
+	f.sdk, err = client.Dial(t.Context(), f.Addrs(), client.WithTokenSource(admin.token), client.WithBudget(waitTimeout))
 	must(t, err)
 	t.Cleanup(func() { f.conn.Close(); f.sdk.Close(); f.web.CloseIdleConnections() })
 	rep, err := f.conn.SetMove(t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{

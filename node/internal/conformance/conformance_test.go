@@ -66,7 +66,7 @@ type outcome struct {
 
 func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	before := f.spent(c.user)
 	values, err := p.do(ctx, f, c)
@@ -130,7 +130,7 @@ func each(t *testing.T, test func(*testing.T, protocol, operation)) {
 	}
 }
 
-func TestConformance(t *testing.T) {
+func TestAllProtocolsBehaveAlike(t *testing.T) {
 	testenv.Slow(t)
 	f := start(t)
 	for _, at := range places {

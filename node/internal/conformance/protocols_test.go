@@ -237,7 +237,7 @@ func overRedis(ctx context.Context, f *fixture, c call) ([]uint64, error) {
 	if c.space == "uid" && c.user.role != access.Open { // SELECT needs a login
 		db = 2
 	}
-	conn := goredis.NewClient(&goredis.Options{DB: db, Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: patience})
+	conn := goredis.NewClient(&goredis.Options{DB: db, Addr: f.Endpoints().Redis, Password: c.user.token(), MaxRetries: -1, ReadTimeout: waitTimeout})
 	defer conn.Close()
 	values := make([]uint64, len(c.keys))
 	if c.op == "current" {

@@ -63,7 +63,7 @@ func (e *example) next(lines chan string) int64 {
 		n, err := strconv.ParseInt(line, 10, 64)
 		must(e.t, err)
 		return n
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		e.t.Fatalf("%s printed no number", e.name)
 		return 0
 	}
@@ -78,7 +78,7 @@ func (e *example) receive() int64 {
 	return n
 }
 
-func TestExamplesSurviveTheirNode(t *testing.T) {
+func TestExamplesSurviveNodeFailure(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	commands := examples(t)

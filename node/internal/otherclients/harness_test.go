@@ -19,7 +19,7 @@ import (
 )
 
 // waitTimeout allows for a machine that is busy with other tests.
-const patience = 90 * time.Second
+const waitTimeout = 90 * time.Second
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -55,7 +55,7 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	t.Helper()
 	bin := t.TempDir()
 	must(t, cluster.BuildPrograms(t.Context(), bin, "storesvr", "allocsvr"))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Allocs: 3, Sections: 16, Redis: true})
 	must(t, err)

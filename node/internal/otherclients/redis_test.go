@@ -49,7 +49,7 @@ func (y *tally) await(when string, names []string) {
 	y.mu.Unlock()
 	start := time.Now()
 	for names = slices.Clone(names); len(names) > 0; time.Sleep(50 * time.Millisecond) {
-		if time.Since(start) > patience {
+		if time.Since(start) > waitTimeout {
 			y.t.Fatalf("%s: no progress of %q", when, names)
 		}
 		y.mu.Lock()
@@ -107,7 +107,7 @@ func runGoRedis(t *testing.T, addr, token string, printed func(string)) {
 
 // The clients use a password without a user name, and the settings from docs/reference/redis.md.
 // All but redis-py are given only the address of the node that fails.
-func TestRedisClientsSurviveTheirNode(t *testing.T) {
+func TestRedisClientsSurviveNodeFailure(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -136,7 +136,7 @@ func TestRedisClientsSurviveTheirNode(t *testing.T) {
 		})
 	}
 
-	c := redis.NewClient(&redis.Options{Addr: nodes[2].RedisAddr, Password: token, ReadTimeout: patience})
+	c := redis.NewClient(&redis.Options{Addr: nodes[2].RedisAddr, Password: token, ReadTimeout: waitTimeout})
 	defer c.Close()
 	if n, err := c.Wait(t.Context(), 1, 0).Result(); n != 1 || err != nil {
 		t.Errorf("WAIT with three stores: got %d, %v; want 1", n, err)

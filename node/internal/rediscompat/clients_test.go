@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestClientLibrariesGetTheSameResults(t *testing.T) {
+func TestClientLibrariesGetSameResultsAsFromRedis(t *testing.T) {
 	testenv.Slow(t)
 	for name, c := range map[string]struct{ probe, run []string }{
 		"django-redis": {[]string{"/usr/bin/python3", "-c", "import django_redis"}, []string{"/usr/bin/python3", "testdata/django_counters.py"}},

@@ -101,7 +101,7 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 	expect(t, connect(t, redis.Options{Addr: addr, DB: 4}), "INCR a -> ERR invalid key:", "HINCRBY 1 2 3 -> ERR invalid key:", "MSET 1 5 a 5 -> ERR", "INCR 1 -> 1")
 }
 
-func TestAllocateRoleSeedsOnce(t *testing.T) {
+func TestAllocateRoleMaySeedOnlyUnusedKeys(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs())

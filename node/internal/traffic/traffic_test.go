@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestHistoriesOfNodesAddUp(t *testing.T) {
+func TestMergeSumsSamplesOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		record := func(protocol string, bucket int) *Recorder {
 			s := dispatch.Series{Protocol: protocol}

@@ -54,7 +54,7 @@ func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
 		if err := p.freeList(header.Free); err != nil {
 			return &CorruptError{Path: path, What: "the list of its free pages", Err: err}
 		}
-		free = &FreePages{Tx: tx.ID(), Bits: p.met}
+		free = &FreePages{Tx: tx.ID(), Bits: p.seen}
 		return nil
 	})
 	return free, err

@@ -7,7 +7,7 @@ import (
 )
 
 // lockTimeout gives the kernel time to release the lock of a previous process that was just killed.
-const lockPatience = time.Second
+const lockTimeout = time.Second
 
 // Lock is an exclusive lock on a directory. It is released automatically when the process exits.
 type Lock struct{ f *os.File }
@@ -19,8 +19,8 @@ func LockDir(dir string) (*Lock, error) {
 	if err != nil {
 		return nil, &IOError{Path: path, Op: "open", Err: err}
 	}
-	deadline := time.Now().Add(lockPatience)
-	tick := time.NewTicker(lockPatience / 20)
+	deadline := time.Now().Add(lockTimeout)
+	tick := time.NewTicker(lockTimeout / 20)
 	defer tick.Stop()
 	for {
 		locked, err := tryLock(f)

@@ -57,7 +57,7 @@ type pageReader struct {
 	data            []byte
 	pageSize, pages uint64
 	// seen is a bitmap of the pages that have been reached or are free.
-	met   []uint64
+	seen  []uint64
 	visit visitor
 	// last is the previously visited key in the current bucket.
 	last []byte
@@ -66,7 +66,7 @@ type pageReader struct {
 // newPageReader maps the pages that the header covers. The reader is valid until release is called.
 func newPageReader(f *os.File, h *boltMeta) (p *pageReader, release func(), err error) {
 	data, release, err := fileBytes(f, int(h.Pages)*int(h.pageSize))
-	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, met: make([]uint64, h.Pages/64+1)}, release, err
+	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, seen: make([]uint64, h.Pages/64+1)}, release, err
 }
 
 // page is a bbolt page, including its overflow pages.
@@ -97,19 +97,19 @@ func (p *pageReader) read(h *boltMeta) error {
 	return p.tree(h.Root, "", nil, nil)
 }
 
-func (p *pageReader) meet(id uint64) error {
+func (p *pageReader) markSeen(id uint64) error {
 	switch {
 	case id < 2 || id >= p.pages:
 		return &badPageError{id, "is none of the file's"}
-	case p.met[id/64]>>(id%64)&1 != 0:
+	case p.seen[id/64]>>(id%64)&1 != 0:
 		return &badPageError{id, "is in use twice"}
 	}
-	p.met[id/64] |= 1 << (id % 64)
+	p.seen[id/64] |= 1 << (id % 64)
 	return nil
 }
 
 func (p *pageReader) page(id uint64) (*page, error) {
-	if err := p.meet(id); err != nil {
+	if err := p.markSeen(id); err != nil {
 		return nil, err
 	}
 	head := p.data[id*p.pageSize:]
@@ -119,7 +119,7 @@ func (p *pageReader) page(id uint64) (*page, error) {
 		return nil, &badPageError{id, "has a damaged head"}
 	}
 	for i := id + 1; i <= id+overflow; i++ {
-		if err := p.meet(i); err != nil {
+		if err := p.markSeen(i); err != nil {
 			return nil, err
 		}
 	}
@@ -147,7 +147,7 @@ func (p *pageReader) freeList(id uint64) error {
 		return &badPageError{id, "is not the list of free pages"}
 	}
 	for i := range n {
-		if err := p.meet(binary.NativeEndian.Uint64(ids[8*i:])); err != nil {
+		if err := p.markSeen(binary.NativeEndian.Uint64(ids[8*i:])); err != nil {
 			return err
 		}
 	}

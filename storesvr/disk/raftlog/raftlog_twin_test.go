@@ -20,7 +20,7 @@ type raftStore interface {
 	raft.StableStore
 }
 
-func TestTheRaftLogIsOneLikeRaftBoltdb(t *testing.T) {
+func TestLogBehavesLikeRaftBoltdb(t *testing.T) {
 	testenv.Slow(t)
 	dirs := t.TempDir
 	rapid.Check(t, func(t *rapid.T) {
@@ -67,13 +67,13 @@ func TestTheRaftLogIsOneLikeRaftBoltdb(t *testing.T) {
 				from := rapid.Uint64Range(first, last).Draw(t, "from")
 				both(what, func(s raftStore) error { return s.DeleteRange(from, last) })
 			}
-			same(t, ours, twin)
+			assertSameContents(t, ours, twin)
 		}
 	})
 }
 
 // assertSameContents compares everything that Raft can read from the two stores.
-func same(t *rapid.T, ours *Log, twin *raftboltdb.BoltStore) {
+func assertSameContents(t *rapid.T, ours *Log, twin *raftboltdb.BoltStore) {
 	first, _ := ours.FirstIndex()
 	last, _ := ours.LastIndex()
 	wantFirst, _ := twin.FirstIndex()

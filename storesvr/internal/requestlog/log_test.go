@@ -39,7 +39,7 @@ func reparsed(t *testing.T, l *Log) Log {
 	return parsed
 }
 
-func TestAReloadedLogStaysEqualToItsOriginal(t *testing.T) {
+func TestReloadedLogMatchesOriginal(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var original, reloaded Log
 	var now int64
@@ -60,7 +60,7 @@ func TestAReloadedLogStaysEqualToItsOriginal(t *testing.T) {
 	}
 }
 
-func TestEntriesAreKeptForTheWindowDespiteClockJumps(t *testing.T) {
+func TestClockJumpsDoNotExpireEntriesEarly(t *testing.T) {
 	var l Log
 	l.Tick(1000, 0)
 	fill(&l, ChunkEntries+1)
@@ -78,7 +78,7 @@ func TestEntriesAreKeptForTheWindowDespiteClockJumps(t *testing.T) {
 	}
 }
 
-func TestAFullLogShortensItsWindowAndStopsGrowing(t *testing.T) {
+func TestFullLogShortensRetentionAndStopsGrowing(t *testing.T) {
 	const capacity = 4 * ChunkEntries
 	var l Log
 	for second := range int64(50) {

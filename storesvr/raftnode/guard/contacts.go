@@ -11,21 +11,21 @@ import (
 
 // silentPeerWait is how long entries are held back for an unresponsive peer before they are resent
 // anyway.
-const newsWait = time.Second
+const silentPeerWait = time.Second
 
 // Contacts tracks which peers do not answer the leader's heartbeats.
 type Contacts struct {
 	events   chan raft.Observation
 	Observer *raft.Observer
 	// changed is signaled when a peer is removed from lost.
-	news *notify.Signal
+	changed *notify.Signal
 
 	mu   sync.Mutex
 	lost map[raft.ServerID]time.Time
 }
 
 func NewContacts() *Contacts {
-	c := &Contacts{events: make(chan raft.Observation, 64), news: notify.NewSignal(), lost: map[raft.ServerID]time.Time{}}
+	c := &Contacts{events: make(chan raft.Observation, 64), changed: notify.NewSignal(), lost: map[raft.ServerID]time.Time{}}
 	c.Observer = raft.NewObserver(c.events, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.RaftState, raft.PeerObservation:
@@ -48,7 +48,7 @@ func (c *Contacts) Run(until <-chan struct{}) {
 }
 
 func (c *Contacts) note(o raft.Observation) {
-	defer c.news.Give()
+	defer c.changed.Give()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch d := o.Data.(type) {
@@ -72,7 +72,7 @@ func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
 		c.lost[id] = sent
 	case err == nil && lost:
 		delete(c.lost, id)
-		c.news.Give()
+		c.changed.Give()
 	}
 }
 
@@ -91,10 +91,10 @@ func (c *Contacts) Since(id raft.ServerID) time.Duration {
 // reports whether to retry. It returns false if the peer is not known to be unresponsive, or if
 // until is closed.
 func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
-	late := time.NewTimer(newsWait)
+	late := time.NewTimer(silentPeerWait)
 	defer late.Stop()
 	for waited := false; ; waited = true {
-		news := c.news.Wait()
+		news := c.changed.Wait()
 		if c.Since(id) == 0 {
 			return waited
 		}

@@ -44,10 +44,10 @@ func (p *countingPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.Appen
 	return future, err
 }
 
-func TestOnlyTheLeaderOfATermReplicates(t *testing.T) {
+func TestDeposedLeaderDoesNotReplicate(t *testing.T) {
 	const current = 8
 	network := &countingTransport{}
-	tr := &Transport{Transport: network, Log: &writing{}, Max: time.Second, Leads: func(term uint64) bool { return term == current }}
+	tr := &Transport{Transport: network, Log: &writeTimer{}, Max: time.Second, Leads: func(term uint64) bool { return term == current }}
 	pipeline, err := tr.AppendEntriesPipeline("s2", "s2:7120")
 	if err != nil {
 		t.Fatal(err)
@@ -74,10 +74,10 @@ func TestOnlyTheLeaderOfATermReplicates(t *testing.T) {
 	}
 }
 
-func TestOnlyHeartbeatsOfTheCurrentTermMarkAPeerSilent(t *testing.T) {
+func TestOnlyCurrentTermHeartbeatsMarkPeerUnresponsive(t *testing.T) {
 	current := uint64(8)
 	network := &countingTransport{}
-	tr := &Transport{Transport: network, Log: &writing{}, Max: time.Second, Contact: NewContacts(), Leads: func(term uint64) bool { return term == current }}
+	tr := &Transport{Transport: network, Log: &writeTimer{}, Max: time.Second, Contact: NewContacts(), Leads: func(term uint64) bool { return term == current }}
 	timeout := func() error { return errors.New("timeout") }
 	for _, step := range []struct {
 		name    string

@@ -63,7 +63,7 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	keepFrom := snap.Index // delete the entries before this index, which may be all of them
 	switch {
 	case last == 0 || first == snap.Index+1:
-		return log.StoreLog(standIn(snap))
+		return log.StoreLog(placeholderEntry(snap))
 	case first > snap.Index:
 		return nil
 	case last >= snap.Index:
@@ -83,13 +83,13 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 			return err
 		}
 	}
-	return log.StoreLog(standIn(snap))
+	return log.StoreLog(placeholderEntry(snap))
 }
 
 // placeholderEntry returns a substitute for a snapshot's last entry. If that entry was a membership
 // change, it is reconstructed exactly. This covers entry 1, the only entry that is replicated
 // without a predecessor.
-func standIn(snap *raft.SnapshotMeta) *raft.Log {
+func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {
 		l.Type, l.Data = raft.LogConfiguration, raft.EncodeConfiguration(snap.Configuration)

@@ -11,7 +11,7 @@ import (
 )
 
 // emptyLogs returns an empty in-memory log and an empty on-disk log.
-func logsToFit(t *testing.T) map[string]raft.LogStore {
+func emptyLogs(t *testing.T) map[string]raft.LogStore {
 	t.Helper()
 	d, err := raftlog.Open(t.TempDir(), true)
 	if err != nil {
@@ -49,7 +49,7 @@ func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 	return terms
 }
 
-func TestTheLogIsFittedToAnInstalledSnapshot(t *testing.T) {
+func TestFitReconcilesLogWithInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// terms and want list the entries' terms from index 10 on, with 0 for a missing entry. The
@@ -66,7 +66,7 @@ func TestTheLogIsFittedToAnInstalledSnapshot(t *testing.T) {
 		{"it begins later", []uint64{0, 0, 0, 0, 0, 2}, []uint64{0, 0, 0, 0, 0, 2}},
 		{"empty", nil, []uint64{0, 0, 0, 2}},
 	} {
-		for kind, log := range logsToFit(t) {
+		for kind, log := range emptyLogs(t) {
 			storeTerms(t, log, 10, c.terms)
 			g := &Log{LogStore: log, Fail: func(err error) { t.Error(err) }, Applied: func() uint64 { return 0 }}
 			for range 2 { // Fit must be idempotent
@@ -81,8 +81,8 @@ func TestTheLogIsFittedToAnInstalledSnapshot(t *testing.T) {
 	}
 }
 
-func TestCompactionLeavesTheSnapshotsEntry(t *testing.T) {
-	for kind, log := range logsToFit(t) {
+func TestCompactionKeepsLastSnapshotEntry(t *testing.T) {
+	for kind, log := range emptyLogs(t) {
 		g := &Log{LogStore: log, Fail: func(err error) { t.Error(err) }, Applied: func() uint64 { return 13 }}
 		del := func(from, to uint64, want ...uint64) {
 			t.Helper()
@@ -102,7 +102,7 @@ func TestCompactionLeavesTheSnapshotsEntry(t *testing.T) {
 	}
 }
 
-func TestWhatASnapshotReplacedIsDroppedAtTheStart(t *testing.T) {
+func TestStartupDropsEntriesReplacedBySnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// terms lists the entries' terms from index 10 on, with 0 for a missing entry.

@@ -25,7 +25,7 @@ type Log struct {
 	// depend on that data.
 	broken atomic.Pointer[error]
 	// Writing tracks how long the current StoreLogs call has been running.
-	Writing writing
+	Writing writeTimer
 	// Applied returns the last applied index. Entries up to it are known to be committed.
 	Applied func() uint64
 	// Watermark is nil for a log that does not persist the commit index. Commit returns Raft's

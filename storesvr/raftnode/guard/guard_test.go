@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-func TestCommittedEntriesAreNotGivenUpForAnotherHistory(t *testing.T) {
+func TestDeleteRangeRejectsTruncatingAppliedEntries(t *testing.T) {
 	var failed error
 	log := raft.NewInmemStore()
 	for i := uint64(1); i <= 10; i++ {
@@ -35,7 +35,7 @@ func TestCommittedEntriesAreNotGivenUpForAnotherHistory(t *testing.T) {
 
 // After a crash nothing is applied until a leader announces the commit index, so only the watermark
 // protects the committed entries.
-func TestWhatWasCommittedIsNotGivenUpAfterACrashEither(t *testing.T) {
+func TestWatermarkProtectsCommittedEntriesAfterCrash(t *testing.T) {
 	log := &durable.MemoryLog{InmemStore: raft.NewInmemStore()}
 	commit := uint64(0)
 	guard := func() *Log {
@@ -75,7 +75,7 @@ func (b *brokenOnce) StoreLogs(logs []*raft.Log) error {
 	return b.InmemStore.StoreLogs(logs)
 }
 
-func TestALogThatFailedOnceIsNotWrittenAnyMore(t *testing.T) {
+func TestLogRejectsWritesAfterFirstFailure(t *testing.T) {
 	fails := 0
 	log := &brokenOnce{InmemStore: raft.NewInmemStore()}
 	g := &Log{LogStore: log, Fail: func(error) { fails++ }, Applied: func() uint64 { return 0 }}

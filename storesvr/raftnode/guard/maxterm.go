@@ -9,7 +9,7 @@ import (
 // maxTermJump is how far a request's term may be ahead of the node's own. Terms only increase, so a
 // group that adopted the maximum term could never hold another election. Sixteen million real
 // elections would take years.
-const missedMax = 1 << 24
+const maxTermJump = 1 << 24
 
 // TermError reports a request with an implausibly high term.
 type TermError struct{ Term, Own uint64 }
@@ -31,7 +31,7 @@ func checkTerm(request any, own uint64) error {
 	case *raft.InstallSnapshotRequest:
 		term = q.Term
 	}
-	if term > own && term-own > missedMax {
+	if term > own && term-own > maxTermJump {
 		return &TermError{Term: term, Own: own}
 	}
 	return nil

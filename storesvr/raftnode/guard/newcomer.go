@@ -62,7 +62,7 @@ const (
 	// A request with fewer than minFullBatch entries ends at the end of the leader's log. Raft
 	// sends all available entries up to MaxAppendEntries, which is at least this large in every
 	// release.
-	wholeBelow = 16
+	minFullBatch = 16
 )
 
 var (
@@ -77,7 +77,7 @@ func NewNewcomer(tr raft.Transport, quiet time.Duration, log *zap.Logger, term f
 		Transport: tr, log: log, quiet: quiet, since: time.Now(), term: term, joined: joined, follow: follow,
 		out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
-	tr.SetHeartbeatHandler(n.fast)
+	tr.SetHeartbeatHandler(n.handleHeartbeat)
 	n.wg.Go(n.run)
 	return n
 }
@@ -132,14 +132,14 @@ func (n *Newcomer) run() {
 			if !ok {
 				return
 			}
-			n.take(rpc)
+			n.handleRPC(rpc)
 		}
 	}
 }
 
 // handleHeartbeat handles the heartbeats that the transport delivers on its own goroutines.
-func (n *Newcomer) fast(rpc raft.RPC) {
-	if err := n.refuses(rpc.Command); err != nil {
+func (n *Newcomer) handleHeartbeat(rpc raft.RPC) {
+	if err := n.checkRequest(rpc.Command); err != nil {
 		rpc.Respond(nil, err)
 		return
 	}
@@ -153,10 +153,10 @@ func (n *Newcomer) fast(rpc raft.RPC) {
 	rpc.Respond(nil, errStillQuiet)
 }
 
-func (n *Newcomer) take(rpc raft.RPC) {
-	err := n.refuses(rpc.Command)
+func (n *Newcomer) handleRPC(rpc raft.RPC) {
+	err := n.checkRequest(rpc.Command)
 	if err == nil && !n.CaughtUp.Load() {
-		err = n.meetLeader(rpc.Command)
+		err = n.followSender(rpc.Command)
 	}
 	if err != nil {
 		if rpc.Reader != nil {
@@ -194,7 +194,7 @@ func (n *Newcomer) take(rpc raft.RPC) {
 }
 
 // followSender calls follow if the request comes from a different leader than the previous request.
-func (n *Newcomer) meetLeader(cmd any) error {
+func (n *Newcomer) followSender(cmd any) error {
 	c, ok := cmd.(raft.WithRPCHeader)
 	if !ok {
 		return nil
@@ -220,7 +220,7 @@ func (n *Newcomer) meetLeader(cmd any) error {
 // and that entry is from the leader's term.
 func reachesEnd(q *raft.AppendEntriesRequest) bool {
 	if k := len(q.Entries); k > 0 {
-		return k < wholeBelow && q.Entries[k-1].Term == q.Term
+		return k < minFullBatch && q.Entries[k-1].Term == q.Term
 	}
 	return q.PrevLogEntry > 0 && q.PrevLogTerm == q.Term
 }
@@ -263,7 +263,7 @@ func (n *Newcomer) pass(rpc raft.RPC) bool {
 }
 
 // checkRequest returns an error if the request must not reach Raft.
-func (n *Newcomer) refuses(cmd any) error {
+func (n *Newcomer) checkRequest(cmd any) error {
 	if err := checkTerm(cmd, n.term()); err != nil || n.CaughtUp.Load() {
 		return err
 	}

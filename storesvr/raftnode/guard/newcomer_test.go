@@ -24,7 +24,7 @@ func (r *replier) DecodePeer(b []byte) raft.ServerAddress {
 	return raft.ServerAddress(b)
 }
 
-func TestANewcomerListensOnlyToWhatItMay(t *testing.T) {
+func TestRecoveringNodeDoesNotVoteUntilCaughtUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := &replier{c: make(chan raft.RPC)}
 		joined := 0
@@ -70,7 +70,7 @@ func TestANewcomerListensOnlyToWhatItMay(t *testing.T) {
 		if joined != 0 {
 			t.Fatal("joined by a heartbeat")
 		}
-		many := make([]*raft.Log, wholeBelow)
+		many := make([]*raft.Log, minFullBatch)
 		for i := range many {
 			many[i] = &raft.Log{Index: uint64(10 + i), Term: 7}
 		}
@@ -93,7 +93,7 @@ func TestANewcomerListensOnlyToWhatItMay(t *testing.T) {
 	})
 }
 
-func TestATermThatCannotBeIsRefused(t *testing.T) {
+func TestImplausiblyHighTermIsRejected(t *testing.T) {
 	const own = 7
 	for _, q := range []func(term uint64) any{
 		func(n uint64) any { return &raft.AppendEntriesRequest{Term: n} },

@@ -15,16 +15,16 @@ const StuckShare = 2
 
 // writeTimer records when the current log write began. Raft writes entries only in its main loop,
 // so at most one write is in progress.
-type writing struct{ since atomic.Pointer[time.Time] }
+type writeTimer struct{ since atomic.Pointer[time.Time] }
 
-func (w *writing) begin() (end func()) {
+func (w *writeTimer) begin() (end func()) {
 	now := time.Now()
 	w.since.Store(&now)
 	return func() { w.since.Store(nil) }
 }
 
 // elapsed returns how long the current write has been running, or 0 if there is none.
-func (w *writing) lasts() time.Duration {
+func (w *writeTimer) elapsed() time.Duration {
 	if t := w.since.Load(); t != nil {
 		return time.Since(*t)
 	}
@@ -39,7 +39,7 @@ func (w *writing) lasts() time.Duration {
 // other stores elect a healthy leader before the leases expire.
 type Transport struct {
 	raft.Transport
-	Log *writing
+	Log *writeTimer
 	Max time.Duration
 	// Open tracks the open pipelines, so that a stopping node can close them.
 	Open Pipelines
@@ -52,7 +52,7 @@ type Transport struct {
 
 // stuck returns an error if the current log write has taken longer than Max.
 func (s *Transport) stuck() error {
-	if d := s.Log.lasts(); d > s.Max {
+	if d := s.Log.elapsed(); d > s.Max {
 		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
 	}
 	return nil

@@ -15,16 +15,16 @@ import (
 
 // callbackTimeout limits one callback. It must fit within the timeout of the handshake that waits
 // for it.
-const askTimeout = time.Second
+const callbackTimeout = time.Second
 
 // errCallbackOnly ends a connection that was opened only for a callback.
-var errAsked = errors.New("it only asked")
+var errCallbackOnly = errors.New("it only asked")
 
 // pendingNonces holds the nonces of this node's outgoing handshakes that are in progress.
-type calls map[string]bool
+type pendingNonces map[string]bool
 
 // newNonce creates and registers the nonce of an outgoing handshake. end unregisters it.
-func (l *streamLayer) begin() (word string, end func()) {
+func (l *streamLayer) newNonce() (word string, end func()) {
 	word = rand.Text()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -38,7 +38,7 @@ func (l *streamLayer) begin() (word string, end func()) {
 
 // answerCallback tells a peer whether the nonce in its callback belongs to one of this node's
 // handshakes.
-func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
+func (l *streamLayer) answerCallback(c net.Conn, h Host, asked *Preamble) error {
 	own := h.Preamble(asked.Node)
 	l.mu.Lock()
 	if !l.calls[asked.Asks] {
@@ -50,14 +50,14 @@ func (l *streamLayer) answerAsked(c net.Conn, h Host, asked *Preamble) error {
 
 // verifyCaller returns nil if a callback confirms the caller's identity, or if this node is not in
 // a group yet and knows no address for the caller.
-func (l *streamLayer) believe(h Host, caller *Preamble) error {
+func (l *streamLayer) verifyCaller(h Host, caller *Preamble) error {
 	at, open := h.Whereabouts(caller.Node)
 	if len(at) == 0 && !open {
 		return fmt.Errorf("%q is not a known member: if it is one, and all members that this node knew are gone, start this node on an empty directory", caller.Node)
 	}
 	var errs []error
 	for _, addr := range at {
-		err := l.ask(h, addr, caller)
+		err := l.callBack(h, addr, caller)
 		if err == nil {
 			return nil
 		}
@@ -70,13 +70,13 @@ func (l *streamLayer) believe(h Host, caller *Preamble) error {
 }
 
 // callBack asks the node at addr to confirm that it opened the caller's connection.
-func (l *streamLayer) ask(h Host, addr string, caller *Preamble) error {
-	c, err := l.connect(addr, askTimeout)
+func (l *streamLayer) callBack(h Host, addr string, caller *Preamble) error {
+	c, err := l.connect(addr, callbackTimeout)
 	if err != nil {
 		return err
 	}
 	defer l.drop(c)
-	if err := c.SetDeadline(time.Now().Add(askTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(callbackTimeout)); err != nil {
 		return err
 	}
 	own := h.Preamble(caller.Node)
@@ -84,7 +84,7 @@ func (l *streamLayer) ask(h Host, addr string, caller *Preamble) error {
 	if err := send(c, &own); err != nil {
 		return err
 	}
-	answer, err := l.hear(c)
+	answer, err := l.receivePreamble(c)
 	switch {
 	case err != nil:
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
-func TestAnImpostorIsNotHeard(t *testing.T) {
+func TestCallbackRejectsImpersonatedMember(t *testing.T) {
 	target, member, impostor := testLayer(t, "n1", "c", "s1"), testLayer(t, "n2", "c", "s1"), testLayer(t, "n2", "c", "s1")
 	h := target.host.(testHost)
 	h.at = map[string]string{"n2": string(member.advertised)}
@@ -36,7 +36,7 @@ func TestAnImpostorIsNotHeard(t *testing.T) {
 	}
 }
 
-func TestACertifiedImpostorIsNotHeard(t *testing.T) {
+func TestPeerIsRejectedWhenCertificateNamesAnotherNode(t *testing.T) {
 	ca := certstest.New(t, "c")
 	target := testLayerOf(t, "n1", "c", "s1", ca.Own("n1"))
 	if c, err := testLayerOf(t, "n2", "c", "s1", ca.Own("n2")).Dial(target.advertised, time.Second); err != nil {

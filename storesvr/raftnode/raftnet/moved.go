@@ -15,7 +15,7 @@ import (
 
 // dialMember connects to a member at its recorded address, or wherever it has moved.
 func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (net.Conn, Preamble, error) {
-	h, err := l.speaker()
+	h, err := l.currentHost()
 	if err != nil {
 		return nil, Preamble{}, err
 	}
@@ -34,7 +34,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 		if addr == recorded {
 			check = nil
 		}
-		conn, p, err := l.dial(node, addr, min(timeout, 2*askTimeout), check)
+		conn, p, err := l.dial(node, addr, min(timeout, 2*callbackTimeout), check)
 		if err == nil {
 			return conn, p, nil
 		}

@@ -112,14 +112,14 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	accepted chan net.Conn
 	// handshaking holds the connections that have not identified themselves yet.
-	greeting *crowd.Crowd
-	refused  crowd.Tally
-	wg       sync.WaitGroup
+	handshaking *crowd.Crowd
+	refused     crowd.Tally
+	wg          sync.WaitGroup
 
 	mu    sync.Mutex
 	host  Host
 	open  map[net.Conn]bool
-	calls calls
+	calls pendingNonces
 	// reached has the address at which each node last answered.
 	reached map[string]string
 }
@@ -128,9 +128,9 @@ func newStreamLayer(ln net.Listener, advertised raft.ServerAddress, cfg *Transpo
 	l := &streamLayer{
 		ln: ln, advertised: advertised, resolve: cfg.Resolve, certs: cfg.Certs, log: cfg.Logger.Named("transport"),
 		accepted: make(chan net.Conn),
-		open:     map[net.Conn]bool{}, calls: calls{}, reached: map[string]string{},
+		open:     map[net.Conn]bool{}, calls: pendingNonces{}, reached: map[string]string{},
 	}
-	l.greeting = crowd.New(crowd.Limits{All: handshakesMax, Strangers: handshakesMax}, l.log)
+	l.handshaking = crowd.New(crowd.Limits{All: handshakesMax, Strangers: handshakesMax}, l.log)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.wg.Go(l.listen)
 	return l
@@ -144,7 +144,7 @@ func (l *streamLayer) setHost(h Host) {
 
 var errNoHost = errors.New("this node is still starting")
 
-func (l *streamLayer) speaker() (Host, error) {
+func (l *streamLayer) currentHost() (Host, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.host == nil {
@@ -170,19 +170,19 @@ func (l *streamLayer) listen() {
 			c.Close()
 			return
 		}
-		l.wg.Go(func() { l.welcome(c) })
+		l.wg.Go(func() { l.serveIncoming(c) })
 	}
 }
 
 // serveIncoming performs the handshake on an incoming connection, and then hands it to Raft or
 // closes it.
-func (l *streamLayer) welcome(c net.Conn) {
-	guest := l.greeting.Enter(c)
+func (l *streamLayer) serveIncoming(c net.Conn) {
+	guest := l.handshaking.Enter(c)
 	p, err := l.handshake(c)
 	guest.Leave()
 	if err != nil {
 		l.drop(c)
-		if errors.Is(err, errAsked) {
+		if errors.Is(err, errCallbackOnly) {
 			return
 		}
 		if n, say := l.refused.Count(1); say {
@@ -202,21 +202,21 @@ func (l *streamLayer) handshake(c net.Conn) (Preamble, error) {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return Preamble{}, err
 	}
-	p, err := l.hear(c)
+	p, err := l.receivePreamble(c)
 	if err != nil {
 		return p, err
 	}
-	h, err := l.speaker()
+	h, err := l.currentHost()
 	if err != nil {
 		return p, err
 	}
 	if p.Asks != "" {
-		return p, errors.Join(errAsked, l.answerAsked(c, h, &p))
+		return p, errors.Join(errCallbackOnly, l.answerCallback(c, h, &p))
 	}
 	answer := h.Preamble(p.Node)
 	refused := answer.Disagrees(&p)
 	if refused == nil {
-		refused = l.believe(h, &p)
+		refused = l.verifyCaller(h, &p)
 	}
 	if refused == nil {
 		answer, refused = Answer(h, p)
@@ -233,7 +233,7 @@ func (l *streamLayer) handshake(c net.Conn) (Preamble, error) {
 
 // receivePreamble reads the peer's preamble. With TLS, it checks that the peer's certificate names
 // the same node.
-func (l *streamLayer) hear(c net.Conn) (Preamble, error) {
+func (l *streamLayer) receivePreamble(c net.Conn) (Preamble, error) {
 	p, err := readPreamble(c)
 	if err == nil && l.certs != nil {
 		if proven := certs.Caller(c).Node; proven != p.Node {
@@ -264,7 +264,7 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 
 // Dial connects Raft to a peer.
 func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	h, err := l.speaker()
+	h, err := l.currentHost()
 	if err != nil {
 		return nil, err
 	}
@@ -310,7 +310,7 @@ func (l *streamLayer) dial(node, addr string, timeout time.Duration, check func(
 }
 
 func (l *streamLayer) introduce(c net.Conn, node string, timeout time.Duration, check func(own, peer *Preamble) error) (p Preamble, err error) {
-	h, err := l.speaker()
+	h, err := l.currentHost()
 	if err != nil {
 		return p, err
 	}
@@ -320,12 +320,12 @@ func (l *streamLayer) introduce(c net.Conn, node string, timeout time.Duration, 
 	own := h.Preamble(node)
 	own.To = node
 	var end func()
-	own.Call, end = l.begin()
+	own.Call, end = l.newNonce()
 	defer end()
 	if err := send(c, &own); err != nil {
 		return p, err
 	}
-	if p, err = l.hear(c); err != nil {
+	if p, err = l.receivePreamble(c); err != nil {
 		return p, err
 	}
 	if check != nil {

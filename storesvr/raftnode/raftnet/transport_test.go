@@ -72,7 +72,7 @@ func (l *streamLayer) want(node string) {
 	l.setHost(h)
 }
 
-func TestPeersThatDoNotBelongAreRefusedAndToldWhy(t *testing.T) {
+func TestHandshakeRejectsMismatchedPeerWithReason(t *testing.T) {
 	b, reborn := testLayer(t, "n2", "c", "s1"), testLayer(t, "n1", "c", "s1")
 	b.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n2", Founding: "first"}})
 	reborn.setHost(testHost{says: Preamble{Cluster: "c", Set: "s1", Node: "n1", Founding: "second"}})
@@ -150,7 +150,7 @@ func TestGarbageOnTheRaftPortIsRefusedInBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestASlowSenderDoesNotHoldASlotForLong(t *testing.T) {
+func TestStalledHandshakesTimeOutAndDoNotBlockPeers(t *testing.T) {
 	testenv.Slow(t)
 	l := testLayer(t, "n1", "c", "s1")
 	var conns []net.Conn
@@ -162,7 +162,7 @@ func TestASlowSenderDoesNotHoldASlotForLong(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.greeting.Len() == handshakesMax })
+	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.handshaking.Len() == handshakesMax })
 	// A real peer can connect even though all slots are taken.
 	peer := testLayer(t, "n2", "c", "s1")
 	c, err := peer.Dial(l.advertised, time.Second)
@@ -173,7 +173,7 @@ func TestASlowSenderDoesNotHoldASlotForLong(t *testing.T) {
 	// Sending a byte does not extend the handshake's deadline.
 	start := time.Now()
 	conns[len(conns)-1].Write([]byte("S"))
-	eventually(t, handshakeTimeout+3*time.Second, "the slots are free again", func() bool { return l.greeting.Len() == 0 })
+	eventually(t, handshakeTimeout+3*time.Second, "the slots are free again", func() bool { return l.handshaking.Len() == 0 })
 	if took := time.Since(start); took > handshakeTimeout+2*time.Second {
 		t.Errorf("slots were held for %v", took)
 	}

@@ -70,7 +70,7 @@ func TestEncodingsRoundTrip(t *testing.T) {
 	}))
 }
 
-func TestDecodersRefuse(t *testing.T) {
+func TestDecodersRejectMalformedInput(t *testing.T) {
 	huge := []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f}
 	command := func(b []byte) error { _, err := DecodeCommand(b); return err }
 	reply := func(b []byte) error { _, err := DecodeReply(b); return err }
@@ -121,7 +121,7 @@ func TestDecodersRefuse(t *testing.T) {
 }
 
 // The encodings are pinned because existing logs and snapshots must stay readable.
-func TestEncodingIsTheOneOnDisk(t *testing.T) {
+func TestBatchAndRecordEncodingsAreStable(t *testing.T) {
 	b := EncodeCommand(nil, state.Batch{Session: 7, Incarnation: 2, Seq: 300, Ops: []state.Op{
 		{Kind: state.OpExtend, Epoch: 3, Key: terms.Key{Space: 1, Hi: 42}, Cur: 57, Step: 10_000},
 		{Kind: state.OpReturn, Epoch: 3, Key: terms.Key{Space: 2, Hi: 1, Lo: 2}, Cur: 9},
@@ -182,7 +182,7 @@ func BenchmarkBatchOf4096(b *testing.B) {
 	})
 }
 
-func TestSetCommandsHaveAFixedEncoding(t *testing.T) {
+func TestMigrationCommandEncodingsAreStable(t *testing.T) {
 	r := sets.Range{Space: 1, Lo: 256, Last: 511}
 	for want, c := range map[string]state.Command{
 		"0112030201" + "8002" + "ff03" + "0162": state.Freeze{Move: 3, Part: 2, Range: r, To: "b"},

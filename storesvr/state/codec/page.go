@@ -13,7 +13,7 @@ const (
 	keyedFingerprint = 0x01
 	keyedGaps        = 0x02
 	// keyedReserved is set if the record has a bound above its floor, or an epoch.
-	keyedRisk = 0x04
+	keyedReserved = 0x04
 	// keyedBytesMin is the minimum encoded size of a KeyedRecord.
 	keyedBytesMin = 4
 )
@@ -71,10 +71,10 @@ func putKeyedHead(dst []byte, kr *state.KeyedRecord) []byte {
 		flags |= keyedGaps
 	}
 	if kr.Bound != kr.Floor || kr.Epoch != 0 {
-		flags |= keyedRisk
+		flags |= keyedReserved
 	}
 	dst = pack.Uvarint(putKey(append(dst, flags), kr.Key), kr.Floor)
-	if flags&keyedRisk != 0 {
+	if flags&keyedReserved != 0 {
 		dst = pack.Uvarint(pack.Uvarint(dst, kr.Bound-kr.Floor), kr.Epoch)
 	}
 	return dst
@@ -82,12 +82,12 @@ func putKeyedHead(dst []byte, kr *state.KeyedRecord) []byte {
 
 func (r reader) keyedHead(kr *state.KeyedRecord) (hasGaps bool) {
 	flags := r.Byte("flags")
-	if flags&^(keyedFingerprint|keyedGaps|keyedRisk) != 0 {
+	if flags&^(keyedFingerprint|keyedGaps|keyedReserved) != 0 {
 		r.Fail("unknown flags %#x", flags)
 	}
 	kr.Key, kr.Floor = r.key(flags&keyedFingerprint != 0), r.seq("floor")
 	kr.Bound = kr.Floor
-	if flags&keyedRisk != 0 {
+	if flags&keyedReserved != 0 {
 		kr.Bound += terms.Seq(r.Limited("bound", uint64(terms.MaxSeq-kr.Floor)))
 		kr.Epoch = r.epoch()
 	}

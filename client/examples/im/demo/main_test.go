@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 )
 
-func TestTheDemoShowsEveryMessageAndFindsWhatIsLost(t *testing.T) {
+func TestDemoShowsAllMessagesAndDetectsLosses(t *testing.T) {
 	c := clienttest.Listen(t, 2)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

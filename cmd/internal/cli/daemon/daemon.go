@@ -124,7 +124,7 @@ const readyPoll = 5 * time.Millisecond
 const ballastBytes = 32 << 20
 
 // diskFullRetryInterval is the wait between attempts to start while the disk is full.
-const fullPause = time.Second
+const diskFullRetryInterval = time.Second
 
 func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) error {
 	first, second, release := cli.Signals(c.Context())
@@ -135,7 +135,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	if os.Getenv("GOGC")+os.Getenv("GOMEMLIMIT") == "" {
 		defer runtime.KeepAlive(make([]byte, ballastBytes))
 	}
-	r, err := startWhenThereIsRoom(first, log, nil, start)
+	r, err := startWhenDiskHasSpace(first, log, nil, start)
 	if err != nil {
 		return fmt.Errorf("not started: %w", err)
 	}
@@ -148,7 +148,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			}
 		})
 		if restarts {
-			return succeed(first, second, log, r, handsBack, *stopTimeout)
+			return restartInPlace(first, second, log, r, handsBack, *stopTimeout)
 		}
 		if failure != nil {
 			log.Error("stopping after a fatal error", zap.Error(failure))
@@ -160,7 +160,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 		if !errors.Is(failure, syscall.ENOSPC) || second.Err() != nil {
 			return errors.Join(failure, err)
 		}
-		if r, err = startWhenThereIsRoom(first, log, failure, start); err != nil {
+		if r, err = startWhenDiskHasSpace(first, log, failure, start); err != nil {
 			return err
 		}
 	}
@@ -169,13 +169,13 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 // startWhenDiskHasSpace starts the server, and retries while the disk is full. A non-nil full is
 // the error with which the previous run ended. The disks of all stores of a Set may fill up
 // together, and the Set should then recover without a manual restart.
-func startWhenThereIsRoom(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
+func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {
 			told = true
 			log.Warn("the disk is full: this node starts when space is available", zap.Error(full))
 		}
-		if full != nil && !notify.Pause(ctx, fullPause) {
+		if full != nil && !notify.Pause(ctx, diskFullRetryInterval) {
 			return nil, full
 		}
 		r, err := start(log)
@@ -216,7 +216,7 @@ func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsB
 	defer t.Stop()
 	var wishes chan bool
 	if r.Restarts != nil {
-		wishes = r.Restarts.wishes
+		wishes = r.Restarts.requests
 	}
 	for {
 		select {

@@ -66,7 +66,7 @@ type readyWriter struct{ c chan string }
 
 func (w readyWriter) Write(b []byte) (int, error) { w.c <- string(b); return len(b), nil }
 
-func TestAServerSaysReadyAndStopsWhenTold(t *testing.T) {
+func TestServerPrintsReadyLineAndStopsOnCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := readyWriter{make(chan string, 1)}
 	go func() {
@@ -80,7 +80,7 @@ func TestAServerSaysReadyAndStopsWhenTold(t *testing.T) {
 	}
 }
 
-func TestAHangUpDoesNotEndAServer(t *testing.T) {
+func TestServerIgnoresSIGHUP(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := readyWriter{make(chan string, 1)}
 	go func() {
@@ -94,8 +94,8 @@ func TestAHangUpDoesNotEndAServer(t *testing.T) {
 	}
 }
 
-func TestAServerWhoseDiskRunsFullStartsAgain(t *testing.T)     { runOnFullDisk(t, 1) }
-func TestAServerWhoseDiskIsFullStartsWhenItIsNot(t *testing.T) { runOnFullDisk(t, 0) }
+func TestServerRestartsAfterDiskFillsUp(t *testing.T) { runOnFullDisk(t, 1) }
+func TestServerStartWaitsForDiskSpace(t *testing.T)   { runOnFullDisk(t, 0) }
 
 // runOnFullDisk simulates a disk that is full for a minute. The first runs starts of the server
 // succeed and then fail with ENOSPC.
@@ -133,14 +133,14 @@ func runOnFullDisk(t *testing.T, runs int) {
 	})
 }
 
-func TestAStopBetweenTwoProcessesIsTheNextOnes(t *testing.T) {
+func TestStopSignalDuringRestartStopsNewProcess(t *testing.T) {
 	t.Setenv(stopVariable, "1")
 	if code, text := runServer(t.Context(), &fakeServer{}, io.Discard); code != 0 || text != "" {
 		t.Errorf("%d %q", code, text)
 	}
 }
 
-func TestAServerThatFailsEndsWithTheReason(t *testing.T) {
+func TestFailedServerExitsWithItsError(t *testing.T) {
 	f := &fakeServer{failed: make(chan error, 1)}
 	f.failed <- errors.New("disk gone")
 	if code, text := runServer(context.Background(), f, io.Discard); code != 1 || text != "error: disk gone\n" {
@@ -148,7 +148,7 @@ func TestAServerThatFailsEndsWithTheReason(t *testing.T) {
 	}
 }
 
-func TestAStopThatHangsEnds(t *testing.T) {
+func TestHungStopTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
@@ -160,7 +160,7 @@ func TestAStopThatHangsEnds(t *testing.T) {
 	})
 }
 
-func TestASecondSignalEndsAStuckStop(t *testing.T) {
+func TestSecondSignalAbortsHungStop(t *testing.T) {
 	f := &fakeServer{stuck: true, stopped: make(chan struct{})}
 	defer close(f.stopped)
 	w := readyWriter{make(chan string, 1)}
@@ -175,7 +175,7 @@ func TestASecondSignalEndsAStuckStop(t *testing.T) {
 	}
 }
 
-func TestABadConfigurationIsWrongUsageAndOpensNothing(t *testing.T) {
+func TestBadConfigurationIsUsageErrorAndServerDoesNotStart(t *testing.T) {
 	code, text := runServer(context.Background(), nil, io.Discard, "--word", "bad")
 	if code != 2 || text != "error: configuration refused: --word: word: \"bad\" is not allowed\n" {
 		t.Errorf("%d %q", code, text)

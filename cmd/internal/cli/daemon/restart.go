@@ -33,9 +33,9 @@ const (
 	versionFlag = "check-cluster-version"
 	// exitIncompatible is the exit code of a binary that can start but cannot resume the running
 	// process's shared memory.
-	exitEmpty = 3
+	exitIncompatible = 3
 	// checkTimeout bounds the check of the new binary. It allows for a heavily loaded machine.
-	checkPatience = 15 * time.Second
+	checkTimeout = 15 * time.Second
 	// socketsVariable passes the listening sockets to the next process, as FD=ADDRESS pairs.
 	socketsVariable = "SEQSVR_SOCKETS"
 	// stopVariable tells the next process to stop, because a stop signal arrived during the
@@ -67,7 +67,7 @@ func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Comma
 		}
 		own, err := heritage()
 		if err == nil && own != *running {
-			err = cli.Silent(exitEmpty)
+			err = cli.Silent(exitIncompatible)
 		}
 		return err
 	}
@@ -80,10 +80,10 @@ func errTooOld(version uint32) error {
 
 // Restarts validates and queues requests to restart a server in place.
 type Restarts struct {
-	heritage string
+	compatibilityID string
 	// requests holds at most one pending restart. A true value means that the server must release
 	// its keys first.
-	wishes      chan bool
+	requests    chan bool
 	mustRelease atomic.Pointer[func() bool]
 	version     atomic.Pointer[func() uint32]
 }
@@ -91,7 +91,7 @@ type Restarts struct {
 // NewRestarts returns the Restarts of a server whose shared memory is identified by heritage. See
 // Restartable.
 func NewRestarts(heritage string) *Restarts {
-	return &Restarts{heritage: heritage, wishes: make(chan bool, 1)}
+	return &Restarts{compatibilityID: heritage, requests: make(chan bool, 1)}
 }
 
 // ReleaseIf makes a restart release all keys first whenever condition holds.
@@ -103,14 +103,14 @@ func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&curr
 // Ask checks the installed binary and, if the check passes, schedules a restart in place. It
 // reports whether the server will release its keys first.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, checkPatience)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	path, err := nextProgram()
+	path, err := nextBinary()
 	if err != nil {
 		return false, err
 	}
 	var said bytes.Buffer
-	c := exec.CommandContext(ctx, path, append(slices.Clone(os.Args[1:]), "--"+checkFlag+"="+r.heritage)...)
+	c := exec.CommandContext(ctx, path, append(slices.Clone(os.Args[1:]), "--"+checkFlag+"="+r.compatibilityID)...)
 	var version uint32
 	if current := r.version.Load(); current != nil {
 		version = (*current)()
@@ -124,7 +124,7 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 			return false, fmt.Errorf("%s: %w", path, errTooOld(version))
 		}
 		var exit *exec.ExitError
-		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitEmpty; !handsBack {
+		if handsBack = errors.As(err, &exit) && exit.ExitCode() == exitIncompatible; !handsBack {
 			return false, fmt.Errorf("%s: %w: %s", path, err, strings.Join(strings.Fields(said.String()), " "))
 		}
 	}
@@ -132,7 +132,7 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 		handsBack = true
 	}
 	select {
-	case r.wishes <- handsBack:
+	case r.requests <- handsBack:
 	default: // a restart is already pending
 	}
 	return handsBack, nil
@@ -140,14 +140,14 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 
 // nextBinary returns the binary that a supervisor would start now. It resolves the name with which
 // this process was started, because a symbolic link may point to a new release.
-func nextProgram() (string, error) { return exec.LookPath(os.Args[0]) }
+func nextBinary() (string, error) { return exec.LookPath(os.Args[0]) }
 
 // restartInPlace stops the server and execs the next binary. It returns only if the restart fails
 // or is abandoned.
-func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBack bool, timeout time.Duration) error {
+func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, handsBack bool, timeout time.Duration) error {
 	log.Info("restarting in place", zap.Bool("hands_back", handsBack))
 	env := handOver(r.Listeners, log)
-	next, err := nextProgram()
+	next, err := nextBinary()
 	if !handsBack {
 		r.Yield()
 	} else if failure := stop(second, r, timeout); failure != nil {
@@ -172,7 +172,7 @@ func succeed(first, second context.Context, log *zap.Logger, r *Running, handsBa
 // configured address.
 type listener struct {
 	*net.TCPListener
-	asked string
+	configuredAddr string
 }
 
 // handOver makes the sockets inheritable, and returns the environment for the next process.
@@ -185,10 +185,10 @@ func handOver(lns []net.Listener, log *zap.Logger) []string {
 		}
 		fd, err := l.duplicate()
 		if err != nil {
-			log.Warn("the next process will reopen this port", zap.String("addr", l.asked), zap.Error(err))
+			log.Warn("the next process will reopen this port", zap.String("addr", l.configuredAddr), zap.Error(err))
 			continue
 		}
-		passed = append(passed, strconv.Itoa(fd)+"="+l.asked)
+		passed = append(passed, strconv.Itoa(fd)+"="+l.configuredAddr)
 	}
 	return append(os.Environ(), socketsVariable+"="+strings.Join(passed, " "))
 }

@@ -19,8 +19,8 @@ func TestRestartRefusesABinaryOlderThanTheClusterVersion(t *testing.T) {
 	for version, want := range map[uint32]string{1: "<nil>", 2: "too old for cluster version 2"} {
 		r := NewRestarts("arena")
 		r.RequireVersion(func() uint32 { return version })
-		if _, err := r.Ask(t.Context()); !strings.Contains(fmt.Sprint(err), want) || (len(r.wishes) == 1) != (err == nil) {
-			t.Errorf("version %d: %v, with %d restarts pending", version, err, len(r.wishes))
+		if _, err := r.Ask(t.Context()); !strings.Contains(fmt.Sprint(err), want) || (len(r.requests) == 1) != (err == nil) {
+			t.Errorf("version %d: %v, with %d restarts pending", version, err, len(r.requests))
 		}
 	}
 }

@@ -74,7 +74,7 @@ func TestCommonLayoutsReadAlike(t *testing.T) {
 }
 
 // Each file is the unedited output of the client and options in its name (MariaDB 10.11, PostgreSQL 15, SQLite 3).
-func TestOutputOfDatabaseClients(t *testing.T) {
+func TestReadsOutputOfDatabaseClients(t *testing.T) {
 	paths, _ := filepath.Glob("testdata/*.txt")
 	if len(paths) == 0 {
 		t.Fatal("no fixtures")
@@ -89,7 +89,7 @@ func TestOutputOfDatabaseClients(t *testing.T) {
 }
 
 // The files are the unedited output of PostgreSQL 15 and MariaDB 10.11.
-func TestSequencesOfDatabases(t *testing.T) {
+func TestReadsDatabaseSequenceListings(t *testing.T) {
 	read := func(name string) string {
 		text, err := os.ReadFile("testdata/sequences/" + name)
 		if err != nil {
@@ -108,7 +108,7 @@ func TestSequencesOfDatabases(t *testing.T) {
 	}
 }
 
-func TestForeignFormatsAreNamed(t *testing.T) {
+func TestUnsupportedFormatsAreNamedInError(t *testing.T) {
 	for text, want := range map[string]string{
 		"-[ RECORD 1 ]\nid      | 42\nmax_seq | 5\n":          "psql -x",
 		"*** 1. row ***\nid: 42\n":                            "one field per line",
@@ -174,7 +174,7 @@ var ambiguousFiles = []struct {
 	{"Rows,1\nkey,seq\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
 }
 
-func TestAmbiguityNamesTheLineAndTheFlagThatSettlesIt(t *testing.T) {
+func TestAmbiguousInputErrorNamesLineAndResolvingFlag(t *testing.T) {
 	for _, c := range ambiguousFiles {
 		rows, err := readAll(strings.NewReader(c.text), Options{})
 		if err == nil || !strings.HasPrefix(err.Error(), fmt.Sprint("line ", c.line)) || !strings.Contains(err.Error(), c.flag) {
