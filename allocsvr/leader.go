@@ -40,7 +40,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		return err
 	}
 	if len(spaces) == 0 {
-		return errors.New("welcome without spaces")
+		return errors.New("the leader's welcome message lists no spaces")
 	}
 	if err := l.cfg.checkSpaces(spaces); err != nil {
 		l.fail(err)

@@ -254,7 +254,7 @@ func (s *Server) Ready() error {
 		return fmt.Errorf("%w: %s", ErrNotReady, closed.Message)
 	}
 	if !sv.Told() {
-		return fmt.Errorf("%w: not told yet which sections to serve", ErrNotReady)
+		return fmt.Errorf("%w: waiting for the leader to assign sections", ErrNotReady)
 	}
 	return nil
 }

@@ -214,7 +214,7 @@ func (k *call) enqueue(n *node, ops []*op) {
 		if retired {
 			k.ready = append(k.ready, o)
 		} else {
-			k.settle(o, &reply{code: seqpb.Code_CODE_BUSY, cause: fmt.Errorf("%d keys wait for %s already", k.c.opts.queue, n.addr)})
+			k.settle(o, &reply{code: seqpb.Code_CODE_BUSY, cause: fmt.Errorf("%d keys are already queued for %s", k.c.opts.queue, n.addr)})
 		}
 	}
 }

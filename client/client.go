@@ -103,7 +103,7 @@ func (c *Client) firstRoutes(ctx context.Context) error {
 			last = err
 		}
 		if !notify.Pause(ctx, refreshEvery) {
-			return &Error{Kind: KindUnavailable, Err: fmt.Errorf("no server gave its routes: %w", joinErrors(ctx.Err(), last))}
+			return &Error{Kind: KindUnavailable, Err: fmt.Errorf("no server returned a route table: %w", joinErrors(ctx.Err(), last))}
 		}
 	}
 }

@@ -63,7 +63,7 @@ type op struct {
 // init validates a request and initializes the op from it. It sends nothing.
 func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) error {
 	if req.N < 1 || req.N > math.MaxUint32 {
-		return invalid(req.Key, "%d numbers asked for, want 1 to %d", req.N, uint32(math.MaxUint32))
+		return invalid(req.Key, "requested %d numbers, want 1 to %d", req.N, uint32(math.MaxUint32))
 	}
 	id, space, err := req.Key.resolve(t)
 	if err != nil {

@@ -151,7 +151,7 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 		}
 		next := time.Now().Add(refreshEvery)
 		if err := r.fetch(ctx, set); err != nil && ctx.Err() == nil {
-			r.opts.logger.Info("no server gave its routes", "set", set, "error", err)
+			r.opts.logger.Info("no server returned a route table", "set", set, "error", err)
 		}
 		notify.Pause(ctx, time.Until(next))
 	}

@@ -237,7 +237,7 @@ func (t *sentBatch) takeLocked(index []uint32, more bool) (ops []*op, err error)
 	ops = make([]*op, 0, len(index))
 	for _, i := range index {
 		if int(i) >= len(t.batch) || t.batch[i] == nil {
-			return ops, fmt.Errorf("%w: an answer for key %d, which waits for none", errMalformed, i)
+			return ops, fmt.Errorf("%w: unexpected or duplicate answer for key %d", errMalformed, i)
 		}
 		ops, t.batch[i] = append(ops, t.batch[i]), nil
 	}

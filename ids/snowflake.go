@@ -35,7 +35,7 @@ type Parts struct {
 func (l Layout) check() error {
 	switch {
 	case l.Unit < time.Millisecond || l.Unit > time.Second || time.Second%l.Unit != 0:
-		return fmt.Errorf("%w layout: a unit of %v: want 1 ms to 1 s, and a whole number of them in a second", ErrInvalid, l.Unit)
+		return fmt.Errorf("%w layout: a unit of %v: want 1 ms to 1 s, dividing a second evenly", ErrInvalid, l.Unit)
 	case l.TimeBits < 1 || l.TimeBits > 50 || l.WorkerBits > 20 || l.SequenceBits > 16 || int(l.TimeBits)+int(l.WorkerBits)+int(l.SequenceBits) > 63:
 		return fmt.Errorf("%w layout: %d, %d and %d bits: want 1 to 50 for the time, at most 20 for the worker and 16 for the sequence, and 63 together",
 			ErrInvalid, l.TimeBits, l.WorkerBits, l.SequenceBits)

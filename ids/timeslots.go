@@ -179,7 +179,7 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 
 // errSlotsReused means that the clock was set back by days, so the slots already belong to later
 // days.
-var errSlotsReused = fmt.Errorf("%w: its slots went to a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
+var errSlotsReused = fmt.Errorf("%w: its slots were reused for a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {
 	return fmt.Errorf("no time-slot id for the second %s: %w", time.Unix(second-slotZone, 0).UTC().Format(time.RFC3339), err)

@@ -108,7 +108,7 @@ func (f *adminForwarder) callLeader(ctx context.Context, retry adminrpc.Retry, a
 	}
 	err := f.conns.Do(ctx, addrs, retry.Safe(), adminRetry, nil, attempt)
 	if errors.As(err, new(*adminrpc.NoLeaderError)) {
-		return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "no store of %v took the call: %v: are a majority of them running?", f.stores, err)
+		return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "none of the stores %v accepted the call: %v: check that a majority of them is running", f.stores, err)
 	} else if adminrpc.RefusalOf(err) != nil {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {
 	if q.Node == f.node {
 		return &seqpb.RestartReply{Refusal: &seqpb.Refusal{
-			Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER, Leader: f.leader(), Message: "a node does not follow its own restart; ask another one, or a store",
+			Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER, Leader: f.leader(), Message: "a node cannot report on its own restart; send the request to another node or to a store",
 		}}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)

@@ -186,7 +186,7 @@ func (c *AllocConfig) openAdmin() (err error) {
 	if c.Admin == nil {
 		host, _, _ := net.SplitHostPort(c.RPC.Addr().String())
 		if c.Admin, err = net.Listen("tcp", net.JoinHostPort(host, "0")); err != nil {
-			return fmt.Errorf("port for administration: %w", err)
+			return fmt.Errorf("open the admin port: %w", err)
 		}
 	}
 	if c.AdminAddr == "" {

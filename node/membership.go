@@ -237,7 +237,7 @@ func (a *admission) untilLeaderless(ctx context.Context, leader func() string) (
 			}
 		}
 		if ctx.Err() == nil {
-			a.cfg.Logger.Warn("no leader can take the sections back, so they stay in the arena", zap.String("set", a.cfg.Set))
+			a.cfg.Logger.Warn("the Set has no leader, so the sections were not released and stay in the arena", zap.String("set", a.cfg.Set))
 		}
 	}()
 	return ctx, cancel

@@ -80,7 +80,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 		return nil, err
 	}
 	if cfg.LogDelay != "" {
-		cfg.Logger.Warn("writes to the raft log are delayed as this file says: for tests only", zap.String("file", cfg.LogDelay))
+		cfg.Logger.Warn("Raft log writes are delayed by the duration in this file: for tests only", zap.String("file", cfg.LogDelay))
 		st = durable.DelayWrites(st, cfg.LogDelay)
 	}
 	tr, err := storesvr.NewTransport(cfg.Config, cfg.RaftListen)

@@ -99,7 +99,7 @@ func ParseDelta(pb *seqpb.RouteTable) (Delta, error) {
 		}
 		seen[part.Name] = true
 		if len(part.Ranges) > 0 && len(spaces) == 0 {
-			return none, status.Malformedf("ranges", "set %q has some in a message without spaces", part.Name)
+			return none, status.Malformedf("ranges", "set %q has ranges, but the message has no spaces", part.Name)
 		}
 		d.Sets = append(d.Sets, part)
 	}
@@ -109,7 +109,7 @@ func ParseDelta(pb *seqpb.RouteTable) (Delta, error) {
 func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 	var none SetDelta
 	if pb == nil || pb.Name == "" {
-		return none, status.Malformedf("sets", "one has no name")
+		return none, status.Malformedf("sets", "a set has no name")
 	}
 	if err := status.CheckTexts("set name", pb.Name); err != nil {
 		return none, err
@@ -121,7 +121,7 @@ func parseSet(pb *seqpb.SetRoutes) (SetDelta, error) {
 	}
 	if s.Version == 0 {
 		if pb.Since != 0 || len(pb.Nodes)+len(pb.Section)+len(pb.Owner)+len(pb.Epoch) > 0 {
-			return none, status.Malformedf("version", "set %q has owners without one", pb.Name)
+			return none, status.Malformedf("version", "set %q has owners but no version", pb.Name)
 		}
 		s.SectionCount = 0
 		s.Stores, err = parseStores(pb)

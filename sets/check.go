@@ -39,7 +39,7 @@ func (d *Directory) Check() error {
 func (d *Directory) checkRunning(m *Move, others []Range) error {
 	for _, r := range m.Ranges {
 		if OverlapAny(others, r) {
-			return fmt.Errorf("range %s is of another move too", r)
+			return fmt.Errorf("range %s overlaps another move", r)
 		}
 	}
 	moved := m.Moved()

@@ -196,9 +196,9 @@ func (d *Directory) checkMoveLimits() error {
 	}
 	switch {
 	case running >= RunningMax:
-		return refuse("too many moves: as many are under way as may be: wait for one, or abort one")
+		return refuse("too many moves: the limit of concurrent moves is reached: wait for one, or abort one")
 	case d.LastMove-d.EndedThrough() >= SpanMax:
-		return refuse("too many moves: the oldest one under way has been overtaken by too many: wait for it, or abort it")
+		return refuse("too many moves: the oldest running move is too far behind the newest: wait for it, or abort it")
 	}
 	return nil
 }

@@ -122,10 +122,10 @@ func TestDirectoryRejectsInvalidChanges(t *testing.T) {
 		"a part beside its move":      {other.OpenPart(beside, 1, span(700, 701)), `must begin where`},
 		"retiring what is not there":  {d.RetireSet("sx"), `no set "sx"`},
 		"an unknown move":             {d.CommitPart(9, 1, 0, 0, 0), `no move 9`},
-		"a part not at hand":          {d.CommitPart(id, 2, 0, 0, 0), `not the part at hand`},
-		"a second open part":          {d.OpenPart(id, 2, span(10, 19)), `before the part at hand has ended`},
-		"the end of an open part":     {d.EndPart(id, 1, 1), `the part at hand is 1`},
-		"an abort of a part not open": {d.AbortPart(id, 2, "r"), `not the part at hand`},
+		"a part not at hand":          {d.CommitPart(id, 2, 0, 0, 0), `not the current part`},
+		"a second open part":          {d.OpenPart(id, 2, span(10, 19)), `before the current part has ended`},
+		"the end of an open part":     {d.EndPart(id, 1, 1), `the current part is 1`},
+		"an abort of a part not open": {d.AbortPart(id, 2, "r"), `not the current part`},
 	} {
 		if tt.err == nil || !strings.Contains(tt.err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, tt.err, tt.want)

@@ -22,7 +22,7 @@ func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	case m.State != MoveRunning:
 		return refuseEnded(&m)
 	case m.PartState != PartNone:
-		return m.refuse(p, "it cannot be opened before the part at hand has ended")
+		return m.refuse(p, "it cannot be opened before the current part has ended")
 	case p != m.Part+1:
 		return m.refuse(p, "parts are opened in order")
 	}
@@ -101,7 +101,7 @@ func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 		}
 	case PartAborted:
 	default:
-		return m.refuse(p, "nothing was decided of it")
+		return m.refuse(p, "it is neither committed nor aborted")
 	}
 	m.PartState = PartNone
 	switch {
@@ -178,13 +178,13 @@ func (d *Directory) moveWithChunk(id MoveID, p Part) (Move, error) {
 		return Move{}, err
 	}
 	if m.Part != p || m.PartState == PartNone {
-		return Move{}, m.refuse(p, "it is not the part at hand")
+		return Move{}, m.refuse(p, "it is not the current part")
 	}
 	return m, nil
 }
 
 func (m *Move) refuse(p Part, want string) error {
-	return refuse("part %d of move %d: %s; the part at hand is %d, which is %s", p, m.ID, want, m.Part, m.PartState)
+	return refuse("part %d of move %d: %s; the current part is %d, which is %s", p, m.ID, want, m.Part, m.PartState)
 }
 
 func truncateReason(reason string) string {

@@ -58,7 +58,7 @@ func (p *Published) Info(name string) (SetInfo, bool) {
 func (p *Published) Validate() error {
 	if p.Map.Version == 0 {
 		if p.Home != "" || len(p.Sets)+len(p.Map.Sets)+len(p.Map.Entries)+len(p.Spaces) > 0 {
-			return refuse("set map: a map of version 0 says something")
+			return refuse("set map: a map of version 0 must be empty")
 		}
 		return nil
 	}
@@ -77,13 +77,13 @@ func (p *Published) Validate() error {
 	case len(p.Map.Entries) > EntriesMax:
 		return refuse("set map: too many entries")
 	case len(p.Sets) != len(p.Map.Sets):
-		return refuse("set map: the map and the list of sets have not the same sets")
+		return refuse("set map: the map and the set list name different sets")
 	case !p.Map.Has(p.Home):
 		return refuse("set map: the directory's set is not in the map")
 	}
 	for i, s := range p.Sets {
 		if s.Name != p.Map.Sets[i] {
-			return refuse("set map: the map and the list of sets have not the same sets")
+			return refuse("set map: the map and the set list name different sets")
 		}
 		// The directory Set keeps the name it was bootstrapped with, even if checkName would reject
 		// that name.

@@ -107,7 +107,7 @@ func TestValidateErrorNamesInvalidEntries(t *testing.T) {
 		},
 		"unknown set":       {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "c"), namesWhole}}, "uid:0-10000=c names an unknown set"},
 		"outside the space": {Map{Sets: sets, Entries: []Entry{uids(0, 10000, "a"), namesWhole}}, `uid:0-10001 reaches outside space "uid", which is uid:0-10000`},
-		"unknown space":     {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "a"), namesWhole, {Range: Range{Space: 7}, Set: "a"}}}, "7:0-1 is of an unknown space"},
+		"unknown space":     {Map{Sets: sets, Entries: []Entry{uids(0, 9999, "a"), namesWhole, {Range: Range{Space: 7}, Set: "a"}}}, "7:0-1 belongs to an unknown space"},
 		"unsorted entries":  {Map{Sets: sets, Entries: []Entry{uids(500, 9999, "b"), uids(0, 499, "a"), namesWhole}}, "not sorted: uid:500-10000=b before uid:0-500=a"},
 		"unsorted sets":     {Map{Sets: []string{"b", "a"}, Entries: []Entry{uids(0, 9999, "a"), namesWhole}}, `not sorted: "b" before "a"`},
 		"a set twice":       {Map{Sets: []string{"a", "a"}, Entries: []Entry{uids(0, 9999, "a"), namesWhole}}, `set "a" is listed twice`},

@@ -74,7 +74,7 @@ func (m *Map) validateForm() error {
 // unknown, s is zero.
 func refuseOutside(r Range, s terms.Space) error {
 	if s.ID == 0 {
-		return refuse("%s is of an unknown space: add the space first", r)
+		return refuse("%s belongs to an unknown space: add the space first", r)
 	}
 	return refuse("%s reaches outside space %q, which is %s", r, s.Name, Whole(s))
 }

@@ -31,7 +31,7 @@ func (s backupSource) AwaitCurrent(ctx context.Context) error {
 		return err
 	}
 	if s.Joining() {
-		return errors.New("it is being refilled")
+		return errors.New("it is a recovering non-voter")
 	}
 	if n.leader.Leading() != nil || n.cfg.DialAdmin == nil {
 		return nil

@@ -97,7 +97,7 @@ func TestHugeBatchNumberDoesNotBlockSession(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for _, seq := range []terms.BatchSeq{math.MaxUint64, 1 << 40} {
-			if _, err := executeBatch(g.leader(), a.welcome.ClusterId, state.Batch{Session: 1, Incarnation: 1, Seq: seq}); err == nil || !strings.Contains(err.Error(), "so many cannot be missing") {
+			if _, err := executeBatch(g.leader(), a.welcome.ClusterId, state.Batch{Session: 1, Incarnation: 1, Seq: seq}); err == nil || !strings.Contains(err.Error(), "too far ahead") {
 				t.Errorf("batch %d: %v", seq, err)
 			}
 		}

@@ -98,7 +98,7 @@ func decodeBody(p []byte) (b body, err error) {
 		n := num()
 		if n > uint64(r.Len()) {
 			if err == nil {
-				err = fmt.Errorf("a string of %d bytes in the last %d", n, r.Len())
+				err = fmt.Errorf("string length %d exceeds the remaining %d bytes", n, r.Len())
 			}
 			return ""
 		}

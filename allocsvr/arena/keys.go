@@ -120,7 +120,7 @@ func (m *memory) sectionOf(k terms.Key) *section {
 // ensure finds or adds a key. The caller must hold the section's lock.
 func (m *memory) ensure(s *section, sp *space, k terms.Key) (Cell, error) {
 	if !sp.Has(k) {
-		return Cell{}, fmt.Errorf("%w: %s is no %s of space %q", terms.ErrBadKey, k, sp.Kind, sp.Name)
+		return Cell{}, fmt.Errorf("%w: %s is not a valid %s in space %q", terms.ErrBadKey, k, sp.Kind, sp.Name)
 	}
 	if sp.inPages(k) {
 		return m.ensureUID(s, k)

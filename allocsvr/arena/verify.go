@@ -68,7 +68,7 @@ func (v *verifier) sections() error {
 		if w := s.since.Load(); w != 0 {
 			if _, flag, ok := unseal(w, sinceSalt(s.no)); !ok || flag {
 				if !v.lenient {
-					return v.bad(ReasonSections, off+8, 8, "the records of section %d have a date that does not match its checksum", i)
+					return v.bad(ReasonSections, off+8, 8, "the record timestamp of section %d does not match its checksum", i)
 				}
 				s.since.Store(0)
 			}
@@ -251,10 +251,10 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 			continue
 		}
 		if k.Section(v.m.header.sections) != s.no {
-			return v.bad(ReasonCell, at, nameEntryWords*8, "a name of section %d among those of %d", k.Section(v.m.header.sections), s.no)
+			return v.bad(ReasonCell, at, nameEntryWords*8, "a name of section %d is stored in section %d", k.Section(v.m.header.sections), s.no)
 		}
 		if !isCandidateTable(table, k.Lo) || first+i >= nameTableMax {
-			return v.bad(ReasonCell, at, nameEntryWords*8, "a name where no search looks")
+			return v.bad(ReasonCell, at, nameEntryWords*8, "a name is stored in the wrong table")
 		}
 		if set.find(k) != nil {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "the same name twice")

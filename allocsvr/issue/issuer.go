@@ -160,7 +160,7 @@ var (
 
 // ErrWouldWait is the error for a key that cannot be answered without blocking. No number was
 // issued for that key.
-var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key needs a call that may wait"}
+var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key cannot be served without blocking"}
 
 // errReserving answers a cold key whose caller does not wait.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}

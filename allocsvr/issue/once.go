@@ -18,7 +18,7 @@ import (
 // token, without which it cannot take numbers. A token holder never needs another token to finish,
 // so requests cannot deadlock.
 
-var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this id is still under way")
+var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
 // begin checks the deduplication cache for the Ask's request ID. It answers a cache hit, unless the
 // cached result followed a gap, which the caller must then read and report again.
@@ -62,7 +62,7 @@ func (s *Issuer) startReplay(key terms.Key, first terms.Seq) *replay {
 
 func (r *replay) answer(a *Ask) {
 	if r.err != nil {
-		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "the gap before an earlier answer cannot be read: %v", r.err)
+		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "cannot read the gap to report with this repeated request: %v", r.err)
 		return
 	}
 	a.Result = Result{First: r.first, Count: a.N, Replayed: true}

@@ -71,7 +71,7 @@ func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to KeyStream) error 
 	n := int64(len(keys))
 	if s.cfg.Count.Watched.Add(n) > int64(s.cfg.MaxWatchedKeys) {
 		s.cfg.Count.Watched.Add(-n)
-		return status.Refusef(seqpb.Code_CODE_BUSY, "%d keys are watched here at most: watch fewer, or add nodes", s.cfg.MaxWatchedKeys)
+		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys: watch fewer, or add nodes", s.cfg.MaxWatchedKeys)
 	}
 	defer s.cfg.Count.Watched.Add(-n)
 	p := &pusher{s: s, stream: to, interval: watchIntervalOf(intervalMS), last: time.Now()}

@@ -130,7 +130,7 @@ func (l *loop) step() (over bool) {
 // broken shuts the server down after an epoll failure, so that clients do not wait forever. No peer
 // can cause such a failure.
 func (l *loop) broken(err error) {
-	l.s.cfg.Logger.Error("redis connections cannot be watched any more", zap.Error(err))
+	l.s.cfg.Logger.Error("epoll failed; shutting down the redis port", zap.Error(err))
 	l.s.ln.Close()
 	l.s.refuse()
 	l.s.kill()

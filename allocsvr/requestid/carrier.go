@@ -215,7 +215,7 @@ func (c *Carrier) releaseItems(items []Item) {
 	}
 }
 
-var errPeerInCooldown = errors.New("the next owner did not answer a moment ago")
+var errPeerInCooldown = errors.New("the next owner is skipped because it recently failed to respond")
 
 func (c *Carrier) conn(k peer) (PeerConn, error) {
 	c.mu.Lock()

@@ -160,7 +160,7 @@ func (s *section) read(found []*arena.Page) error {
 				continue
 			}
 			if _, twice := s.find(e.Digest); twice {
-				return fmt.Errorf("page %d, record %d: the request %x is there twice", n, i, e.Digest)
+				return fmt.Errorf("page %d, record %d: duplicate request %x", n, i, e.Digest)
 			}
 			p.next = i + 1
 			p.newest = max(p.newest, e.At)

@@ -70,7 +70,7 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 	case req.ToSession != uint64(s.session):
 		return refuse(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "this is session %d, not %d", s.session, req.ToSession)
 	case req.FromSession == 0 || req.FromSession == req.ToSession:
-		return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "session %d cannot give to session %d", req.FromSession, req.ToSession)
+		return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "invalid transfer from session %d to session %d", req.FromSession, req.ToSession)
 	}
 	exports := make([]Export, len(req.Parts))
 	for i, p := range req.Parts {

@@ -262,7 +262,7 @@ func (sec *Section) markAbsent() {
 // ownershipLost stops serving a section after the stores rejected this node as its owner, without
 // waiting for the leader's directive. The caller must hold sec.mu.
 func (sec *Section) ownershipLost() {
-	sec.t.log.Warn("section is not ours any more", zap.Uint32("section", uint32(sec.no)), zap.Uint64("epoch", uint64(sec.epoch)))
+	sec.t.log.Warn("section is no longer owned by this node", zap.Uint32("section", uint32(sec.no)), zap.Uint64("epoch", uint64(sec.epoch)))
 	sec.open.Store(false)
 	sec.phase = Closing
 	sec.t.manager.event(event{sec: sec.no, epoch: sec.epoch})

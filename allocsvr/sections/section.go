@@ -268,7 +268,7 @@ var (
 	ErrStopping  = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "this node is stopping"}
 	ErrNotOwner  = &status.Failure{Code: seqpb.Code_CODE_NOT_OWNER, Message: "no owner of the key's section is known; fetch the routes and try again"}
 	ErrMoving    = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's range is moving from one set to another; try again"}
-	ErrUntrusted = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "the store group contradicts this node's memory of the key; see its log"}
+	ErrUntrusted = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "the stores' record of the key conflicts with this node's arena; see this node's log"}
 )
 
 // movingPause is the delay before retrying a key that the stores rejected because its range is

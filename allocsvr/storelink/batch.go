@@ -110,7 +110,7 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		return out.Results, nil
 	case state.RefusedOldBatch:
 		// The stores have already seen a later batch. A retry gets a higher sequence number.
-		return nil, fmt.Errorf("store %s: batch %d is old", l.addr, b.Seq)
+		return nil, fmt.Errorf("store %s: batch %d was superseded by a later batch", l.addr, b.Seq)
 	}
 	// The session has ended, or another incarnation holds it. The reply to the next Hello shows
 	// which.

@@ -354,7 +354,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 	if m.id.Session != 0 && terms.SessionID(w.Session) != m.id.Session {
 		reason := w.NotResumed
 		if reason == "" {
-			reason = fmt.Sprintf("store %s knows nothing of it", m.addr)
+			reason = fmt.Sprintf("store %s does not know the session", m.addr)
 		}
 		out = append(out, m.lose(reason)...)
 	}

@@ -149,7 +149,7 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 	if l != HandBack && len(q.lane[l])+len(items) > q.cfg.QueueMax {
 		q.stats.Refused += uint64(len(items))
 		q.mu.Unlock()
-		return fmt.Errorf("%w: %d wait already", ErrFull, q.cfg.QueueMax)
+		return fmt.Errorf("%w: the limit is %d operations", ErrFull, q.cfg.QueueMax)
 	}
 	first := len(q.lane[l]) == 0
 	if first && l == Prefetch {

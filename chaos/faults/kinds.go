@@ -79,7 +79,7 @@ func Plan(names []string, sets int) (can, skipped []string, err error) {
 
 func pick(rng *rand.Rand, nodes []string) (string, error) {
 	if len(nodes) == 0 {
-		return "", fmt.Errorf("no node to strike")
+		return "", fmt.Errorf("no node to inject the fault into")
 	}
 	return nodes[rng.IntN(len(nodes))], nil
 }

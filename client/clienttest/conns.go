@@ -74,7 +74,7 @@ type memory struct{ c *Cluster }
 func (m memory) Dial(addr string) (client.Conn, error) {
 	i := slices.Index(m.c.Addrs(), addr)
 	if i < 0 {
-		return nil, fmt.Errorf("%s is no node of this cluster", addr)
+		return nil, fmt.Errorf("%s is not a node of this cluster", addr)
 	}
 	return conn{frames.DialBy(func() (net.Conn, error) {
 		ours, theirs := net.Pipe()

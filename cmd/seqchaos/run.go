@@ -237,7 +237,7 @@ func (f *runFlags) findBinaries(ctx context.Context, dir string) (string, error)
 	}
 	bin := filepath.Join(dir, "bin")
 	if err := cluster.BuildPrograms(ctx, bin, "storesvr", "allocsvr"); err != nil {
-		return "", fmt.Errorf("%w: name the directory of built ones with --bin", err)
+		return "", fmt.Errorf("%w: pass a directory of prebuilt binaries with --bin", err)
 	}
 	return bin, nil
 }

@@ -342,7 +342,7 @@ func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
 	for _, step := range []string{"here --skip-unusable", "back"} {
 		expectUnfinished(false)
 		r.replies(r.old, "ACL SETUSER default -scan", "OK")
-		r.fails(step, "not all keys have followed")
+		r.fails(step, "not all keys were handed over")
 		expectUnfinished(true)
 		r.replies(r.old, "ACL SETUSER default +scan", "OK")
 		r.succeeds(step)

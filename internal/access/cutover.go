@@ -96,7 +96,7 @@ func (c *Cutover) Check() error {
 	case c.Pattern == "" || len(c.Pattern) > prefixMax || strings.ContainsAny(c.Pattern, `[]\`):
 		return fmt.Errorf("pattern %q: want up to %d characters, with * for any and ? for one", c.Pattern, prefixMax)
 	case c.Names == "" || len(c.Names) > nameMax:
-		return errors.New("a cutover needs the space of its names")
+		return errors.New("a cutover needs a space for keys that are not uids")
 	}
 	return nil
 }

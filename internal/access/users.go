@@ -71,7 +71,7 @@ func (u Users) Add(user User, key string) (Users, error) {
 	}
 	next := Users{Version: u.Version + 1, Key: cmp.Or(u.Key, key), List: slices.Insert(slices.Clone(u.List), at, user), Cutover: u.Cutover}
 	if next.Key == "" {
-		return u, errors.New("the first user comes without a key for the nodes")
+		return u, errors.New("adding the first user requires a node key")
 	}
 	if !next.hasAdmin() {
 		return u, fmt.Errorf("the first user must be an administrator, because it turns authentication on: add one " +

@@ -120,7 +120,7 @@ func (n *Node) allocate(rep *seqpb.AllocReply, i uint32, key string, count uint3
 		last = hole.To
 	}
 	if count == 0 || uint64(terms.MaxSeq)-last < uint64(count) {
-		return &seqpb.Failure{Code: seqpb.Code_CODE_EXHAUSTED, Message: fmt.Sprintf("%d numbers after %d are not to be had", count, last)}
+		return &seqpb.Failure{Code: seqpb.Code_CODE_EXHAUSTED, Message: fmt.Sprintf("cannot allocate %d numbers after %d", count, last)}
 	}
 	if hole != nil {
 		rep.Discontinuities = append(rep.Discontinuities, &seqpb.Discontinuity{Index: i, From: hole.From, To: hole.To})

@@ -69,7 +69,7 @@ func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q 
 	last := P(new(R))
 	k := &Call{kind: kind, request: q, reply: last, done: func(err error) {
 		if err == nil && last.GetMore() {
-			err = &MalformedError{Reason: "the last reply announces another"}
+			err = &MalformedError{Reason: "the final reply has More set"}
 		}
 		told(replyOrNil((*R)(last), err), err)
 	}}
@@ -80,7 +80,7 @@ func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q 
 				return malformedReply(err)
 			}
 			if !rep.GetMore() {
-				return &MalformedError{Reason: "a reply that is not the last announces no other"}
+				return &MalformedError{Reason: "a partial reply does not have More set"}
 			}
 			told(rep, nil)
 			return nil

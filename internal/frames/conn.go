@@ -383,7 +383,7 @@ func (k *Call) continuation(h Head) func([]byte) error {
 	return k.message
 }
 
-var errStoppedBefore = errors.New("the server stopped before it began with the call")
+var errStoppedBefore = errors.New("the server stopped before processing the call")
 
 // outcome converts a call's final frame into its result.
 func (k *Call) outcome(h Head, body []byte) error {

@@ -33,7 +33,7 @@ func (c *ServerConn) other(h Head, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil && c.others >= waitingMax {
-		err = &Failure{grpcResourceExhausted, fmt.Sprintf("%d calls and streams of this connection are under way", c.others)}
+		err = &Failure{grpcResourceExhausted, fmt.Sprintf("too many calls and streams in flight on this connection: %d", c.others)}
 	}
 	if err == nil && h.Kind == WatchRoutes && c.routes >= RouteWatchesMax {
 		err = &Failure{grpcResourceExhausted, fmt.Sprintf("%d streams of routes are open on this connection: one is sufficient", c.routes)}

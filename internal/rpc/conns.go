@@ -191,7 +191,7 @@ func (c *conn) awaitServer() error {
 		select {
 		case <-c.firstRead:
 		case <-t.C:
-			return fmt.Errorf("%w: it said nothing for %v", errNotServed, c.timeout)
+			return fmt.Errorf("%w: no response within %v", errNotServed, c.timeout)
 		}
 	}
 	if c.firstReadErr != nil {

@@ -136,7 +136,7 @@ func (s *http2Scan) frame(kind, flags byte, stream uint32, length int) error {
 				delete(s.unended, stream)
 			}
 			if len(s.unended) > unendedMax {
-				return &FloodError{"requests without an end"}
+				return &FloodError{"unfinished requests"}
 			}
 		}
 		if s.block += max(length, headerFrameMin); s.block > headerBlockMax {
@@ -149,7 +149,7 @@ func (s *http2Scan) frame(kind, flags byte, stream uint32, length int) error {
 	case frameReset:
 		delete(s.unended, stream)
 		if !s.resets.spend(2) {
-			return &FloodError{"requests that are taken back"}
+			return &FloodError{"stream resets"}
 		}
 	case frameSettings:
 		if !s.idle.spend(settingsCost) {
@@ -170,7 +170,7 @@ func (s *http2Scan) frame(kind, flags byte, stream uint32, length int) error {
 		fallthrough
 	default:
 		if !s.idle.spend(1) {
-			return &FloodError{"frames that ask for nothing"}
+			return &FloodError{"control or empty frames"}
 		}
 	}
 	return nil

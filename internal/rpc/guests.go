@@ -131,7 +131,7 @@ func markAuthorized(ctx context.Context) {
 // markRejected records a rejected call, and cuts the connection off after refusedCallsMax in a row.
 func markRejected(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil && c.refused.Add(1) == refusedCallsMax {
-		c.guest.CutOff(&FloodError{"calls that are refused"})
+		c.guest.CutOff(&FloodError{"rejected calls"})
 	}
 }
 

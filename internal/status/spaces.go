@@ -31,7 +31,7 @@ func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 	names, numbers := make(map[string]bool, len(pb)), make(map[uint32]bool, len(pb))
 	for _, s := range pb {
 		if s == nil || s.Id == 0 || s.Id > maxSpaceID || s.Name == "" || len(s.Name) > textBytesMax {
-			return nil, Malformedf("spaces", "one has no id in [1, %d] or no name of at most %d bytes", maxSpaceID, textBytesMax)
+			return nil, Malformedf("spaces", "each space needs an ID in [1, %d] and a name of at most %d bytes", maxSpaceID, textBytesMax)
 		}
 		if names[s.Name] || numbers[s.Id] {
 			return nil, Malformedf("spaces", "%q (%d) is listed twice", s.Name, s.Id)

@@ -61,7 +61,7 @@ func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Unlock()
 	if first == nil {
-		http.Error(w, "no AllocSvr is there: try again in some seconds", http.StatusServiceUnavailable)
+		http.Error(w, "no AllocSvr is running: try again in a few seconds", http.StatusServiceUnavailable)
 		return
 	}
 	first.ServeHTTP(w, r)
@@ -82,7 +82,7 @@ func (f *faults) take(id string) (*member[*node.Alloc], error) {
 	i := slices.IndexFunc(f.up, func(m *member[*node.Alloc]) bool { return m.id == id })
 	switch {
 	case !f.open:
-		return nil, errors.New("the cluster is starting or ending")
+		return nil, errors.New("the cluster is starting or stopping")
 	case i < 0:
 		return nil, fmt.Errorf("%s is not running", id)
 	}
@@ -132,7 +132,7 @@ func (f *faults) startAfter(m *member[*node.Alloc], pause time.Duration) error {
 		if err == nil {
 			break
 		}
-		f.cluster.opts.Logger.Sugar().Errorf("%s is not back: %v", m.id, err)
+		f.cluster.opts.Logger.Sugar().Errorf("could not restart %s: %v", m.id, err)
 		if !notify.Pause(f.ctx, time.Second) {
 			return err
 		}

@@ -52,7 +52,7 @@ func (m *Process) Start() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.execution != nil && !m.execution.exited() {
-		return fmt.Errorf("%s runs already", m.ID)
+		return fmt.Errorf("%s is already running", m.ID)
 	}
 	if err := m.writeConfig(); err != nil {
 		return err
@@ -199,7 +199,7 @@ func (m *Process) lastLine() string {
 func (m *Process) signal(s syscall.Signal) error {
 	l := m.current()
 	if l == nil || l.exited() {
-		return fmt.Errorf("%s does not run", m.ID)
+		return fmt.Errorf("%s is not running", m.ID)
 	}
 	return l.cmd.Process.Signal(s)
 }
@@ -227,7 +227,7 @@ func (m *Process) Term(ctx context.Context) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s does not stop: %w", m.ID, ctx.Err())
+		return fmt.Errorf("%s did not stop: %w", m.ID, ctx.Err())
 	}
 }
 

@@ -96,7 +96,7 @@ func StartProcesses(ctx context.Context, o ProcessOptions) (_ *Processes, err er
 
 func (o *ProcessOptions) complete() error {
 	if o.Bin == "" || o.Dir == "" {
-		return errors.New("processes need a directory of programs and one to work in")
+		return errors.New("ProcessOptions.Bin and ProcessOptions.Dir are required")
 	}
 	var err error
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {

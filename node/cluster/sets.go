@@ -46,7 +46,7 @@ func createSet(ctx context.Context, directory []string, name string, addrs []str
 			return nil
 		}
 		if !notify.Pause(ctx, createPause) {
-			return fmt.Errorf("set %s cannot be made known to the directory: %s: %w", name, r.GetMessage(), errors.Join(err, ctx.Err()))
+			return fmt.Errorf("cannot register set %s in the directory: %s: %w", name, r.GetMessage(), errors.Join(err, ctx.Err()))
 		}
 	}
 }

@@ -37,7 +37,7 @@ func advertised(s string, portRequired bool) error {
 	case err != nil:
 		return err
 	case wildcard(host):
-		return fmt.Errorf("%q is a wildcard: others need a host that leads to this node", s)
+		return fmt.Errorf("%q is a wildcard: use a host at which other machines can reach this node", s)
 	case port == 0 && portRequired:
 		return fmt.Errorf("%q has no port: it must stay the same over restarts", s)
 	}

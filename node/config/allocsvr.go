@@ -131,7 +131,7 @@ func (c *AllocSvr) Check(k *Keys) error {
 		seen[s] = true
 	}
 	if c.ArenaMaxMB != 0 && c.ArenaMaxMB < arenaMinMB {
-		add(k.Problem("arena-max-mb", "%d: must be at least %d: an arena grows by 1 MB, beside its table of sections", c.ArenaMaxMB, arenaMinMB))
+		add(k.Problem("arena-max-mb", "%d: must be at least %d: an arena holds a section table and grows in steps of 1 MB", c.ArenaMaxMB, arenaMinMB))
 	}
 	if c.ArenaHighWater < 0 || c.ArenaHighWater > 99 {
 		add(k.Problem("arena-high-water", "%d is outside [0, 99]", c.ArenaHighWater))

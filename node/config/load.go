@@ -208,7 +208,7 @@ func splitList(s string) []string {
 
 func reason(f *pflag.Flag, value string, err error) error {
 	if isSecret(f) {
-		return errors.New("a value that cannot be read")
+		return errors.New("the value is invalid")
 	}
 	switch f.Value.Type() {
 	case "duration":

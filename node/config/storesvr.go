@@ -130,7 +130,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("snapshot-threshold", "must be at least 1"))
 	}
 	if c.TrailingLogs < trailingLogsMin {
-		add(k.Problem("trailing-logs", "must be at least %d: a follower whose answers got lost needs that much of its log to agree with its leader", trailingLogsMin))
+		add(k.Problem("trailing-logs", "must be at least %d: a follower whose acknowledgments were lost needs that many entries to resynchronize with the leader", trailingLogsMin))
 	}
 	var err error
 	if c.SpaceList, err = parseSpaces(c.Spaces); err != nil {
@@ -172,7 +172,7 @@ func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 	if len(c.Peers) == 0 {
 		if c.Bootstrap {
-			problems = append(problems, k.Problem("peers", "bootstrap needs them: list the first members, this node among them"))
+			problems = append(problems, k.Problem("peers", "bootstrap needs them: list the initial members, including this node"))
 		}
 		return problems
 	}

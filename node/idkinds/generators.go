@@ -67,7 +67,7 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	}
 	// Accept only existing spaces, which bounds the number of generators.
 	if sp, ok := c.Routes().Space(at.space); !ok || sp.Kind != terms.KindName {
-		return nil, fmt.Errorf("%w space %.40q: the counters of ids need a space of names that the cluster has", ids.ErrInvalid, at.space)
+		return nil, fmt.Errorf("%w space %.40q: ID counters need an existing space of names", ids.ErrInvalid, at.space)
 	}
 	g, err := kind.Start(ctx, counter.Of(c, at.space), at.name)
 	if err != nil {

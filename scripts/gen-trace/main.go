@@ -30,7 +30,7 @@ func main() {
 
 func run(p params, out string) (err error) {
 	if p.conversations < 1 || p.messages < p.conversations {
-		return fmt.Errorf("%d messages in %d conversations: each needs one at least", p.messages, p.conversations)
+		return fmt.Errorf("%d messages in %d conversations: each conversation needs at least one message", p.messages, p.conversations)
 	}
 	t := generate(p)
 	f, err := os.Create(out)

@@ -197,7 +197,7 @@ func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error)
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.ask(ctx, addr, &seqpb.StatusRequest{Local: true, NoProbes: true})
 	if status.CodeOf(err) == seqpb.Code_CODE_NOT_READY {
-		return nil, fmt.Errorf("store %s at %s does not know the users: %w", id, addr, errJoining)
+		return nil, fmt.Errorf("store %s at %s has not received the user list: %w", id, addr, errJoining)
 	}
 	if err != nil {
 		return nil, err
@@ -213,5 +213,5 @@ func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreSt
 			}
 		}
 	}
-	return nil, fmt.Errorf("store %s at %s does not know itself as a member: %w", id, addr, errJoining)
+	return nil, fmt.Errorf("store %s at %s does not list itself as a member: %w", id, addr, errJoining)
 }

@@ -58,7 +58,7 @@ func readHeading(r *bufio.Reader) (h storedHeading, err error) {
 	text, ok := strings.CutPrefix(strings.TrimSuffix(string(line), "\n"), headingMagic)
 	sum, text, spaced := strings.Cut(text, " ")
 	if err != nil || !ok || !spaced {
-		return h, fmt.Errorf("%w: it does not begin like one", ErrNotOne)
+		return h, fmt.Errorf("%w: it has no backup header", ErrNotOne)
 	}
 	if sum != fmt.Sprintf("%08x", crc32.Checksum([]byte(text), castagnoli)) {
 		return h, fmt.Errorf("%w: its header is damaged", ErrNotOne)

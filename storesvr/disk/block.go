@@ -55,7 +55,7 @@ func readBlockID(key []byte) blockID {
 	return blockID{space: terms.SpaceID(binary.BigEndian.Uint16(key)), no: binary.BigEndian.Uint64(key[2:])}
 }
 
-var errBlock = errors.New("a block that ends early")
+var errBlock = errors.New("truncated block")
 
 // item is a key with its encoded value.
 type item struct {

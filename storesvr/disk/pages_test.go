@@ -59,7 +59,7 @@ func TestOpenDirRejectsCorruptPageStructure(t *testing.T) {
 		"a page in use counts as free":   {func(b []byte) { e.PutUint64(pageAt(b, h.Free)[files.BoltPageHeader:], branch) }, "in use twice"},
 		"a branch leads to a free page":  {func(b []byte) { e.PutUint64(pageAt(b, branch)[child:], freed) }, "in use twice"},
 		"a branch leads to itself":       {func(b []byte) { e.PutUint64(pageAt(b, branch)[child:], branch) }, "in use twice"},
-		"a branch leads out of the file": {func(b []byte) { e.PutUint64(pageAt(b, branch)[child:], h.Pages) }, "none of the file's"},
+		"a branch leads out of the file": {func(b []byte) { e.PutUint64(pageAt(b, branch)[child:], h.Pages) }, "outside the file"},
 		"an entry is left out":           {func(b []byte) { p := pageAt(b, h.Root); e.PutUint16(p[10:], e.Uint16(p[10:])-1) }, files.StateFile},
 		"the newer header is damaged":    {func(b []byte) { pageAt(b, h.Txid%2)[files.BoltPageHeader+16] ^= 1 }, "header page is damaged"},
 		"the older header is damaged":    {func(b []byte) { pageAt(b, 1-h.Txid%2)[files.BoltPageHeader+16] ^= 1 }, "header page is damaged"},

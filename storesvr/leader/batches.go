@@ -156,7 +156,7 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 		case !g.Shows(pass, b.Session, ses.Node):
 			r = status.Invalid("a batch for session %d without its session token", b.Session)
 		case b.Seq > ses.LastBatch && b.Seq-ses.LastBatch > batchesMissedMax:
-			r = status.Invalid("batch %d of session %d, whose last one was %d: so many cannot be missing", b.Seq, b.Session, ses.LastBatch)
+			r = status.Invalid("batch %d of session %d follows batch %d: the batch number is too far ahead", b.Seq, b.Session, ses.LastBatch)
 		}
 	}); err != nil {
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)

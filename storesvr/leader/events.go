@@ -67,7 +67,7 @@ func (e *Events) Run(ctx context.Context, commit func(context.Context, state.Not
 				break
 			}
 			if !told && ctx.Err() == nil {
-				e.log.Info("events wait for the directory", zap.Int("events", len(c.Events)), zap.Error(err))
+				e.log.Info("could not commit events to the directory; retrying", zap.Int("events", len(c.Events)), zap.Error(err))
 			}
 			if !notify.Pause(ctx, eventsPause) {
 				return

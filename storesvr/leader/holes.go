@@ -47,7 +47,7 @@ func (t settler) run() {
 			err = t.settle(todo)
 		}
 		if err != nil && t.ctx.Err() == nil {
-			t.log.Warn("settling failed", zap.Error(err))
+			t.log.Warn("could not record the gaps of lost owners", zap.Error(err))
 			notify.Pause(t.ctx, settleRetry)
 		}
 	}
@@ -109,7 +109,7 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 			return err
 		}
 	}
-	t.log.Info("unclean epochs settled", zap.Int("epochs", len(todo)), zap.Int("keys", keys), zap.Duration("took", time.Since(began)))
+	t.log.Info("recorded the gaps of lost owners", zap.Int("epochs", len(todo)), zap.Int("keys", keys), zap.Duration("took", time.Since(began)))
 	return nil
 }
 

@@ -180,7 +180,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 		begins = terms.Seq(rep.Untouched)
 	}
 	if begins < now.untouched {
-		return fmt.Errorf("range %s: keys without a record would begin above %d in the target, they stand at %d: nothing was moved", s.r, begins, now.untouched)
+		return fmt.Errorf("range %s: unused keys would start above %d in the target, but start above %d in the source: nothing was moved", s.r, begins, now.untouched)
 	}
 	s.keys, s.checksum = uint64(len(now.records)), codec.Digest(now.records)
 	if keys != s.keys || checksum != s.checksum {

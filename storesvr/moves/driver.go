@@ -116,7 +116,7 @@ type mover struct {
 }
 
 func (v *mover) run() {
-	v.log.Info("move is driven")
+	v.log.Info("coordinating migration")
 	ctx, cancel := context.WithCancel(v.ctx)
 	counted := make(chan struct{})
 	go func() { defer close(counted); v.count(ctx) }()

@@ -92,7 +92,7 @@ func (d *driver) publishStores() {
 		return
 	}
 	if _, err := svc.commandSet(d.ctx, home, c); err != nil && d.ctx.Err() == nil {
-		d.log.Warn("the directory could not be told where this set's stores are", zap.Error(err))
+		d.log.Warn("could not report this set's store addresses to the directory", zap.Error(err))
 	}
 }
 

@@ -135,7 +135,7 @@ func (c *client) CheckQuorum(ctx context.Context, set string, addrs []string) (*
 	q := &seqpb.PartStateRequest{ClusterId: c.clusterID(), Set: set}
 	rep, err := askAt(ctx, c, set, addrs, askTimeout, func(ctx context.Context, to Conn) (*seqpb.PartStateReply, error) { return to.PartState(ctx, q) })
 	if err != nil {
-		return nil, fmt.Errorf("set %q has no leader with a majority behind it that takes part in moves: %w", set, err)
+		return nil, fmt.Errorf("set %q has no leader with a quorum that can serve a migration: %w", set, err)
 	}
 	return rep, nil
 }

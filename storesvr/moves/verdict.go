@@ -157,7 +157,7 @@ func (d *driver) installMap(p sets.Published) bool {
 	}
 	rep, err := d.svc.group.Propose(d.ctx, state.PutMap{Published: p})
 	if err != nil && d.ctx.Err() == nil || rep.Refusal != state.OK {
-		d.log.Warn("the directory's map could not be kept", zap.Stringer("refusal", rep.Refusal), zap.Error(err))
+		d.log.Warn("could not commit the directory's set map", zap.Stringer("refusal", rep.Refusal), zap.Error(err))
 	}
 	return err == nil && rep.Refusal == state.OK
 }

@@ -167,7 +167,7 @@ func (g *Group) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quiesceMax)
 	defer cancel()
 	if !g.inFlight.Close(ctx) {
-		errs = append(errs, errors.New("calls of raft did not end in time"))
+		errs = append(errs, errors.New("timed out waiting for in-flight Raft calls"))
 	}
 	if err := g.shutdown(); err != nil {
 		errs = append(errs, fmt.Errorf("raft: %w", err))

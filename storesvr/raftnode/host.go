@@ -179,7 +179,7 @@ func (h *host) mark() error {
 	return h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Marks = id.Marks.Next() })
 }
 
-var errNoIntroducer = errors.New("the transport knows no preambles")
+var errNoIntroducer = errors.New("the transport does not support preambles")
 
 // handshake exchanges preambles with a peer.
 func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {

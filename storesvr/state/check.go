@@ -80,15 +80,15 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	case rec.Floor > rec.Bound || rec.Bound > terms.MaxSeq:
 		return bad("want floor ≤ bound ≤ the last number")
 	case rec.Epoch == 0 && rec.Floor != rec.Bound:
-		return bad("handed back with numbers at risk")
+		return bad("released, but its floor and bound differ")
 	case rec.Epoch > epoch:
 		return bad(fmt.Sprintf("acquired after the section's epoch %d", epoch))
 	case rec.Raised > s.Meta.Raised:
 		return bad(fmt.Sprintf("raised by more than the set's %d", s.Meta.Raised))
 	case rec.Epoch != 0 && s.held(k.Section(s.Meta.Genesis.Sections), rec.Epoch) && (rec.Raised != s.Meta.Raised || s.Meta.Closed != ""):
-		return bad("an owner at work has it, and it was not written since the set was closed")
+		return bad("held by a live owner, but not written since the set was closed")
 	case rec.Epoch != 0 && rec.Moved:
-		return bad("acquired, but marked as if not since it came here")
+		return bad("acquired, but still marked as moved")
 	}
 	if err := checkGaps(rec, gaps); err != nil {
 		return bad(err.Error())
@@ -99,25 +99,25 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 // checkGaps verifies that a key's gaps are well formed and consistent with its record.
 func checkGaps(rec Record, gaps []Gap) error {
 	if len(gaps) > GapsMax {
-		return errors.New("ledger too long")
+		return errors.New("too many gaps")
 	}
 	last := Gap{}
 	for i, g := range gaps {
 		switch {
 		case g.From == 0 || g.From > g.To || g.From <= last.To:
-			return errors.New("ledger out of order")
+			return errors.New("gaps out of order")
 		case g.From == last.To+1 && g.Cause == last.Cause && !last.Merged:
-			return errors.New("holes that touch are listed apart")
+			return errors.New("adjacent gaps are not combined")
 		case g.Merged && i > 0:
-			return errors.New("a hole that is not the oldest is joined")
+			return errors.New("a gap other than the oldest is merged")
 		}
 		last = g
 	}
 	if last.To > rec.Floor {
-		return errors.New("hole above the floor")
+		return errors.New("gap above the floor")
 	}
 	if atFloor := len(gaps) > 0 && last.To == rec.Floor; atFloor != rec.HoleAtFloor {
-		return errors.New("mark of the hole at the floor is wrong")
+		return errors.New("the gap-at-floor flag does not match the gaps")
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func checkMaps(m *Meta) error {
 		return fmt.Errorf("state: %w", err)
 	}
 	if len(m.Published.Spaces) > 0 && !startsWith(m.Published.Spaces, m.Genesis.Spaces) {
-		return errors.New("state: the map has other spaces than the set was founded with")
+		return errors.New("state: the map's spaces differ from those the set was bootstrapped with")
 	}
 	if m.Published.Map.Version != 0 {
 		if err := m.Published.Map.Validate(m.Spaces()); err != nil {
@@ -178,7 +178,7 @@ func checkMaps(m *Meta) error {
 		}
 	}
 	if (m.Directory != nil) != m.Genesis.Directory {
-		return errors.New("state: the directory is not where it was founded")
+		return errors.New("state: the directory's presence does not match the bootstrap configuration")
 	}
 	if m.Directory == nil {
 		return nil
@@ -195,7 +195,7 @@ func checkMaps(m *Meta) error {
 func checkOut(m *Meta, id sets.MoveID, o *Outgoing) error {
 	switch {
 	case o.Move != id || id == 0 || o.Part == 0 || id <= m.MovesEnded:
-		return fmt.Errorf("it cannot be of this move with moves up to %d over", m.MovesEnded)
+		return fmt.Errorf("invalid move or part ID; moves up to %d have ended", m.MovesEnded)
 	case o.Phase < OutFrozen || o.Phase > OutGone:
 		return errors.New("no such phase")
 	case o.Range.Lo > o.Range.Last:
@@ -220,7 +220,7 @@ func checkOut(m *Meta, id sets.MoveID, o *Outgoing) error {
 func checkIn(m *Meta, id sets.MoveID, in *Incoming) error {
 	switch {
 	case in.Move != id || id == 0 || in.Part == 0 || id <= m.MovesEnded:
-		return fmt.Errorf("it cannot be of this move with moves up to %d over", m.MovesEnded)
+		return fmt.Errorf("invalid move or part ID; moves up to %d have ended", m.MovesEnded)
 	case in.Phase < InImporting || in.Phase > InDiscarded:
 		return errors.New("no such phase")
 	case in.Range.Lo > in.Range.Last:

@@ -33,7 +33,7 @@ func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Direc
 }
 
 func notTheDirectory(rep *Reply) Refusal {
-	rep.Detail = "this set does not have the directory: ask the one that has"
+	rep.Detail = "this set does not hold the directory: send the request to the directory set"
 	return RefusedDirectory
 }
 
@@ -226,7 +226,7 @@ func checkKeysOf(u *access.User, spaces []terms.Space) error {
 			continue
 		}
 		if u.Prefix != "" && sp.Kind != terms.KindName {
-			return fmt.Errorf("space %q has no names, and so none with a prefix", u.Space)
+			return fmt.Errorf("space %q has no names, so a prefix cannot be used with it", u.Space)
 		}
 		return nil
 	}

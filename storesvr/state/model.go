@@ -280,7 +280,7 @@ func (kr *KeyedRecord) record() Record {
 // check returns an error if the record is not valid for import.
 func (kr *KeyedRecord) check() error {
 	if kr.Epoch != 0 || kr.Floor != kr.Bound {
-		return fmt.Errorf("key %v: numbers of it are at risk", kr.Key)
+		return fmt.Errorf("key %v still has a reservation", kr.Key)
 	}
 	return checkGaps(kr.record(), kr.Gaps)
 }

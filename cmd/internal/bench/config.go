@@ -109,7 +109,7 @@ func (c *config) check() error {
 	case c.rate < 0 || math.IsNaN(c.rate) || math.IsInf(c.rate, 0):
 		return cli.Usagef("--rate %v: want allocations per second, or 0 for unlimited", c.rate)
 	case c.db < 0 || c.db > 0 && c.target != targetRedis:
-		return cli.Usagef("--db %d: want a database's number, and --target redis", c.db)
+		return cli.Usagef("--db %d: want a non-negative database number, with --target redis", c.db)
 	case c.space == "":
 		return cli.Usagef("--space is empty: want the name of a space, like uid or conv")
 	}

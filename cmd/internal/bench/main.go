@@ -104,7 +104,7 @@ func (m *measurement) conclusion(r *reportJSON, stderr io.Writer) error {
 		for _, text := range m.verify.found {
 			fmt.Fprintf(stderr, "violation: %s\n", text)
 		}
-		return fmt.Errorf("%d violations of the guarantees, %d of them above: unless another client uses the keys (see --first-key), the target is at fault", r.Violations, len(m.verify.found))
+		return fmt.Errorf("%d violations of the guarantees, %d of them listed above: unless another client uses the keys (see --first-key), the target is at fault", r.Violations, len(m.verify.found))
 	}
 	switch {
 	case r.Errors > 0 && r.Allocations == 0:

@@ -86,4 +86,4 @@ func (m *measurement) eachChunk(ctx context.Context, atOnce, chunk int, newWork 
 	return cause
 }
 
-var errInterrupted = errors.New("interrupted before the measurement: there are no figures: run it again")
+var errInterrupted = errors.New("interrupted before the measurement began: there are no results")

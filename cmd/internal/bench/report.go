@@ -122,7 +122,7 @@ func (r *reportJSON) conclusion() string {
 	case r.Violations > 0:
 		return fmt.Sprintf("NO: %d violations", r.Violations)
 	case !r.Verified:
-		return "not asked for"
+		return "skipped (--no-verify)"
 	case r.PartlyVerified > 0:
 		return fmt.Sprintf("yes, but %d keys may lack numbers (declared gaps, calls of unknown outcome)", r.PartlyVerified)
 	}

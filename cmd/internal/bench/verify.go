@@ -105,12 +105,12 @@ func (v *verifier) finish() {
 		span := highest - c.base
 		switch {
 		case count > span:
-			v.violation("key %s: %d numbers came from the %d in %d..%d: duplicates", v.ks.text(k), count, span, c.base+1, highest)
+			v.violation("key %s: received %d numbers, but there are only %d in %d..%d: duplicates", v.ks.text(k), count, span, c.base+1, highest)
 		case v.lenient[k]:
 		case count < span:
-			v.violation("key %s: %d numbers came from the %d in %d..%d: an undeclared gap, or another client uses the key", v.ks.text(k), count, span, c.base+1, highest)
+			v.violation("key %s: received only %d of the %d numbers in %d..%d: an undeclared gap, or another client uses the key", v.ks.text(k), count, span, c.base+1, highest)
 		case c.hashes.Load() != hashesOf(c.base, highest):
-			v.violation("key %s: the %d numbers that came are not those of %d..%d: a duplicate and a gap", v.ks.text(k), count, c.base+1, highest)
+			v.violation("key %s: the %d numbers received do not match %d..%d: a duplicate and a gap", v.ks.text(k), count, c.base+1, highest)
 		}
 	}
 }

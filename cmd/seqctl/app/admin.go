@@ -124,7 +124,7 @@ func Explain(err error, how AdminCall) error {
 	case e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED:
 		return fmt.Errorf("%s: %s", e.Text, loginRemedy)
 	case e.Answered && (e.Code == seqpb.Code_CODE_UNAVAILABLE || e.Code == seqpb.Code_CODE_NOT_READY):
-		return fmt.Errorf("the cluster cannot do it now: %s: see seqctl status, and try again", e.Text)
+		return fmt.Errorf("the cluster is temporarily unavailable: %s: see seqctl status, and try again", e.Text)
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
 	case e.NotSent:

@@ -39,7 +39,7 @@ const lostWarning = "numbers that only Redis knew may be issued again, unless yo
 
 func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
 	if lost {
-		if err := x.confirm(c, "continue in seqsvr above what either side still knows; "+lostWarning); err != nil {
+		if err := x.confirm(c, "continue in seqsvr from the highest value that Redis or seqsvr still has; "+lostWarning); err != nil {
 			return err
 		}
 		return x.marks.Recover(c.Context())
@@ -56,7 +56,7 @@ func (x *cutover) prepareHere(c *cobra.Command, lost bool) error {
 	if len(j.Direct) == 0 {
 		return nil
 	}
-	return x.confirm(c, fmt.Sprintf("refuse numbers to the %d clients that are connected to Redis directly (seqctl cutover lists them)", len(j.Direct)))
+	return x.confirm(c, fmt.Sprintf("make increments fail for the %d clients that are connected to Redis directly (seqctl cutover lists them)", len(j.Direct)))
 }
 
 func cutoverBackCommand(a *app.App) *cobra.Command {
@@ -95,7 +95,7 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 		return err
 	}
 	if err := x.handOverKeys(ctx); err != nil {
-		return fmt.Errorf("the new phase has begun, but not all keys have followed: %w", err)
+		return fmt.Errorf("the new phase has begun, but not all keys were handed over: %w", err)
 	}
 	return x.report(ctx)
 }

@@ -102,7 +102,7 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	}
 	m := rep.GetMove()
 	if m == nil {
-		return fmt.Errorf("the cluster answered without a move: does it run this version of seqsvr?")
+		return fmt.Errorf("the reply has no migration status: check that the cluster runs this version of seqsvr")
 	}
 	if !q.DryRun {
 		if m, err = followMove(ctx, a, m); err != nil {
@@ -154,7 +154,7 @@ func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.Mo
 		case err != nil:
 			return nil, fmt.Errorf("%w: the move continues: watch it with seqctl set status %d", err, id)
 		case len(next) != 1:
-			return nil, fmt.Errorf("the cluster does not know move %d any more: see seqctl set status", id)
+			return nil, fmt.Errorf("the cluster no longer has a record of move %d: see seqctl set status", id)
 		}
 		m = next[0]
 	}

@@ -41,10 +41,10 @@ moves are decided; seqctl status and watch show them happen.`,
 func printPlan(a *app.App, rep *seqpb.RebalanceReply, dryRun bool) {
 	switch {
 	case rep.Moves == 0 && rep.Moving > 0:
-		fmt.Fprintf(&a.Out, "nothing more to move: %d sections are on the move already\n", rep.Moving)
+		fmt.Fprintf(&a.Out, "nothing more to move: %d sections are already moving\n", rep.Moving)
 		return
 	case rep.Moves == 0:
-		fmt.Fprintln(&a.Out, "nothing to move: the sections are spread")
+		fmt.Fprintln(&a.Out, "nothing to move: the sections are balanced")
 		return
 	case dryRun:
 		fmt.Fprintf(&a.Out, "%d sections would move\n", rep.Moves)

@@ -168,7 +168,7 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 			break
 		}
 		if !notify.Pause(ctx, 50*time.Millisecond) {
-			return s, app.Interruption(app.AdminCall{Interrupted: "the switch goes on: run the command again to wait for its end"})
+			return s, app.Interruption(app.AdminCall{Interrupted: "the switch continues: run the command again to wait for it to finish"})
 		}
 	}
 	return s, err
@@ -223,7 +223,7 @@ func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 	// Require only the --server nodes to know the space. Other nodes may be cut off from the
 	// directory, and the SDK retries calls to them.
 	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
-		return fmt.Errorf("space %s was recorded, but %s has not heard of it yet: wait, and see seqctl space list", name, addrs[i])
+		return fmt.Errorf("space %s was recorded, but %s has not received it yet: wait, and see seqctl space list", name, addrs[i])
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func ReadPages(path string, visit visitor) error {
 	return Guard(path, "its pages cannot be read", func() error {
 		err := p.read(header)
 		if bad := (*badPageError)(nil); errors.As(err, &bad) {
-			return &CorruptError{Path: path, What: "the pages that lead to its entries", Err: err}
+			return &CorruptError{Path: path, What: "its page tree", Err: err}
 		}
 		return err
 	})
@@ -100,7 +100,7 @@ func (p *pageReader) read(h *boltMeta) error {
 func (p *pageReader) markSeen(id uint64) error {
 	switch {
 	case id < 2 || id >= p.pages:
-		return &badPageError{id, "is none of the file's"}
+		return &badPageError{id, "is outside the file"}
 	case p.seen[id/64]>>(id%64)&1 != 0:
 		return &badPageError{id, "is in use twice"}
 	}
@@ -116,7 +116,7 @@ func (p *pageReader) page(id uint64) (*page, error) {
 	g := ParsePage(head)
 	overflow := uint64(binary.NativeEndian.Uint32(head[12:]))
 	if g.Id != id || overflow >= p.pages-id {
-		return nil, &badPageError{id, "has a damaged head"}
+		return nil, &badPageError{id, "has a damaged header"}
 	}
 	for i := id + 1; i <= id+overflow; i++ {
 		if err := p.markSeen(i); err != nil {
@@ -203,7 +203,7 @@ func (p *pageReader) leaf(g *page, bucket string, lo, hi []byte) error {
 		isBucket := binary.NativeEndian.Uint32(g.data[BoltPageHeader+i*PageEntry:])&bucketEntry != 0
 		switch {
 		case isBucket != (bucket == ""):
-			return &badPageError{g.Id, "takes an entry for a bucket, or a bucket for an entry"}
+			return &badPageError{g.Id, "has an entry with the wrong bucket flag"}
 		case isBucket:
 			p.last = nil
 			err = p.bucket(g.Id, string(key), value)
@@ -249,7 +249,7 @@ func (g *page) entry(i, pos, keySize, valueSize int) (key, value []byte, err err
 		to += uint64(binary.NativeEndian.Uint32(head[valueSize:]))
 	}
 	if from < PageEntry || mid == from || to > uint64(len(head)) {
-		return nil, nil, &badPageError{g.Id, "has an entry that lies outside"}
+		return nil, nil, &badPageError{g.Id, "has an entry that extends past the page"}
 	}
 	return head[from:mid:mid], head[mid:to:to], nil
 }

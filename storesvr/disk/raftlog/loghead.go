@@ -84,7 +84,7 @@ func ReadLog(path string, each func(*raft.Log) error) (head logHead, sums map[ui
 		found.add(index, sums[index])
 	}
 	if found.First != head.First || found.Last != head.Last || found.Count != head.Count || found.Sum != head.Sum {
-		return head, sums, &files.CorruptError{Path: path, What: fmt.Sprintf("%d entries from %d to %d, its head says %d from %d to %d, or others",
+		return head, sums, &files.CorruptError{Path: path, What: fmt.Sprintf("the log does not match its header: found %d entries from %d to %d, expected %d from %d to %d with the recorded checksum",
 			found.Count, found.First, found.Last, head.Count, head.First, head.Last)}
 	}
 	return head, sums, nil

@@ -180,7 +180,7 @@ func (r *Log) get(index uint64, l *raft.Log) error {
 	case !known && errors.Is(err, errMissing):
 		return raft.ErrLogNotFound
 	case err == nil && (!known || found != sum):
-		return corruptLog(r.path, index, errors.New("it is an older one"))
+		return corruptLog(r.path, index, errors.New("the file returned a stale version of the entry"))
 	}
 	return err
 }

@@ -205,7 +205,7 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 		return 0, nil, err
 	}
 	if kind != chunkHead {
-		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("chunk of kind %d where the head is due", kind)}
+		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("expected the head chunk, found a chunk of kind %d", kind)}
 	}
 	applied, meta, err := files.DecodeHead(payload)
 	if err != nil {

@@ -50,7 +50,7 @@ func (e *Entry) Append(b []byte) []byte {
 // ParseEntries reads a list of entries.
 func ParseEntries(b []byte) ([]Entry, error) {
 	if len(b)%EntryBytes != 0 {
-		return nil, fmt.Errorf("%d bytes are no list of request IDs", len(b))
+		return nil, fmt.Errorf("%d bytes is not a valid size for a list of request IDs", len(b))
 	}
 	entries := make([]Entry, 0, len(b)/EntryBytes)
 	for ; len(b) > 0; b = b[EntryBytes:] {

@@ -255,7 +255,7 @@ func (s *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.meta == nil || s.meta.ID != id {
-		return nil, nil, fmt.Errorf("snapshot %s: there is no such", id)
+		return nil, nil, fmt.Errorf("snapshot %s does not exist", id)
 	}
 	m := *s.meta
 	return &m, io.NopCloser(bytes.NewReader(s.data)), nil

@@ -15,7 +15,7 @@ const maxTermJump = 1 << 24
 type TermError struct{ Term, Own uint64 }
 
 func (e *TermError) Error() string {
-	return fmt.Sprintf("a request of term %d, and this node is in term %d: no group elects that many leaders", e.Term, e.Own)
+	return fmt.Sprintf("request term %d is implausibly far ahead of this node's term %d", e.Term, e.Own)
 }
 
 // checkTerm rejects a request whose term is too far ahead of the node's own.

@@ -249,7 +249,7 @@ func (n *Newcomer) IsQuiet() bool {
 // Done marks the node as caught up, so that it participates fully from now on.
 func (n *Newcomer) Done() {
 	if n.CaughtUp.CompareAndSwap(false, true) {
-		n.log.Info("caught up, taking part from now on")
+		n.log.Info("caught up with the leader; this node now votes")
 	}
 }
 

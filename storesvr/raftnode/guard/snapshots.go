@@ -33,7 +33,7 @@ type Snapshots struct {
 type StaleSnapshotError struct{ Snapshot, Has uint64 }
 
 func (e *StaleSnapshotError) Error() string {
-	return fmt.Sprintf("the snapshot is at entry %d, and this node has %d: it was overtaken, and nothing needs to be done", e.Snapshot, e.Has)
+	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
 // Create begins a local snapshot or one from a leader. A local snapshot may be behind the applied

@@ -18,7 +18,7 @@ import (
 const callbackTimeout = time.Second
 
 // errCallbackOnly ends a connection that was opened only for a callback.
-var errCallbackOnly = errors.New("it only asked")
+var errCallbackOnly = errors.New("the connection was only an identity callback")
 
 // pendingNonces holds the nonces of this node's outgoing handshakes that are in progress.
 type pendingNonces map[string]bool

@@ -125,7 +125,7 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 	case in.Set != p.Set:
 		return fmt.Errorf("it belongs to set %q, this node to %q", in.Set, p.Set)
 	case in.Node == "":
-		return errors.New("it does not say who it is")
+		return errors.New("its preamble has no node ID")
 	case in.Node == p.Node:
 		return fmt.Errorf("it says that it is %q, as this node is", in.Node)
 	case in.To != "" && in.To != p.Node:

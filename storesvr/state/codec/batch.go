@@ -205,7 +205,7 @@ func (r reader) result(res *state.OpResult) {
 		res.HoleFrom, res.HoleTo = r.seq("hole"), r.seq("hole")
 		res.HoleCause = state.Cause(r.Byte("cause"))
 		if res.HoleFrom == 0 || res.HoleFrom > res.HoleTo {
-			r.Fail("hole %d..%d is not one", res.HoleFrom, res.HoleTo)
+			r.Fail("invalid gap %d..%d", res.HoleFrom, res.HoleTo)
 		}
 	}
 }

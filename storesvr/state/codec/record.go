@@ -82,7 +82,7 @@ func (r reader) gaps() []state.Gap {
 		g := state.Gap{From: last + terms.Seq(r.Limited("hole", uint64(terms.MaxSeq-last)))}
 		g.To = g.From + terms.Seq(r.Limited("hole", uint64(terms.MaxSeq-g.From)))
 		if g.From == last {
-			r.Fail("hole does not lie after the one before it")
+			r.Fail("gaps are out of order")
 		}
 		g.Cause, g.Epoch, g.Merged = state.Cause(r.Byte("cause")), r.epoch(), r.Bool("merged")
 		last = g.To

@@ -26,7 +26,7 @@ func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w i
 		}
 		switch {
 		case errors.Is(err, io.EOF):
-			return nil, errors.New("the leader stopped in the middle: try again")
+			return nil, errors.New("the backup stream from the leader ended early: try again")
 		case err != nil:
 			return nil, err
 		case chunk.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE:
