@@ -184,7 +184,7 @@ linters:
             - { pkg: github.com/seqsvr/seqsvr/allocsvr$, desc: arrows point down }
             - { pkg: github.com/seqsvr/seqsvr/allocsvr/issue, desc: arrows point down }
             - { pkg: github.com/seqsvr/seqsvr/allocsvr/redis, desc: arrows point down }
-        # What users carry into their programs; client/weight_test.go weighs it.
+        # What users carry into their programs; client/binary_size_test.go weighs it.
         light:
           list-mode: strict
           files:

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/check"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -142,7 +142,7 @@ func (f *fleet) admin(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 		if !p.Running() {
 			continue
 		}
-		conns := stores.New(rpc.Dialer{}.Admin)
+		conns := leaderconn.New(rpc.Dialer{}.Admin)
 		defer conns.Close()
 		r, err := conns.Call([]string{p.RPCAddr}, false, ask)
 		if err == nil && r != nil {

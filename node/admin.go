@@ -10,9 +10,9 @@ import (
 	kitex "github.com/cloudwego/kitex/client"
 
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
@@ -158,7 +158,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 	var begun bool
 	var streamErr error
 	relay := adminrpc.Stream(open, q, func(m *T) error {
-		if !begun && stores.Passing(any(m).(adminrpc.Reply).GetRefusal(), nil, false) {
+		if !begun && leaderconn.Passing(any(m).(adminrpc.Reply).GetRefusal(), nil, false) {
 			return nil
 		}
 		begun = true

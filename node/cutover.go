@@ -13,8 +13,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/marks"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -38,7 +38,7 @@ type cutover struct {
 
 	mu    sync.Mutex
 	at    *access.Cutover
-	marks *marks.Marks
+	marks *rediscutover.Marks
 	// calls counts the calls in flight that use marks.
 	calls *sync.WaitGroup
 }
@@ -93,7 +93,7 @@ func (c *cutover) follow() {
 }
 
 // probe registers this node in Redis, and returns why matching keys would be refused, if they would.
-func (c *cutover) probe(m *marks.Marks) string {
+func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
 	// Read the state before registering: a start counts as overdue only if it is still unfinished
@@ -101,7 +101,7 @@ func (c *cutover) probe(m *marks.Marks) string {
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
-		err = marks.ErrStarting
+		err = rediscutover.ErrStarting
 	}
 	if err == nil {
 		return ""
@@ -111,7 +111,7 @@ func (c *cutover) probe(m *marks.Marks) string {
 
 // acquireOldServer returns the client for the old Redis server, or nil if no cutover is active. The
 // caller must call done when it has finished with the client.
-func (c *cutover) acquireOldServer() (m *marks.Marks, done func()) {
+func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
@@ -122,7 +122,7 @@ func (c *cutover) acquireOldServer() (m *marks.Marks, done func()) {
 			c.wg.Go(func() { c.leave(m, calls, ended) })
 		}
 		if c.marks = nil; at != nil {
-			c.marks, c.calls = marks.Open(*at, c.Remote, oldServerConns, oldServerTimeout), &sync.WaitGroup{}
+			c.marks, c.calls = rediscutover.Open(*at, c.Remote, oldServerConns, oldServerTimeout), &sync.WaitGroup{}
 		}
 	}
 	if c.at = at; at == nil {
@@ -134,7 +134,7 @@ func (c *cutover) acquireOldServer() (m *marks.Marks, done func()) {
 
 // leave closes m once its calls in flight have finished. If the cutover has ended, leave first
 // deregisters this node from the old server.
-func (c *cutover) leave(m *marks.Marks, calls *sync.WaitGroup, ended bool) {
+func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
 		return
@@ -175,8 +175,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 }
 
 // allocOld makes one attempt. It returns the items to retry because counting moved back to the old server.
-func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
-	turn := exchange(ctx, m, items, func(it *dispatch.Item) (marks.Op, terms.Seq) { return marks.Count, terms.Seq(it.N) })
+func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
+	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
 		return nil
 	}
@@ -186,9 +186,9 @@ func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatc
 	if len(given) == 0 {
 		return nil
 	}
-	numbers := make([]marks.Number, len(given))
+	numbers := make([]rediscutover.Number, len(given))
 	for i, it := range given {
-		numbers[i] = marks.Number{Key: it.RedisKey(), Last: int64(it.Value)}
+		numbers[i] = rediscutover.Number{Key: it.RedisKey(), Last: int64(it.Value)}
 	}
 	if err := m.Confirm(ctx, turn, numbers); err != nil {
 		return failAll(given, err)
@@ -205,7 +205,7 @@ func (c *cutover) allocOld(ctx context.Context, m *marks.Marks, items []*dispatc
 func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
-	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (marks.Op, terms.Seq) { return marks.Read, 0 })
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Current), func(*dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Read, 0 })
 	return nil
 }
 
@@ -213,27 +213,27 @@ func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
-	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (marks.Op, terms.Seq) {
+	exchange(ctx, m, split(ctx, m, items, c.Remote.Advance), func(it *dispatch.Item) (rediscutover.Op, terms.Seq) {
 		if it.IfNone {
-			return marks.Seed, it.To
+			return rediscutover.Seed, it.To
 		}
-		return marks.Raise, it.To
+		return rediscutover.Raise, it.To
 	})
 	return nil
 }
 
-// exchange calls marks.Exchange, and stores each result or error in its item.
-func exchange(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op func(*dispatch.Item) (marks.Op, terms.Seq)) marks.Turn {
+// exchange calls rediscutover.Exchange, and stores each result or error in its item.
+func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op func(*dispatch.Item) (rediscutover.Op, terms.Seq)) rediscutover.Turn {
 	if len(items) == 0 {
 		return 0
 	}
-	keys := make([]marks.Key, len(items))
+	keys := make([]rediscutover.Key, len(items))
 	for i, it := range items {
 		keys[i].Name = it.RedisKey()
 		keys[i].Op, keys[i].Arg = op(it)
 	}
 	turn, err := m.Exchange(ctx, keys)
-	for end := time.Now().Add(oldServerTimeout); errors.Is(err, marks.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
+	for end := time.Now().Add(oldServerTimeout); errors.Is(err, rediscutover.ErrStarting) && time.Now().Before(end) && notify.Pause(ctx, startingPause); {
 		turn, err = m.Exchange(ctx, keys)
 	}
 	for i, it := range items {
@@ -247,7 +247,7 @@ func exchange(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op fu
 type remoteOp func(context.Context, []*dispatch.Item) error
 
 // split returns the items that are under cutover, and runs op on the others.
-func split(ctx context.Context, m *marks.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
+func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
 	if m == nil {
 		runAll(ctx, items, op)
 		return nil

@@ -16,7 +16,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
-	"github.com/seqsvr/seqsvr/internal/marks"
+	"github.com/seqsvr/seqsvr/internal/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/redistest"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
@@ -111,7 +111,7 @@ func TestNumbersStayConsecutiveAcrossCutoverAndRollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	here := &counters{at: map[string]terms.Seq{}}
-	operator := marks.Open(at, here, 2, time.Minute)
+	operator := rediscutover.Open(at, here, 2, time.Minute)
 	defer operator.Close()
 	if err := errors.Join(operator.Begin(ctx, "c"), operator.Turn(ctx, false)); err != nil {
 		t.Fatal(err)
@@ -166,7 +166,7 @@ func TestNumbersStayConsecutiveAcrossCutoverAndRollback(t *testing.T) {
 		if err := operator.Turn(ctx, round%2 == 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := operator.ExchangeAll(ctx, func([]marks.Key) {}); err != nil {
+		if err := operator.ExchangeAll(ctx, func([]rediscutover.Key) {}); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitProgress(t)

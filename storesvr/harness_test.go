@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap/zaptest"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
-	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -242,7 +242,7 @@ type directAdmin struct{ *admin.Service }
 
 // atLeader makes a call on node n and follows a redirect to the leader, as seqctl does.
 func atLeader[R interface{ GetRefusal() *seqpb.Refusal }](g *group, n *Node, call func(*admin.Service) (R, error)) (r R, err error) {
-	_, err = stores.New(g.admin).Call([]string{n.cfg.RPCAddr}, false, func(c admin.Conn) (_ *seqpb.Refusal, err error) {
+	_, err = leaderconn.New(g.admin).Call([]string{n.cfg.RPCAddr}, false, func(c admin.Conn) (_ *seqpb.Refusal, err error) {
 		r, err = call(c.(directAdmin).Service)
 		return r.GetRefusal(), err
 	})

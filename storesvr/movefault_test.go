@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -237,7 +237,7 @@ func TestInvalidMigrationsAreRejectedWithReason(t *testing.T) {
 		a.setKeep(true)
 		w.move("s1", "s2", uids(0, 199))
 		asked := 0
-		conns := stores.New(func(addr string) (directAdmin, error) {
+		conns := leaderconn.New(func(addr string) (directAdmin, error) {
 			n, err := w.node(addr)
 			if err != nil {
 				return directAdmin{}, err

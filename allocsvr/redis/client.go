@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
@@ -16,7 +16,7 @@ type client struct {
 	// id is unique among the clients of this server.
 	id int64
 	// guest is this connection's entry in the port's connection limiter.
-	guest *crowd.Guest
+	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
 	// who is the client's login. Its permissions can change at any time.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
@@ -34,7 +34,7 @@ type manualLoop struct {
 func newManualLoop(t *testing.T, local Local) *manualLoop {
 	t.Helper()
 	s := &Server{
-		crowd: crowd.New(crowd.Limits{All: 1, Strangers: 1}, zap.NewNop()),
+		crowd: connlimit.New(connlimit.Limits{All: 1, Strangers: 1}, zap.NewNop()),
 		cfg: Config{
 			Local: local, Forward: fakeForward{}, Spaces: terms.DefaultSpaces, MaxWait: time.Minute, CallTimeout: time.Second, Logger: zap.NewNop(), linger: time.Minute,
 		},

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
@@ -55,7 +55,7 @@ type Config struct {
 	Guard *access.Guard
 	// TLS enables TLS on the port if it is not nil.
 	TLS *tls.Config
-	// MaxConns limits the number of connections. At the limit, package crowd chooses a connection
+	// MaxConns limits the number of connections. At the limit, package connlimit chooses a connection
 	// to evict. The default is 10,000.
 	MaxConns int
 	// CallTimeout limits the execution time of a command. The default is 5 s.
@@ -85,7 +85,7 @@ type Server struct {
 	ln            net.Listener
 	loops         loops
 	wg            sync.WaitGroup
-	crowd         *crowd.Crowd
+	crowd         *connlimit.Crowd
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total charged by client.chargeBuffers
 
@@ -118,7 +118,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, ln: ln, accepting: make(chan struct{}),
-		crowd: crowd.New(crowd.Limits{All: cfg.MaxConns, Strangers: max(1, cfg.MaxConns/unauthenticatedShare)}, cfg.Logger),
+		crowd: connlimit.New(connlimit.Limits{All: cfg.MaxConns, Strangers: max(1, cfg.MaxConns/unauthenticatedShare)}, cfg.Logger),
 	}
 	s.serving, s.refuse = context.WithCancel(context.Background())
 	s.ctx, s.kill = context.WithCancel(context.Background())

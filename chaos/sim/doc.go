@@ -76,7 +76,7 @@
 //     at an epoch in which it was closed: the keeper does not, and the next process reads the
 //     closed flag. The arena rejects such a request anyway.
 //   - state.Bugs.KeepLeftovers, SettleLeftovers and ForgetVacated (storesvr/state, in
-//     TestEachMechanismOfMovesIsMissedWhenSwitchedOff). Either the checksums of the two Sets would
+//     TestSimulationDetectsEachDisabledMigrationSafeguard). Either the checksums of the two Sets would
 //     differ and the migration would be retried forever, or a gap would be declared that cannot be
 //     distinguished from the loss of the owner.
 //

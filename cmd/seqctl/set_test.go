@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -198,7 +198,7 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 // A reply lost between two servers is an unknown result, not a refusal by the first server.
 func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
-	if !stores.Passing(nil, lost, true) || stores.Passing(nil, lost, false) {
+	if !leaderconn.Passing(nil, lost, true) || leaderconn.Passing(nil, lost, false) {
 		t.Error("asked again where it does harm, or not where it does none")
 	}
 	text := app.Explain(lost, app.AdminCall{Interrupted: "the move may have started: see seqctl set status"}).Error()

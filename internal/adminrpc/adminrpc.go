@@ -8,9 +8,9 @@ import (
 	"io"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -81,10 +81,12 @@ func Within(d time.Duration, attempt Attempt) Attempt {
 }
 
 // Forwarder keeps one connection per server until Close.
-type Forwarder struct{ *stores.Conns[*rpc.AdminConn] }
+type Forwarder struct {
+	*leaderconn.Conns[*rpc.AdminConn]
+}
 
 // New returns a Forwarder that connects with d.
-func New(d rpc.Dialer) Forwarder { return Forwarder{stores.New(d.Admin)} }
+func New(d rpc.Dialer) Forwarder { return Forwarder{leaderconn.New(d.Admin)} }
 
 // Once tries each address and its redirects until a server executes the RPC or refuses it
 // permanently. After a lost reply it continues only if safe is set: see RetryOf.
@@ -113,7 +115,7 @@ func (f Forwarder) Do(ctx context.Context, addrs func() []string, safe bool, pau
 // Retryable reports whether an RPC that ended with err may be sent again.
 func Retryable(err error, safe bool) bool {
 	if r := RefusalOf(err); r != nil {
-		return stores.Passing(r, nil, safe)
+		return leaderconn.Passing(r, nil, safe)
 	}
-	return stores.Passing(nil, err, safe)
+	return leaderconn.Passing(nil, err, safe)
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 )
 
 // Config configures a Server.
@@ -50,7 +50,7 @@ type Server struct {
 	addr  net.Addr
 	http  *http.Server
 	done  chan struct{}
-	conns *crowd.Crowd
+	conns *connlimit.Crowd
 }
 
 // ALPN is the TLS protocol name of HTTP/1.1.
@@ -82,7 +82,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 		log = zap.NewNop()
 	}
 	// The connection limiter wraps the listener beneath TLS, because net/http must see a *tls.Conn.
-	conns := crowd.New(crowd.Limits{All: connsMax, Strangers: strangersMax}, log)
+	conns := connlimit.New(connlimit.Limits{All: connsMax, Strangers: strangersMax}, log)
 	ln = conns.Listener(ln)
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
@@ -90,7 +90,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	s := &Server{addr: ln.Addr(), conns: conns, done: make(chan struct{}), http: &http.Server{
 		Handler: withCaller(h), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return context.WithValue(ctx, guestKey{}, crowd.GuestOf(c))
+			return context.WithValue(ctx, guestKey{}, connlimit.GuestOf(c))
 		},
 		MaxHeaderBytes: maxHeaderBytes, ErrorLog: zap.NewStdLog(log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel))),
 	}}
@@ -108,7 +108,7 @@ type guestKey struct{}
 // markAuthorized records that a request passed authorization, so that its connection counts as
 // active for eviction.
 func markAuthorized(ctx context.Context) {
-	if g, _ := ctx.Value(guestKey{}).(*crowd.Guest); g != nil {
+	if g, _ := ctx.Value(guestKey{}).(*connlimit.Guest); g != nil {
 		g.Active()
 	}
 }

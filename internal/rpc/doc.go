@@ -10,7 +10,7 @@
 //   - An oversized message is rejected as soon as its length is read, before memory is allocated
 //     for it. Garbage, truncated frames and unknown methods fail only their connection or call,
 //     never the process.
-//   - Idle connections cannot lock other clients out (package crowd), and floods of HTTP/2 frames
+//   - Idle connections cannot lock other clients out (package connlimit), and floods of HTTP/2 frames
 //     are cut off before Kitex sees them (flood.go).
 //   - Stop loses no call that has reached a handler. Clients are told to disconnect (GOAWAY in
 //     gRPC, End in frames), calls in flight are answered, and streams are canceled.

@@ -58,7 +58,7 @@ type Options struct {
 	// MaxMessageBytes limits the size of a received message. The default is DefaultMaxMessageBytes.
 	MaxMessageBytes int
 	// MaxConns limits the open connections; the default is 10,000. At the limit, a new connection
-	// evicts others, as described in package crowd.
+	// evicts others, as described in package connlimit.
 	MaxConns int
 	// HandshakeTimeout is how long a new connection may take to identify its protocol. The default
 	// is 10 s.

@@ -20,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/commitstream"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
@@ -29,7 +29,7 @@ import (
 // matching handler in one goroutine per connection. It implements Kitex's TransServer,
 // TransServerFactory and ServerTransHandlerFactory.
 type transport struct {
-	crowd            *crowd.Crowd
+	crowd            *connlimit.Crowd
 	handshakeTimeout time.Duration
 	log              *zap.Logger
 
@@ -66,7 +66,7 @@ type transport struct {
 
 func newTransport(maxConns int, handshakeTimeout time.Duration, log *zap.Logger) *transport {
 	return &transport{
-		crowd: crowd.New(crowd.Limits{All: maxConns, Strangers: max(1, maxConns/strangersShare)}, log), handshakeTimeout: handshakeTimeout, log: log,
+		crowd: connlimit.New(connlimit.Limits{All: maxConns, Strangers: max(1, maxConns/strangersShare)}, log), handshakeTimeout: handshakeTimeout, log: log,
 		booted: make(chan struct{}), stopped: make(chan struct{}), finished: make(chan struct{}), conns: map[net.Conn]*frames.ServerConn{},
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -29,7 +29,7 @@ func createSets(ctx context.Context, sets int, storesOf func(set string) []strin
 
 // createSet registers a Set with the directory's leader, and retries until the Set is listed.
 func createSet(ctx context.Context, directory []string, name string, addrs []string) error {
-	conns := stores.New(rpc.Dialer{}.Admin)
+	conns := leaderconn.New(rpc.Dialer{}.Admin)
 	defer conns.Close()
 	for {
 		r, err := conns.Call(directory, true, func(c *rpc.AdminConn) (*seqpb.Refusal, error) {

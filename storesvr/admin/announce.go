@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -23,7 +23,7 @@ const announceEvery = time.Second
 func (s members) Announce() {
 	t := time.NewTicker(announceEvery)
 	defer t.Stop()
-	conns := stores.New(s.cfg.Dial)
+	conns := leaderconn.New(s.cfg.Dial)
 	defer conns.Close()
 	for {
 		select {

@@ -10,7 +10,7 @@
 //     checksum for the frozen range.
 //   - A stalled chunk is resolved automatically. Before the seal, the source unfreezes it after
 //     freeze_timeout. After the seal, both Sets poll the directory for its commit or abort decision
-//     (verdict.go).
+//     (resolve.go).
 //   - A migration to a permanently lost Set can end without that Set's acknowledgement (start.go),
 //     provided that an operator requests it, the Set does not respond, and the current chunk is not
 //     committed. If the Set returns with its disks, it does not serve the chunk. A Set serves only

@@ -9,8 +9,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/stores"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
@@ -79,7 +79,7 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader) *
 		client: &client{cfg: cfg, group: g}, ctx: ctx, log: cfg.Logger, leader: l, changed: cfg.Changed, counts: newCounts(),
 		setWaits: make(chan struct{}, setWaitsMax), setCommands: make(chan struct{}, setCommandsMax),
 	}
-	svc.others = stores.New(func(addr string) (Conn, error) {
+	svc.others = leaderconn.New(func(addr string) (Conn, error) {
 		switch {
 		case addr == cfg.Self.RPCAddr:
 			return ownStore{svc}, nil

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/stores"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -29,7 +29,7 @@ type client struct {
 	cfg   Config
 	group *raftnode.Group
 	// others caches the connections to stores.
-	others *stores.Conns[Conn]
+	others *leaderconn.Conns[Conn]
 }
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
@@ -52,7 +52,7 @@ func askAt[R refusable](ctx context.Context, c *client, set string, addrs []stri
 	switch {
 	case ctx.Err() != nil:
 		return none, ctx.Err()
-	case stores.Passing(refusal, err, true):
+	case leaderconn.Passing(refusal, err, true):
 		if err == nil {
 			err = errors.New(refusal.Message)
 		}

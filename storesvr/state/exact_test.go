@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// checkSingleOwner is a Set with one section and one key. Session 1 owns the section; session 2 owns nothing.
+// oneOwner is a Set with one section and one key. Session 1 owns the section; session 2 owns nothing.
 type oneOwner struct {
 	*State
 	t   *testing.T

@@ -14,8 +14,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/marks"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -41,7 +41,7 @@ The Redis password is read from REDIS_PASSWORD.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			err := withCutover(a, c, cutoverFlags{}, func(x *cutover) error { return x.report(c.Context()) })
-			if failure, ok := errors.AsType[*marks.Error](err); ok && errors.As(failure, new(*net.OpError)) {
+			if failure, ok := errors.AsType[*rediscutover.Error](err); ok && errors.As(failure, new(*net.OpError)) {
 				return fmt.Errorf("%w: after a failover, run seqctl cutover start with the new address; if Redis is gone for good, see seqctl cutover end --help", err)
 			}
 			return err
@@ -65,7 +65,7 @@ type cutover struct {
 	*app.App
 	access.Cutover
 	cutoverFlags
-	marks *marks.Marks
+	marks *rediscutover.Marks
 }
 
 // cutoverFlags are the flags that the cutover steps share.
@@ -84,9 +84,9 @@ func (x *cutover) confirm(c *cobra.Command, what string) error {
 	return x.Confirm(c, x.yes, what)
 }
 
-func openCutover(a *app.App, at access.Cutover, cl marks.Cluster, flags cutoverFlags) *cutover {
+func openCutover(a *app.App, at access.Cutover, cl rediscutover.Cluster, flags cutoverFlags) *cutover {
 	at.Password = os.Getenv("REDIS_PASSWORD")
-	return &cutover{a, at, flags, marks.Open(at, cl, cutoverConns, max(cutoverTimeout, a.Timeout))}
+	return &cutover{a, at, flags, rediscutover.Open(at, cl, cutoverConns, max(cutoverTimeout, a.Timeout))}
 }
 
 func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cutover) error) error {
@@ -138,7 +138,7 @@ type cutoverJSON struct {
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
 	// Direct lists the clients that are connected to the old server directly.
-	Direct []marks.Other `json:"direct"`
+	Direct []rediscutover.Other `json:"direct"`
 	// DirectUnknown is true if Redis refused to list its clients.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
 	// Starting is true if the start step has not finished, so that matching keys are refused.
@@ -149,7 +149,7 @@ type cutoverJSON struct {
 }
 
 func (x *cutover) newJSON(counts string) *cutoverJSON {
-	return &cutoverJSON{Redis: x.Addr, Pattern: x.Pattern, Counts: counts, Asking: []string{}, Missing: []string{}, Direct: []marks.Other{}}
+	return &cutoverJSON{Redis: x.Addr, Pattern: x.Pattern, Counts: counts, Asking: []string{}, Missing: []string{}, Direct: []rediscutover.Other{}}
 }
 
 func (j *cutoverJSON) directClients() string {
@@ -235,7 +235,7 @@ func (x *cutover) report(ctx context.Context) error {
 		next = "the last step has not reached every key: unless it is still running, repeat seqctl cutover " + step
 	}
 	if j.Starting {
-		next = marks.ErrStarting.Error()
+		next = rediscutover.ErrStarting.Error()
 	}
 	if len(j.Missing) > 0 {
 		next = "check why these nodes are not connected to Redis: " + strings.Join(j.Missing, ", ")

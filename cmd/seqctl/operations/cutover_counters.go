@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// clusterCounters implements marks.Cluster with the SDK.
+// clusterCounters implements rediscutover.Cluster with the SDK.
 type clusterCounters struct{ *client.Client }
 
 func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {

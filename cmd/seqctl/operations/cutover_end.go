@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/marks"
+	"github.com/seqsvr/seqsvr/internal/rediscutover"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -47,7 +47,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	ctx := c.Context()
 	j, err := x.currentState(ctx)
 	switch {
-	case errors.As(err, new(*marks.Error)):
+	case errors.As(err, new(*rediscutover.Error)):
 		return fmt.Errorf("%w; to end without it, pass --lost", err)
 	case err != nil:
 		return err
@@ -89,7 +89,7 @@ func (x *cutover) endLost(c *cobra.Command) error {
 	if x.skipUnusable = true; err == nil {
 		err = x.handOverKeys(ctx)
 	}
-	if ctx.Err() != nil || err != nil && !errors.As(err, new(*marks.Error)) {
+	if ctx.Err() != nil || err != nil && !errors.As(err, new(*rediscutover.Error)) {
 		return errors.Join(err, ctx.Err())
 	}
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 )
@@ -112,8 +112,8 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	accepted chan net.Conn
 	// handshaking holds the connections that have not identified themselves yet.
-	handshaking *crowd.Crowd
-	refused     crowd.Tally
+	handshaking *connlimit.Crowd
+	refused     connlimit.Tally
 	wg          sync.WaitGroup
 
 	mu    sync.Mutex
@@ -130,7 +130,7 @@ func newStreamLayer(ln net.Listener, advertised raft.ServerAddress, cfg *Transpo
 		accepted: make(chan net.Conn),
 		open:     map[net.Conn]bool{}, calls: pendingNonces{}, reached: map[string]string{},
 	}
-	l.handshaking = crowd.New(crowd.Limits{All: handshakesMax, Strangers: handshakesMax}, l.log)
+	l.handshaking = connlimit.New(connlimit.Limits{All: handshakesMax, Strangers: handshakesMax}, l.log)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.wg.Go(l.listen)
 	return l

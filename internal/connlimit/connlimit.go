@@ -1,4 +1,4 @@
-// Package crowd limits the number of open connections on a port, as protection against denial of
+// Package connlimit limits the number of open connections on a port, as protection against denial of
 // service.
 //
 // Guarantees:
@@ -9,7 +9,7 @@
 //   - Connections of nodes and administrators are never evicted.
 //
 // The package knows no protocols: a connection's owner reports when it is active.
-package crowd
+package connlimit
 
 import (
 	"net"

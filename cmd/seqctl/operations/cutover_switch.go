@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/marks"
+	"github.com/seqsvr/seqsvr/internal/rediscutover"
 )
 
 func cutoverHereCommand(a *app.App) *cobra.Command {
@@ -111,7 +111,7 @@ func (x *cutover) handOverKeys(ctx context.Context) error {
 	defer bar.End()
 	var done uint64
 	var unusable keyList
-	err := x.marks.ExchangeAll(ctx, func(page []marks.Key) {
+	err := x.marks.ExchangeAll(ctx, func(page []rediscutover.Key) {
 		for _, k := range page {
 			if k.Err != nil {
 				unusable.add(k.Name, k.Err)

@@ -1,4 +1,4 @@
-// Package marks implements the cutover from a Redis server, using migration markers. A counter's
+// Package rediscutover implements the cutover from a Redis server, using migration markers. A counter's
 // value in Redis shows which side allocates:
 //
 //	57         Redis
@@ -15,4 +15,4 @@
 // Each change of a value is one Lua script, so it is atomic for clients that use Redis directly. An
 // error's code shows whether a number may have been consumed.
 // docs/develop/decisions.md#redis-cutover describes the design.
-package marks
+package rediscutover

@@ -1,5 +1,5 @@
-// Package stores sends a call to the leader of a Set's stores, following redirects.
-package stores
+// Package leaderconn sends a call to the leader of a Set's stores, following redirects.
+package leaderconn
 
 import (
 	"errors"

@@ -11,7 +11,7 @@ import (
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/codes"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/status"
 
-	"github.com/seqsvr/seqsvr/internal/crowd"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
@@ -27,7 +27,7 @@ const strangersShare = 16
 // transport inspect incoming bytes before the protocol handler does.
 type guestConn struct {
 	net.Conn
-	guest *crowd.Guest
+	guest *connlimit.Guest
 	// watch is called with each read, once the protocol is known. If it returns an error, the
 	// connection is cut off.
 	watch func(b []byte) error
@@ -97,7 +97,7 @@ type connCalls struct {
 	all, routes, open atomic.Int32
 	// refused counts the calls rejected since the last authorized one.
 	refused atomic.Int32
-	guest   *crowd.Guest
+	guest   *connlimit.Guest
 }
 
 // openCallsMax limits a connection's concurrent health and reflection calls. A health checker needs
@@ -115,7 +115,7 @@ var suspectPause = time.Second
 type callsKey struct{}
 
 // withCalls attaches a connection's call counters to its context.
-func withCalls(ctx context.Context, g *crowd.Guest) context.Context {
+func withCalls(ctx context.Context, g *connlimit.Guest) context.Context {
 	return context.WithValue(ctx, callsKey{}, &connCalls{guest: g})
 }
 
