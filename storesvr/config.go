@@ -226,12 +226,12 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 	add(c.LeaseTTL < lease.TTLMin, "lease_ttl", "%v is below the minimum of %v", c.LeaseTTL, lease.TTLMin)
 	most := lease.RaftTimeoutMax(c.LeaseTTL)
 	add(c.LeaseTTL >= lease.TTLMin && c.RaftTimeout > most, "raft_timeout",
-		"%v is more than %v, a fifth of the lease_ttl of %v: a leader that was deposed may acknowledge a lease for that long", c.RaftTimeout, most, c.LeaseTTL)
+		"%v is more than %v, a fifth of the lease_ttl of %v: a deposed leader may keep renewing leases for that long", c.RaftTimeout, most, c.LeaseTTL)
 	add(c.FreezeTimeout < sets.FreezeTimeoutMin, "freeze_timeout", "%v is below the minimum of %v", c.FreezeTimeout, sets.FreezeTimeoutMin)
 	add(c.PartKeys < sets.PartKeysMin || c.PartKeys > sets.PartKeysMax, "part_keys", "%d is outside [%d, %d]", c.PartKeys, sets.PartKeysMin, sets.PartKeysMax)
 	for i, a := range c.Directory {
 		add(a == "" || len(a) > raftnet.TextMax, "directory", "%q is not an address", a)
-		add(a == c.RPCAddr, "directory", "%s is this node itself: leave it empty on the Set that is to have the directory", a)
+		add(a == c.RPCAddr, "directory", "%s is this node itself: leave this setting empty on the directory Set", a)
 		add(slices.Contains(c.Directory[:i], a), "directory", "%s is listed twice", a)
 	}
 	return problems

@@ -9,4 +9,4 @@ type loops struct{}
 
 func (*loops) start(*Server) error        { return nil }
 func (*loops) take(net.Conn, client) bool { return false }
-func (*loops) lookAround()                {}
+func (*loops) checkNotifications()                {}

@@ -6,8 +6,8 @@ import "net"
 
 // nonblockingWriter writes nothing on platforms without non-blocking writes, so a goroutine does
 // all the writing.
-type writeNow struct{}
+type nonblockingWriter struct{}
 
-func (writeNow) init(net.Conn) {}
+func (nonblockingWriter) init(net.Conn) {}
 
-func (writeNow) write(b []byte) (rest []byte, err error) { return b, nil }
+func (nonblockingWriter) write(b []byte) (rest []byte, err error) { return b, nil }
