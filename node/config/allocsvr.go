@@ -69,7 +69,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.ArenaHighWater, "arena-high-water", allocsvr.DefaultArenaHighWater, "arena usage in percent above which the least recently used keys are evicted; 0 disables this, and a full arena refuses new keys")
 	fs.BoolVar(&c.ArenaHugePages, "arena-huge-pages", false, "use 2 MB huge pages for the arena: faster with millions of keys, but a call may wait while the kernel allocates one")
 	fs.DurationVar(&c.IdleAfter, "idle-after", allocsvr.DefaultIdleAfter, "evict keys that have been idle for this long; 0 for never")
-	fs.StringVar(&c.Data, "data", "", "directory to keep the route cache in; empty for none")
+	fs.StringVar(&c.Data, "data", "", "directory for the cached routes and user list; empty for none")
 	c.Steps.Declare(fs)
 	c.Requests.declare(fs)
 	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space overrides of step_…, request_window and request_entries_max, each NAME:KEY=VALUE[:KEY=VALUE…]")
