@@ -5,10 +5,12 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -17,15 +19,32 @@ import (
 // drainTimeout bounds how long a request waits for a drain. The drain continues after the timeout.
 const drainTimeout = 45 * time.Second
 
+// adminRetry is the pause before the stores of a Set without a leader are tried again.
+const adminRetry = 100 * time.Millisecond
+
 type nodeRequest struct {
 	Node string `json:"node"`
 }
 
-// admin calls the node that addrOf selects, which passes it on to the Set's leader.
+// admin makes a call at the leader of the named Set, or of this node's Set if set is empty. A call
+// about an AllocSvr that this node's Set does not know is repeated at that AllocSvr's Set.
 func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Attempt) error {
 	f := adminrpc.New(a.cfg.Dialer)
 	defer f.Close()
-	err := f.Once(ctx, []string{a.addrOf(ctx, set, q)}, adminrpc.RetryOf(q).Safe(), attempt)
+	safe := adminrpc.RetryOf(q).Safe()
+	other, err := a.otherSet(ctx, set)
+	if err != nil {
+		return err
+	}
+	if other == nil {
+		err = f.Once(ctx, []string{a.cfg.Addr}, safe, attempt)
+		if drain, ok := q.(*seqpb.DrainRequest); ok && status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {
+			other = a.setOfAlloc(ctx, drain.Node)
+		}
+	}
+	if other != nil {
+		err = f.Do(ctx, func() []string { return other.Stores }, safe, adminRetry, nil, attempt)
+	}
 	if r := adminrpc.RefusalOf(err); r != nil || err == nil {
 		return refusal(r)
 	}
@@ -38,24 +57,46 @@ func callAdmin[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string,
 	return r, err
 }
 
-// addrOf returns a node of the named Set, or of the Set of the node that q drains or undrains.
-// It returns this node if it belongs to that Set, or if the routing table has no such Set.
-func (a *API) addrOf(ctx context.Context, set string, q any) string {
-	drain, _ := q.(*seqpb.DrainRequest)
-	if set == "" && drain == nil {
-		return a.cfg.Addr
+// otherSet returns the named Set, or nil if name is empty or this node belongs to that Set.
+func (a *API) otherSet(ctx context.Context, name string) (*router.SetRoutes, error) {
+	if name == "" {
+		return nil, nil
 	}
 	c, err := a.cfg.Client(ctx)
 	if err != nil {
-		return a.cfg.Addr
+		return nil, notAllocated(err)
 	}
-	for _, s := range c.Routes().Sets {
-		wanted := s.Name == set || drain != nil && slices.ContainsFunc(s.Nodes, func(n router.Node) bool { return n.ID == drain.Node })
-		if wanted && len(s.Nodes) > 0 && !slices.ContainsFunc(s.Nodes, func(n router.Node) bool { return n.Addr == a.cfg.Addr }) {
-			return s.Nodes[0].Addr
-		}
+	s := c.Routes().Set(name)
+	if s == nil {
+		return nil, badRequest("there is no Set %q: see /v1/status", name)
 	}
-	return a.cfg.Addr
+	if slices.ContainsFunc(s.Nodes, func(n router.Node) bool { return n.Addr == a.cfg.Addr }) {
+		return nil, nil
+	}
+	return s, nil
+}
+
+// setOfAlloc returns the Set of the named AllocSvr, or nil if no Set reports it. It asks the
+// stores, because the route table need not list the AllocSvrs of other Sets.
+func (a *API) setOfAlloc(ctx context.Context, node string) *router.SetRoutes {
+	c, err := a.cfg.Client(ctx)
+	if err != nil {
+		return nil
+	}
+	all := c.Routes().Sets
+	has := make([]bool, len(all))
+	var asked sync.WaitGroup
+	for i, s := range all {
+		asked.Go(func() {
+			allocs := a.collectSetStatus(ctx, s).Said.Allocs
+			has[i] = slices.ContainsFunc(allocs, func(n *seqpb.AllocStatus) bool { return n.Id == node })
+		})
+	}
+	asked.Wait()
+	if i := slices.Index(has, true); i >= 0 {
+		return all[i]
+	}
+	return nil
 }
 
 func readNode(r *http.Request) (string, error) {

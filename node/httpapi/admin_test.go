@@ -1,0 +1,40 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestAdminActionsReachASetWithoutRanges(t *testing.T) {
+	testenv.Slow(t)
+	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 2, HTTP: "127.0.0.1:0", RaftTimeout: 200 * time.Millisecond})
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	url := "http://" + c.Endpoints().HTTP
+	post := func(action, body string, status int, want string) {
+		t.Helper()
+		// The route table of the node may not have the second Set yet.
+		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+			a := call(t, "POST", url+"/v1/admin/"+action, body)
+			if a.status == status && strings.Contains(fmt.Sprint(a.body), want) {
+				return
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("%s %s: %d %v, want %d with %q", action, body, a.status, a.body, status, want)
+			}
+		}
+	}
+	post("drain", `{"node":"a3"}`, 200, "node:a3")
+	post("undrain", `{"node":"a3"}`, 200, "node:a3")
+	post("rebalance", `{"set":"s1","dry_run":true}`, 200, "dry_run:true")
+	post("rebalance", `{"set":"s9"}`, 400, `there is no Set "s9"`)
+	post("drain", `{"node":"nobody"}`, 400, "there is no allocsvr")
+	// With s1 down, only s2 can answer.
+	c.Store(0).Kill()
+	post("rebalance", `{"set":"s2","dry_run":true}`, 200, "dry_run:true")
+}
