@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -74,8 +75,7 @@ user NAME` + access.OldTokenSuffix + `, until --finish revokes it.`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
 			if finish {
-				_, err := app.Ask(c.Context(), a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: args[0] + access.OldTokenSuffix})
-				return err
+				return finishUserRotation(c.Context(), a, args[0])
 			}
 			token := access.NewToken()
 			hash := access.HashToken(token)
@@ -91,4 +91,31 @@ user NAME` + access.OldTokenSuffix + `, until --finish revokes it.`,
 	}
 	c.Flags().BoolVar(&finish, "finish", false, "revoke the former token")
 	return c
+}
+
+// finishUserRotation revokes a user's former token. It fails if there is none, so that a script
+// that names the wrong user does not take the token for revoked.
+func finishUserRotation(ctx context.Context, a *app.App, name string) error {
+	former := name + access.OldTokenSuffix
+	_, err := app.Ask(ctx, a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: former})
+	if err == nil {
+		if !a.AsJSON(map[string]any{"name": name, "revoked": true}) {
+			fmt.Fprintf(&a.Out, "the former token of %s is revoked\n", name)
+		}
+		return nil
+	}
+	if adminrpc.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
+		return err
+	}
+	list, listErr := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
+	exists := func(name string) bool {
+		return slices.ContainsFunc(list.GetUsers(), func(u *seqpb.User) bool { return u.Name == name })
+	}
+	switch {
+	case listErr != nil || exists(former):
+		return err
+	case !exists(name):
+		return fmt.Errorf("there is no user %q: see seqctl user list", name)
+	}
+	return fmt.Errorf("no rotation is pending for %s: it is already finished or was never started, so there is no former token to revoke", name)
 }
