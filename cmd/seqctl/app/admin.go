@@ -51,7 +51,7 @@ func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, wi
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()
 	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), adminrpc.Within(within, adminrpc.Unary(&r, call, q)))
-	return r, Explain(err, AdminCall{})
+	return r, a.explain(err, AdminCall{})
 }
 
 // Admin runs a call on the leader, which it finds through the --server addresses.
@@ -91,7 +91,7 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 	if parent.Err() != nil {
 		return Interruption(how)
 	}
-	return Explain(err, how)
+	return a.explain(err, how)
 }
 
 // ErrBrokenOff reports that the progress stream ended before the drain did. Repeating the call
@@ -103,6 +103,25 @@ func Interruption(how AdminCall) error {
 }
 
 const loginRemedy = "name the file of a token with --token-file, or set " + cli.TokenVariable
+
+// tokenRemedy returns the remedy for a denied call. It names the source of the token, if any.
+func (a *App) tokenRemedy() string {
+	switch {
+	case a.TokenFile != "":
+		return "check that " + a.TokenFile + " (--token-file) holds the current token of a user with the required role"
+	case a.Token != "":
+		return "check that " + cli.TokenVariable + " holds the current token of a user with the required role"
+	}
+	return loginRemedy
+}
+
+// explain is Explain, with a remedy for denied calls that depends on the token in use.
+func (a *App) explain(err error, how AdminCall) error {
+	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED {
+		return fmt.Errorf("%s: %s", e.Text, a.tokenRemedy())
+	}
+	return Explain(err, how)
+}
 
 // Explain converts an RPC error to a message with a remedy.
 func Explain(err error, how AdminCall) error {

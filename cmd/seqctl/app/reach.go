@@ -142,7 +142,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	var notSent *status.NotSent
 	switch {
 	case errors.As(err, &refused) && refused.Code == seqpb.Code_CODE_UNAUTHORIZED:
-		return nil, fmt.Errorf("%s: %s", refused.Message, loginRemedy)
+		return nil, fmt.Errorf("%s: %s", refused.Message, a.tokenRemedy())
 	case errors.As(err, &refused) && (refused.Code == seqpb.Code_CODE_NOT_READY || refused.Code == seqpb.Code_CODE_UNAVAILABLE):
 		return nil, fmt.Errorf("the server at %s does not serve yet: %s: see seqctl status, and try again", strings.Join(servers, ", "), refused.Message)
 	case errors.As(err, &notSent):

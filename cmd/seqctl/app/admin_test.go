@@ -1,0 +1,22 @@
+package app
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func TestDeniedCallNamesSourceOfToken(t *testing.T) {
+	denied := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNAUTHORIZED, Text: "denied"}
+	for want, a := range map[string]*App{
+		"denied: name the file of a token with --token-file": {},
+		"denied: check that im.token (--token-file) holds":   {TokenFile: "im.token", Token: "seq_x"},
+		"denied: check that SEQ_TOKEN holds":                 {Token: "seq_x"},
+	} {
+		if got := a.explain(denied, Question).Error(); !strings.HasPrefix(got, want) || strings.Contains(got, "seq_x") {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
