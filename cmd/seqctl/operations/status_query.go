@@ -28,9 +28,16 @@ func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
 func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *answers.Status {
 	moves, unreachable := addOtherSets(ctx, a, rep)
 	j := answers.StatusOf(rep, moves)
+	// A lost quorum stays in front, because it may be why other Sets cannot be queried.
+	at := 0
+	for i, p := range j.Advice {
+		if p.Kind == health.NoQuorum || p.Kind == health.NoLeader {
+			at = i + 1
+		}
+	}
 	for _, what := range slices.Backward(unreachable) {
 		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Check that a majority of its stores is running and reachable.", Command: "seqsvr run --config seqsvr.yaml # with separate tiers: storesvr"}
-		j.Advice, j.Problems = slices.Insert(j.Advice, 0, p), slices.Insert(j.Problems, 0, p.String())
+		j.Advice, j.Problems = slices.Insert(j.Advice, at, p), slices.Insert(j.Problems, at, p.String())
 	}
 	return j
 }
@@ -98,13 +105,14 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 		// The Set map has never changed: there is one Set.
 		return nil, nil
 	}
+	parent := ctx
 	ctx, cancel := context.WithTimeout(ctx, 2*otherSetTimeout)
 	defer cancel()
 	list, err := askSets(ctx, a)
 	if err == nil {
 		moves, err = movesInProgress(ctx, a)
 	}
-	if err != nil {
+	if err != nil && !isOnlySet(parent, a, rep) {
 		unheard = append(unheard, "The directory Set does not answer, so migrations are paused and other Sets are not shown")
 	}
 	var asked sync.WaitGroup
@@ -128,6 +136,22 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 	slices.SortFunc(rep.Sets, func(x, y *seqpb.SetStatus) int { return strings.Compare(x.Name, y.Name) })
 	slices.Sort(unheard)
 	return moves, unheard
+}
+
+// isOnlySet reports whether the Set in rep holds the directory and the cluster has no other Set. It
+// reads the server's routing table, which is available without a quorum.
+func isOnlySet(ctx context.Context, a *app.App, rep *seqpb.StatusReply) bool {
+	if len(rep.Sets) != 1 || !rep.Sets[0].Directory {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, otherSetTimeout))
+	defer cancel()
+	cl, err := a.Dial(ctx)
+	if err != nil {
+		return false
+	}
+	defer cl.Close()
+	return len(cl.Routes().Sets) == 1
 }
 
 // askSets returns the cluster's Sets. It tries each server once.
