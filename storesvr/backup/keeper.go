@@ -43,6 +43,7 @@ type Keeper struct {
 	inheritedFile string
 
 	mu       sync.Mutex
+	firstDue time.Time // when Run first found the Set open
 	newest   time.Time
 	file     string // path of the newest backup
 	covers   state.Coverage
@@ -77,12 +78,22 @@ func (k *Keeper) Every() time.Duration {
 }
 
 // Newest is when the newest backup was made, and why the last attempt failed, if it did.
-// A file that was deleted since is a failure too, until the next one is written.
+// A file that was deleted since is a failure too, until the next one is written. So is a first
+// backup that is overdue, because it is still postponed or its write hangs.
 func (k *Keeper) Newest() (made time.Time, failure string) {
 	lost := k.lost()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.newest, cmp.Or(k.failure, lost)
+	return k.newest, cmp.Or(k.failure, lost, k.firstOverdue())
+}
+
+// firstOverdue returns an error message if there is no backup although one has been due for as long
+// as the health check lets a backup age. The caller holds k.mu.
+func (k *Keeper) firstOverdue() string {
+	if waited := time.Since(k.firstDue); k.newest.IsZero() && !k.firstDue.IsZero() && waited > 2*k.cfg.Every+time.Minute {
+		return fmt.Sprintf("the first backup has not completed after %v", waited.Round(time.Second))
+	}
+	return ""
 }
 
 // lost returns an error message if the newest backup's file is missing. It returns "" if the file
@@ -180,6 +191,9 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	began := time.Now()
 	for pause := min(max(scheduled, 0), coveragePoll); notify.Pause(ctx, pause); pause = coveragePoll {
 		now, open := coverageOf(k.from, false)
+		if open {
+			k.noteOpen()
+		}
 		if waited := time.Since(began); open && (waited >= scheduled || waited >= rest && (k.lost() != "" || k.Covers().Outdated(now) != "")) && k.current(ctx) {
 			return true
 		}
@@ -207,6 +221,14 @@ func (k *Keeper) note(h Heading, file string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.newest, k.covers, k.file, k.failure = h.Made, h.Covers, file, ""
+}
+
+func (k *Keeper) noteOpen() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.firstDue.IsZero() {
+		k.firstDue = time.Now()
+	}
 }
 
 func (k *Keeper) noteFailure(err error) {

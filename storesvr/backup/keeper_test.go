@@ -125,3 +125,40 @@ func TestKeeperReportsAndReplacesADeletedBackup(t *testing.T) {
 		}
 	})
 }
+
+// laggingSource is a source that is behind the leader until current is set.
+type laggingSource struct {
+	source
+	current atomic.Bool
+}
+
+func (s *laggingSource) AwaitCurrent(context.Context) error {
+	if !s.current.Load() {
+		return errors.New("behind")
+	}
+	return nil
+}
+
+func TestKeeperReportsMissingFirstBackup(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		from := &laggingSource{}
+		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Minute, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
+		go k.Run(t.Context())
+		want := func(after time.Duration, want string) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			if _, failure := k.Newest(); failure != want {
+				t.Errorf("failure %q, want %q", failure, want)
+			}
+		}
+		want(3*time.Minute, "")
+		want(time.Minute, "the first backup has not completed after 4m0s")
+		from.fails.Store(true)
+		from.current.Store(true)
+		want(2*coveragePoll, "no disk")
+		from.fails.Store(false)
+		want(2*retryAfter, "")
+	})
+}
