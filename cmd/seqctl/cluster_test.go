@@ -86,7 +86,7 @@ func TestCommandsAgainstARealCluster(t *testing.T) {
 			{"space add inbox:name --output json", `{"name":"inbox","kind":"name","exact":false}` + "\n"},
 			{"space add inbox:name", "the cluster has space inbox:name now\n"},
 			{"--space inbox alloc ann --output json", `{"key":"ann","first":1,"count":1,"prev":0,"discontinuity":false,"replayed":false}` + "\n"},
-			{"space list", "SPACE  KEYS   EXACT  LARGEST\nuid    uids   no     4294967295\nconv   names  no\ninbox  names  no\n"},
+			{"space list", "SPACE  KEYS   EXACT     LARGEST\nuid    uids   no     4294967295\nconv   names  no\ninbox  names  no\n"},
 		})
 		for _, c := range []struct {
 			space, says string

@@ -38,7 +38,7 @@ func TestUserAddPrintsTokenAndSendsOnlyItsHash(t *testing.T) {
 	}
 	golden(t, s.addr, []struct{ args, want string }{
 		{"user list", `USER       ROLE      SPACE  PREFIX  RATE/S  LOGIN
-im         allocate  conv   im:     50      token
+im         allocate  conv   im:         50  token
 ann        admin                            token
 anonymous  read                             none
 cert       read                             certificate

@@ -51,11 +51,12 @@ func NewTable(heads ...string) *Table {
 	t := &Table{}
 	for _, h := range heads {
 		name := strings.TrimLeft(h, ">?")
+		flags := h[:len(h)-len(name)]
 		align := tw.AlignLeft
-		if h[0] == '>' {
+		if strings.Contains(flags, ">") {
 			align = tw.AlignRight
 		}
-		t.heads, t.align, t.optional = append(t.heads, name), append(t.align, align), append(t.optional, h[0] == '?')
+		t.heads, t.align, t.optional = append(t.heads, name), append(t.align, align), append(t.optional, strings.Contains(flags, "?"))
 	}
 	return t
 }
