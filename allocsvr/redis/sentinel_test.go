@@ -59,7 +59,7 @@ func TestWaitReportsDurableReplicaCount(t *testing.T) {
 	say := conversation(t, s)
 	for command, want := range map[string]string{
 		"WAIT 1 0": "1", "WAIT 2 100": "1", "WAITAOF 1 1 0": "[1, 1]",
-		"WAIT 2 0": "ERR a reservation is confirmed on 1 replicas", "WAITAOF 0 2 0": "ERR a reservation", "WAIT 1 -1": "ERR value is not",
+		"WAIT 2 0": "ERR a reservation is confirmed on 1 replica, never on 2", "WAITAOF 0 2 0": "ERR a reservation", "WAIT 1 -1": "ERR value is not",
 	} {
 		if got := say(command); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %s, want %s", command, got, want)

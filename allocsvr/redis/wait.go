@@ -43,7 +43,11 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	// With timeout 0, Redis blocks until enough replicas confirm, so the client may treat any count
 	// as success.
 	if wanted > replicas && timeout == 0 {
-		c.t.w.error(fmt.Sprintf("ERR a reservation is confirmed on %d replicas, never on %d: ask for fewer, or add stores", replicas, wanted))
+		noun := "replicas"
+		if replicas == 1 {
+			noun = "replica"
+		}
+		c.t.w.error(fmt.Sprintf("ERR a reservation is confirmed on %d %s, never on %d: ask for fewer, or add stores", replicas, noun, wanted))
 		return 0, false
 	}
 	return replicas, true
