@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -129,7 +130,7 @@ func (v *mover) run() {
 		if !ok || m.Over() {
 			v.svc.driven.Delete(v.id)
 			v.svc.cfg.Events.Note(state.Event{
-				Kind: "move " + m.State.String(), About: fmt.Sprintf("%d, %s to %s", m.ID, m.From, m.To), Detail: m.Reason, Failed: m.State == sets.MoveAborted,
+				Kind: "move " + m.State.String(), About: fmt.Sprintf("%d, %s to %s", m.ID, m.From, m.To), Detail: validReason(m.Reason), Failed: m.State == sets.MoveAborted,
 			})
 			v.log.Info("move is over", zap.Stringer("state", m.State), zap.Uint64("keys", m.Keys), zap.Uint32("parts", m.Parts))
 			return
@@ -397,7 +398,15 @@ func (v *mover) orAbort(s *chunkCopy, err error) error {
 func (v *mover) abort(p sets.Part, why error) error {
 	v.log.Warn("migration chunk aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
 	v.prog.failed(why)
-	return v.commitInDirectory(state.AbortPart{Move: v.id, Part: p, Reason: why.Error()})
+	return v.commitInDirectory(state.AbortPart{Move: v.id, Part: p, Reason: validReason(why.Error())})
+}
+
+// validReason returns reason as valid UTF-8 of at most sets.ReasonBytesMax bytes. Protobuf strings
+// must be valid UTF-8, but the state machine truncates a longer reason at a byte offset, which
+// cannot change because replicas of all versions must agree. Stored reasons may thus be invalid too.
+func validReason(reason string) string {
+	reason = strings.ToValidUTF8(reason, "?")
+	return strings.ToValidUTF8(reason[:min(len(reason), sets.ReasonBytesMax)], "")
 }
 
 // isPermanent reports whether err means that the current chunk can never be committed.

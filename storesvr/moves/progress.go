@@ -3,6 +3,7 @@ package moves
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -72,7 +73,7 @@ func (svc *Service) statusOf(id sets.MoveID) (*seqpb.MoveStatus, error) {
 func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveStatus {
 	s := &seqpb.MoveStatus{
 		Id: uint64(m.ID), From: m.From, To: m.To, Ranges: sets.Texts(m.Ranges, spaces), Moved: sets.Texts(m.Moved(), spaces),
-		State: m.State.String(), Reason: m.Reason, Keys: m.Keys, Parts: m.Parts, Checksum: fmt.Sprintf("%016x", m.Checksum),
+		State: m.State.String(), Reason: validReason(m.Reason), Keys: m.Keys, Parts: m.Parts, Checksum: fmt.Sprintf("%016x", m.Checksum),
 		FrozenMaxMs: m.Frozen.MaxMS(), FrozenP99Ms: m.Frozen.P99MS(), StartedMs: uint64(m.StartedMS), EndedMs: uint64(m.EndedMS),
 	}
 	if m.Over() {
@@ -104,7 +105,7 @@ func (p *progress) addTo(m *sets.Move, s *seqpb.MoveStatus) {
 		s.State = p.phase
 	}
 	if p.reason != "" {
-		s.Reason = p.reason
+		s.Reason = strings.ToValidUTF8(p.reason, "?")
 	}
 	s.KeysTotal = p.total
 	if secs := time.Since(p.began).Seconds(); secs > 0 && m.Keys > p.first {
