@@ -161,20 +161,42 @@ func (r *File) Clear() error {
 // AsideSuffix is the suffix that SetAside appends to the file name.
 const AsideSuffix = ".old"
 
-// SetAside implements Region. It locks the new file before it unlocks the renamed one.
+// SetAside implements Region. It locks the new file under a temporary name and renames it over the
+// old one, so that the path always refers to a locked file.
 func (r *File) SetAside() (string, error) {
 	aside := r.path + AsideSuffix
-	if err := os.Rename(r.path, aside); err != nil {
-		return "", fmt.Errorf("arena %s: cannot set it aside: %w", r.path, err)
-	}
-	next := NewFile(r.path, r.max)
+	next := NewFile(r.path+".new", r.max)
 	next.HugePages = r.HugePages
 	if err := next.Lock(); err != nil {
 		return "", err
 	}
-	err := errors.Join(r.unmap(), r.f.Close())
+	// A crash may have left a file under the temporary name.
+	err := next.Clear()
+	if err == nil {
+		err = linkOrRename(r.path, aside)
+	}
+	if err == nil {
+		err = os.Rename(next.path, r.path)
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("arena %s: cannot set it aside: %w", r.path, err), next.Close(true))
+	}
+	next.path = r.path
+	err = errors.Join(r.unmap(), r.f.Close())
 	*r = *next
 	return aside, err
+}
+
+// linkOrRename replaces to with a hard link to from. On a file system without hard links it renames
+// from instead.
+func linkOrRename(from, to string) error {
+	if err := os.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if os.Link(from, to) == nil {
+		return nil
+	}
+	return os.Rename(from, to)
 }
 
 // Close implements Region. It removes the file before unlocking it, so that a process that has
