@@ -18,7 +18,7 @@ type StatusRequest struct {
 	// Between stores: answer only with stopping and joining.
 	Liveness bool `protobuf:"varint,14,opt,name=liveness" json:"liveness,omitempty"`
 
-	// Between stores, with local: ask no other store. Two that both think they lead would ask each other for ever.
+	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
 	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
 }
 
@@ -189,17 +189,17 @@ type SetStatus struct {
 	// Why the Set is closed; empty: it is open.
 	Closed string `protobuf:"bytes,9,opt,name=closed" json:"closed,omitempty"`
 
-	// When the leader's newest backup was made (Unix ms), and how often one is to be; 0: it makes none.
+	// The time of the leader's newest backup (Unix ms) and its backup interval; 0 without scheduled backups.
 	BackupMs      uint64 `protobuf:"varint,10,opt,name=backup_ms" json:"backup_ms,omitempty"`
 	BackupEveryMs uint64 `protobuf:"varint,11,opt,name=backup_every_ms" json:"backup_every_ms,omitempty"`
 
-	// Why the last attempt failed; empty: it did not.
+	// Why the last backup failed; empty if it succeeded.
 	BackupFailure string `protobuf:"bytes,12,opt,name=backup_failure" json:"backup_failure,omitempty"`
 
-	// Stores of the Set have different counters, and no majority agrees; empty: they do not.
+	// Set if the stores have different counters and no majority agrees.
 	Differ string `protobuf:"bytes,13,opt,name=differ" json:"differ,omitempty"`
 
-	// The time by the clock of the leader (Unix ms).
+	// The leader's current time (Unix ms).
 	ClockMs uint64 `protobuf:"varint,14,opt,name=clock_ms" json:"clock_ms,omitempty"`
 
 	// The version that all nodes of the Set support; 0 means 1.
@@ -217,7 +217,7 @@ type SetStatus struct {
 	// The spaces that are exact in this Set, with no reservation left from before a switch.
 	ExactSpaces []string `protobuf:"bytes,40,rep,name=exact_spaces" json:"exact_spaces,omitempty"`
 
-	// How long their request IDs are kept, if that is less than it should be; else 0.
+	// How long their request IDs are kept, if memory limits shorten that time; otherwise 0.
 	ShortRequestWindowMs uint64 `protobuf:"varint,41,opt,name=short_request_window_ms" json:"short_request_window_ms,omitempty"`
 }
 
@@ -374,7 +374,7 @@ type StoreStatus struct {
 	Role     string `protobuf:"bytes,4,opt,name=role" json:"role,omitempty"`
 	Applied  uint64 `protobuf:"varint,5,opt,name=applied" json:"applied,omitempty"`
 
-	// Milliseconds since the leader last heard of it; 0 for the leader.
+	// Milliseconds since the leader last heard from this store; 0 for the leader.
 	LastContactMs uint64 `protobuf:"varint,6,opt,name=last_contact_ms" json:"last_contact_ms,omitempty"`
 	Voter         bool   `protobuf:"varint,7,opt,name=voter" json:"voter,omitempty"`
 	Version       string `protobuf:"bytes,8,opt,name=version" json:"version,omitempty"`
@@ -484,7 +484,7 @@ type AllocStatus struct {
 	Version   string        `protobuf:"bytes,11,opt,name=version" json:"version,omitempty"`
 	Steps     []*SpaceSteps `protobuf:"bytes,12,rep,name=steps" json:"steps,omitempty"`
 
-	// How long the store group takes to answer it, as in Heartbeat.
+	// The latency of its batches, as in Heartbeat.
 	StoreMs float64     `protobuf:"fixed64,13,opt,name=store_ms" json:"store_ms,omitempty"`
 	Report  *NodeReport `protobuf:"bytes,14,opt,name=report" json:"report,omitempty"`
 
@@ -744,7 +744,7 @@ type RebalanceReply struct {
 	Moves   uint32   `protobuf:"varint,2,opt,name=moves" json:"moves,omitempty"`
 	Plan    []string `protobuf:"bytes,3,rep,name=plan" json:"plan,omitempty"`
 
-	// Sections that were on the move already; moves does not count them.
+	// Sections that were already moving; moves does not count them.
 	Moving uint32 `protobuf:"varint,4,opt,name=moving" json:"moving,omitempty"`
 
 	// For release_all: some sections still have owners, so ask again.
@@ -846,7 +846,7 @@ type BackupRequest struct {
 	// The caller does not keep the data, so it does not count as a backup of the Set.
 	Transient bool `protobuf:"varint,1,opt,name=transient" json:"transient,omitempty"`
 
-	// The highest cluster version that the caller can read. Releases up to 06685e6 leave it 0.
+	// The highest cluster version that the caller can read. Releases up to 0.3.0 leave it 0.
 	MaxVersion uint32 `protobuf:"varint,2,opt,name=max_version" json:"max_version,omitempty"`
 }
 
@@ -874,7 +874,7 @@ type BackupChunk struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Data    []byte   `protobuf:"bytes,2,opt,name=data" json:"data,omitempty"`
 
-	// Set in the last chunk: without it the backup is not whole.
+	// Set in the last chunk. A stream that ends without it is incomplete.
 	Done bool `protobuf:"varint,3,opt,name=done" json:"done,omitempty"`
 }
 
@@ -940,7 +940,7 @@ func (x *CloseSetReply) GetRefusal() *Refusal {
 }
 
 type ReopenSetRequest struct {
-	// By how much every counter is raised.
+	// The restore margin, which is added to every counter.
 	Margin uint64 `protobuf:"varint,1,opt,name=margin" json:"margin,omitempty"`
 
 	// The margin is a default, which the leader increases if surviving AllocSvrs saw more growth.
@@ -1015,7 +1015,7 @@ func (x *RestoreDetails) GetUsersClusterId() string {
 type ReopenSetReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// By how much counters have been raised in all.
+	// The total added to the counters, including the margins of earlier reopenings.
 	Raised uint64 `protobuf:"varint,2,opt,name=raised" json:"raised,omitempty"`
 
 	// The margin that was applied.
@@ -1068,7 +1068,7 @@ func (x *ReopenSetReply) GetUsersRestored() bool {
 }
 
 type SetLeaseRequest struct {
-	// 0 changes nothing, and asks how long leases are.
+	// The new lease duration; 0 only reads the current one.
 	TtlMs uint32 `protobuf:"varint,1,opt,name=ttl_ms" json:"ttl_ms,omitempty"`
 }
 
@@ -1089,7 +1089,7 @@ type SetLeaseReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	TtlMs   uint32   `protobuf:"varint,2,opt,name=ttl_ms" json:"ttl_ms,omitempty"`
 
-	// The longest lease that may still be out.
+	// The longest lease that may still be outstanding.
 	LongestMs uint32 `protobuf:"varint,3,opt,name=longest_ms" json:"longest_ms,omitempty"`
 }
 
@@ -1138,17 +1138,17 @@ func (x *RestartRequest) GetNode() string {
 }
 
 type RestartReply struct {
-	// The node goes on as it was.
+	// If set, the old process keeps running.
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// For how long it served nobody.
+	// How long the node did not serve.
 	Ms uint64 `protobuf:"varint,2,opt,name=ms" json:"ms,omitempty"`
 
-	// Sections that went to others, and those of them that were not handed back exactly.
+	// The sections that moved to other nodes, and how many of those were not released cleanly.
 	Moved uint32 `protobuf:"varint,3,opt,name=moved" json:"moved,omitempty"`
 	Lost  uint32 `protobuf:"varint,4,opt,name=lost" json:"lost,omitempty"`
 
-	// Of the new process.
+	// The version of the new process.
 	Version string `protobuf:"bytes,5,opt,name=version" json:"version,omitempty"`
 }
 

@@ -15,7 +15,7 @@ type NewIdsRequest struct {
 	// How many: 1 to 10000.
 	Count uint32 `protobuf:"varint,2,opt,name=count" json:"count,omitempty"`
 
-	// Where the counters of the ids are, a space of names; empty: conv.
+	// The space of names that holds the generator's counters; empty: conv.
 	Space string `protobuf:"bytes,3,opt,name=space" json:"space,omitempty"`
 
 	// Time of the message for timeslot, like 2026-09-15T10:00:00+08:00; empty: now.
@@ -27,7 +27,7 @@ type NewIdsRequest struct {
 	// Name of the generator, up to 64 bytes; empty: default.
 	Name string `protobuf:"bytes,6,opt,name=name" json:"name,omitempty"`
 
-	// For segment: the IDs are greater than this, at most 2^62. The counter is raised if necessary.
+	// For segment: the IDs are greater than this, at most 2^62. The counter is advanced if necessary.
 	Above uint64 `protobuf:"varint,7,opt,name=above" json:"above,omitempty"`
 }
 
@@ -128,12 +128,12 @@ func (x *ParseIdRequest) GetId() string {
 	return ""
 }
 
-// Id has the parts that its kind has.
+// Id is an ID with the fields that apply to its kind.
 type Id struct {
 	Kind string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
 	Id   string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
 
-	// When the id was made, or with time slots the message's second.
+	// When the ID was generated; for timeslot, the message's second.
 	Time             string  `protobuf:"bytes,3,opt,name=time" json:"time,omitempty"`
 	Worker           *uint32 `protobuf:"varint,4,opt,name=worker" json:"worker,omitempty"`
 	Node             *uint32 `protobuf:"varint,5,opt,name=node" json:"node,omitempty"`

@@ -11,11 +11,13 @@ import (
 type TakeWindowRequest struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 
-	// Of the last owner, which has closed the sections, and of the next.
+	// The sessions of the previous owner, which has closed the sections, and of the next owner.
 	FromSession uint64        `protobuf:"varint,2,opt,name=from_session" json:"from_session,omitempty"`
 	ToSession   uint64        `protobuf:"varint,3,opt,name=to_session" json:"to_session,omitempty"`
 	Parts       []*WindowPart `protobuf:"bytes,4,rep,name=parts" json:"parts,omitempty"`
-	Founding    string        `protobuf:"bytes,5,opt,name=founding" json:"founding,omitempty"`
+
+	// The Set's bootstrap ID.
+	Founding string `protobuf:"bytes,5,opt,name=founding" json:"founding,omitempty"`
 }
 
 func (x *TakeWindowRequest) Reset() { *x = TakeWindowRequest{} }
@@ -59,19 +61,19 @@ func (x *TakeWindowRequest) GetFounding() string {
 	return ""
 }
 
-// WindowPart is a section's window, or one of several parts of it.
+// WindowPart is a section's deduplication cache, or one part of it.
 type WindowPart struct {
 	Section uint32 `protobuf:"varint,1,opt,name=section" json:"section,omitempty"`
 
 	// The epoch that the section gets at the next owner.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch" json:"epoch,omitempty"`
 
-	// From 0 to parts - 1. A window is used only if all of it came.
+	// From 0 to parts - 1. A cache is used only if all its parts arrive.
 	Part  uint32 `protobuf:"varint,3,opt,name=part" json:"part,omitempty"`
 	Parts uint32 `protobuf:"varint,4,opt,name=parts" json:"parts,omitempty"`
 
-	// When the window was taken, in Unix ms: parts of one taking belong together,
-	// and a later taking replaces an earlier one.
+	// When the cache was exported (Unix ms). All parts of one export have the same time,
+	// and a later export replaces an earlier one.
 	TakenMs uint64 `protobuf:"varint,5,opt,name=taken_ms" json:"taken_ms,omitempty"`
 
 	// In the encoding of allocsvr/requestid.
@@ -147,7 +149,7 @@ func (x *WindowPart) GetChecksum() uint32 {
 }
 
 type TakeWindowReply struct {
-	// Nothing of the request was kept.
+	// If set, the receiver discarded the whole request.
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 }
 
@@ -165,10 +167,10 @@ func (x *TakeWindowReply) GetRefusal() *Refusal {
 }
 
 type SuccessorReply struct {
-	// The new program is not fit, and this process goes on.
+	// If set, the restart was refused and the old process keeps running.
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// It cannot go on from the arena, so every section is handed back first.
+	// The new binary cannot resume the arena, so the node releases all sections first.
 	HandsBack bool `protobuf:"varint,2,opt,name=hands_back" json:"hands_back,omitempty"`
 }
 

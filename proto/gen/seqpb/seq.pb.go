@@ -65,19 +65,18 @@ func (x Code) String() string {
 // AllocRequest asks for numbers of keys of one space. Exactly one of uids and
 // names is set, by the kind of the space.
 type AllocRequest struct {
-	// Empty, in each request of this service: uid.
+	// Empty means uid, in every request of this service.
 	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
 	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
 
 	// How many consecutive numbers for each key: empty means one each, else one
-	// entry a key, each in [1, max_n].
+	// entry per key, each in [1, max_n].
 	Counts []uint32 `protobuf:"varint,4,rep,packed,name=counts" json:"counts,omitempty"`
 
-	// Idempotency: empty, or one entry a key, each of 0 or 16 bytes, not all
-	// zero: that is a UUID that nobody has set. An id belongs to its key: the same one
-	// with another count is refused, for another key it is another request. Several
-	// keys may have the same one.
+	// Request IDs for deduplication: empty, or one entry per key, of 0 or 16 bytes.
+	// An all-zero ID is rejected. An ID is scoped to its key: repeating it with another
+	// count is refused, and several keys may share one.
 	RequestIds [][]byte `protobuf:"bytes,5,rep,name=request_ids" json:"request_ids,omitempty"`
 
 	// The versions of the caller's routing table for the Set of the node it
@@ -85,8 +84,8 @@ type AllocRequest struct {
 	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
 
-	// How long the caller will wait, so that the server does not work for nobody
-	// and does not issue a number to a caller that has gone. 0: the server's own limit.
+	// How long the caller will wait, so that the server issues no number after the
+	// caller has given up. 0 selects the server's limit.
 	TimeoutMs uint32 `protobuf:"varint,8,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
 
 	// For keys of independent callers: once some have their numbers, do not wait for the
@@ -176,16 +175,16 @@ func (x *AllocRequest) GetIncremental() bool {
 // AllocReply answers in the order of the request's keys.
 type AllocReply struct {
 	// The first of the key's numbers; 0 where the key is listed in failures.
-	// The predecessor of a key's first number is first-1, exact unless the key
+	// The previous number is first-1. It may never have been issued if the key
 	// is listed in discontinuities.
 	First           []uint64         `protobuf:"varint,1,rep,packed,name=first" json:"first,omitempty"`
 	Discontinuities []*Discontinuity `protobuf:"bytes,2,rep,name=discontinuities" json:"discontinuities,omitempty"`
 	Failures        []*Failure       `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
 
-	// Indices of keys answered from the idempotency window.
+	// Indices of keys answered from the deduplication cache.
 	Replayed []uint32 `protobuf:"varint,4,rep,packed,name=replayed" json:"replayed,omitempty"`
 
-	// Since when (Unix ms) the window is complete for all keys of this reply; 0 if no key had a request id.
+	// Since when (Unix ms) the cache is complete for all keys of this reply; 0 if no key had a request ID.
 	WindowSinceMs uint64 `protobuf:"varint,5,opt,name=window_since_ms" json:"window_since_ms,omitempty"`
 	MapVersion    uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion    uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
@@ -288,7 +287,7 @@ func (x *AllocReply) GetPrefer() string {
 	return ""
 }
 
-// Discontinuity declares that numbers from..to (inclusive) of the key at
+// Discontinuity declares a gap: numbers from..to (inclusive) of the key at
 // `index` may never have been issued.
 type Discontinuity struct {
 	Index uint32 `protobuf:"varint,1,opt,name=index" json:"index,omitempty"`
@@ -328,13 +327,13 @@ type Failure struct {
 	Code    Code   `protobuf:"varint,2,opt,name=code" json:"code,omitempty"`
 	Message string `protobuf:"bytes,3,opt,name=message" json:"message,omitempty"`
 
-	// With CODE_NOT_OWNER: where to go instead, as far as this node knows.
+	// With CODE_NOT_OWNER: the owner's address, as far as this node knows.
 	OwnerAddr string `protobuf:"bytes,4,opt,name=owner_addr" json:"owner_addr,omitempty"`
 
-	// Of the key's section, in the owner's Set.
+	// The epoch of the key's section, in the owner's Set.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch" json:"epoch,omitempty"`
 
-	// The Set that the owner is of; empty: that of the node that answers.
+	// The owner's Set; empty if it is the answering node's.
 	OwnerSet string `protobuf:"bytes,6,opt,name=owner_set" json:"owner_set,omitempty"`
 
 	// With CODE_BUSY: the key's reservation is under way, so a retry needs no backoff.
@@ -548,7 +547,7 @@ type AdvanceRequest struct {
 	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
 	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
 
-	// One entry a key: the number that is to count as the last one issued.
+	// One entry per key: the value to advance its counter to.
 	To []uint64 `protobuf:"varint,4,rep,packed,name=to" json:"to,omitempty"`
 
 	// Seed only keys that have no number yet. The seeded numbers are not a gap.
@@ -557,7 +556,7 @@ type AdvanceRequest struct {
 	SetVersion uint64 `protobuf:"varint,7,opt,name=set_version" json:"set_version,omitempty"`
 	TimeoutMs  uint32 `protobuf:"varint,8,opt,name=timeout_ms" json:"timeout_ms,omitempty"`
 
-	// Instead of names: the hash of each, 16 bytes, as backups have it.
+	// Instead of names: the hash of each, 16 bytes, as stored in backups.
 	Hashes [][]byte `protobuf:"bytes,9,rep,name=hashes" json:"hashes,omitempty"`
 
 	// Another system issued the numbers, so they are not a gap. Creates missing keys, also
@@ -642,17 +641,17 @@ func (x *AdvanceRequest) GetIssued() bool {
 }
 
 type AdvanceReply struct {
-	// What each key is at now, raised or not; 0 where the key is listed in failures.
+	// Each key's value after the call; 0 where the key is listed in failures.
 	Current []uint64 `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
 
-	// Indices of keys that this call has raised.
+	// Indices of keys that this call advanced.
 	Raised     []uint32    `protobuf:"varint,2,rep,packed,name=raised" json:"raised,omitempty"`
 	Failures   []*Failure  `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
 	MapVersion uint64      `protobuf:"varint,4,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion uint64      `protobuf:"varint,5,opt,name=set_version" json:"set_version,omitempty"`
 	Routes     *RouteTable `protobuf:"bytes,6,opt,name=routes" json:"routes,omitempty"`
 
-	// What each key was at before this call; 0 for no number.
+	// Each key's value before the call; 0 if it had none.
 	Before []uint64 `protobuf:"varint,7,rep,packed,name=before" json:"before,omitempty"`
 
 	// As in CurrentReply, for before.
@@ -777,7 +776,7 @@ type Gap struct {
 	To    uint64 `protobuf:"varint,2,opt,name=to" json:"to,omitempty"`
 	Cause string `protobuf:"bytes,3,opt,name=cause" json:"cause,omitempty"`
 
-	// Of the key in uids or names.
+	// The index of the key in uids or names.
 	Index uint32 `protobuf:"varint,4,opt,name=index" json:"index,omitempty"`
 }
 
@@ -1026,8 +1025,8 @@ type SetRoutes struct {
 	Ranges   []*Range     `protobuf:"bytes,4,rep,name=ranges" json:"ranges,omitempty"`
 	Nodes    []*AllocNode `protobuf:"bytes,5,rep,name=nodes" json:"nodes,omitempty"`
 
-	// Sections that this message speaks of. In a delta (since > 0) those that
-	// changed; else empty, and owner and epoch have all of them in order.
+	// In a delta (since > 0), the sections that changed. Otherwise it is empty,
+	// and owner and epoch list all sections in order.
 	Section []uint32 `protobuf:"varint,6,rep,packed,name=section" json:"section,omitempty"`
 
 	// Per listed section: the owning session (0: none) and the epoch.
@@ -1038,8 +1037,8 @@ type SetRoutes struct {
 	Stores []string `protobuf:"bytes,9,rep,name=stores" json:"stores,omitempty"`
 
 	// A delta holds every change after version `since`; a receiver that is older
-	// than that must ask for the whole. 0: not a delta. A Set with version 0 is
-	// only named with its ranges: the sender does not know its owners.
+	// than that must request the full table. 0: not a delta. A Set with version 0 has
+	// only its name and ranges: the sender does not know its owners.
 	Since uint64 `protobuf:"varint,10,opt,name=since" json:"since,omitempty"`
 
 	// The times of recent restores (Unix ms), and the floor that they gave unused keys.
@@ -1186,13 +1185,13 @@ func (x *AllocNode) GetHttpAddr() string {
 	return ""
 }
 
-// WatchKeysRequest subscribes to keys of one space. Lean frames: at the node that serves them.
+// WatchKeysRequest subscribes to keys of one space. Over frames, send it to their owner.
 type WatchKeysRequest struct {
 	Space string   `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 	Uids  []uint64 `protobuf:"varint,2,rep,packed,name=uids" json:"uids,omitempty"`
 	Names []string `protobuf:"bytes,3,rep,name=names" json:"names,omitempty"`
 
-	// How long values gather before they are sent; 0: the server's own. It may take longer.
+	// How long the server coalesces updates; 0 selects its default. Delivery may take longer.
 	IntervalMs uint32 `protobuf:"varint,4,opt,name=interval_ms" json:"interval_ms,omitempty"`
 }
 
@@ -1230,21 +1229,21 @@ func (x *WatchKeysRequest) GetIntervalMs() uint32 {
 	return 0
 }
 
-// KeyValues is news of watched keys. Each key of the request comes once soon
-// after the stream began, with its value or in failures, and from then on when
-// its value has grown. A message without news says that the stream is alive.
+// KeyValues is an update of watched keys. Each key appears once soon after the
+// stream starts, with its value or in failures, and then whenever its value has
+// increased. An empty message is a heartbeat.
 type KeyValues struct {
 	// Indices of keys in the request, and the last number issued for each.
 	Index   []uint32 `protobuf:"varint,1,rep,packed,name=index" json:"index,omitempty"`
 	Current []uint64 `protobuf:"varint,2,rep,packed,name=current" json:"current,omitempty"`
 
-	// Keys that this node watches no longer, and why: CODE_NOT_OWNER names where
-	// to go instead. What was sent of them before stays true. Over gRPC they go on
-	// being tried, and have news again when that succeeds.
+	// Keys that this node no longer watches, and why; CODE_NOT_OWNER names the owner.
+	// Values sent earlier remain valid. Over gRPC, the node keeps retrying these keys
+	// and resumes their updates when it succeeds.
 	Failures []*Failure `protobuf:"bytes,3,rep,name=failures" json:"failures,omitempty"`
 
-	// How many times news was due and not sent since the last message, since the
-	// consumer had not taken that one. Nothing is kept for it but the newest.
+	// How many updates were skipped since the last message because the consumer had
+	// not received it yet. The server keeps only the latest values.
 	Missed uint32 `protobuf:"varint,4,opt,name=missed" json:"missed,omitempty"`
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 type SpaceAddRequest struct {
-	// Its id is the cluster's to choose.
+	// The cluster assigns the space's id.
 	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 
 	// Add nothing, but set space.exact on the existing space of that name.
@@ -126,7 +126,7 @@ type SetSummary struct {
 	Keys     uint64  `protobuf:"varint,8,opt,name=keys" json:"keys,omitempty"`
 	Rate     float64 `protobuf:"fixed64,9,opt,name=rate" json:"rate,omitempty"`
 
-	// Moves under way from or to it.
+	// The IDs of running migrations from or to this Set.
 	Moves []uint64 `protobuf:"varint,10,rep,packed,name=moves" json:"moves,omitempty"`
 }
 
@@ -209,7 +209,7 @@ func (x *SetSummary) GetMoves() []uint64 {
 type SetCreateRequest struct {
 	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
 
-	// RPC addresses of its StoreSvrs, which run already.
+	// RPC addresses of its StoreSvrs, which must already be running.
 	Stores []string `protobuf:"bytes,2,rep,name=stores" json:"stores,omitempty"`
 }
 
@@ -346,7 +346,7 @@ func (x *SetMoveReply) GetMove() *MoveStatus {
 type SetAbortRequest struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id" json:"id,omitempty"`
 
-	// The target is gone for good: the move ends without its word. Refused while it answers.
+	// The target is gone for good: abort without its confirmation. Refused if it responds.
 	TargetLost bool `protobuf:"varint,2,opt,name=target_lost" json:"target_lost,omitempty"`
 }
 
@@ -422,7 +422,7 @@ type MoveStatus struct {
 	// prepare, copying, frozen, sealed, committed, done, aborting, aborted
 	State string `protobuf:"bytes,5,opt,name=state" json:"state,omitempty"`
 
-	// Why it is aborting, aborted, or not getting on.
+	// Why it is aborting, aborted, or stalled.
 	Reason string `protobuf:"bytes,6,opt,name=reason" json:"reason,omitempty"`
 	Keys   uint64 `protobuf:"varint,7,opt,name=keys" json:"keys,omitempty"`
 
@@ -432,14 +432,14 @@ type MoveStatus struct {
 	KeysPerSecond float64 `protobuf:"fixed64,10,opt,name=keys_per_second" json:"keys_per_second,omitempty"`
 	EtaSeconds    float64 `protobuf:"fixed64,11,opt,name=eta_seconds" json:"eta_seconds,omitempty"`
 
-	// The longest that any part of the range was frozen, and the sum over parts.
+	// The maximum and the 99th percentile of the chunks' freeze times.
 	FrozenMaxMs float64 `protobuf:"fixed64,12,opt,name=frozen_max_ms" json:"frozen_max_ms,omitempty"`
 	FrozenP99Ms float64 `protobuf:"fixed64,13,opt,name=frozen_p99_ms" json:"frozen_p99_ms,omitempty"`
 	Checksum    string  `protobuf:"bytes,14,opt,name=checksum" json:"checksum,omitempty"`
 	StartedMs   uint64  `protobuf:"varint,15,opt,name=started_ms" json:"started_ms,omitempty"`
 	EndedMs     uint64  `protobuf:"varint,16,opt,name=ended_ms" json:"ended_ms,omitempty"`
 
-	// How much of the ranges has moved, as text of ranges.
+	// The ranges that have been migrated so far, as text.
 	Moved []string `protobuf:"bytes,17,rep,name=moved" json:"moved,omitempty"`
 }
 
@@ -568,25 +568,25 @@ func (x *MoveStatus) GetMoved() []string {
 	return nil
 }
 
-// User is somebody who may do something.
+// User is a login with its role and restrictions.
 type User struct {
 	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
 
-	// read, allocate, operate or admin; each may do what those before it may.
+	// read, allocate, operate or admin; each role includes the previous ones.
 	Role string `protobuf:"bytes,2,opt,name=role" json:"role,omitempty"`
 
-	// Only keys of this space, and names that begin so; empty: all.
+	// Restrict the user to this space and to names with this prefix; empty for no restriction.
 	Space  string `protobuf:"bytes,3,opt,name=space" json:"space,omitempty"`
 	Prefix string `protobuf:"bytes,4,opt,name=prefix" json:"prefix,omitempty"`
 
-	// The most calls, and numbers, a second at each node; 0: any number.
+	// The limit in quota units per second and node; 0 for no limit.
 	Rate uint32 `protobuf:"varint,5,opt,name=rate" json:"rate,omitempty"`
 
-	// SHA-256 of the token; empty for a user who comes with a certificate. The token
-	// itself is made by whoever adds the user, and never sent here. Not in answers.
+	// SHA-256 of the token; empty for a user who logs in with a certificate. The caller
+	// generates the token and never sends it. Omitted from replies.
 	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash" json:"token_hash,omitempty"`
 
-	// In answers: the user has a token.
+	// In replies: the user has a token.
 	HasToken bool `protobuf:"varint,7,opt,name=has_token" json:"has_token,omitempty"`
 }
 
@@ -648,7 +648,7 @@ func (x *User) GetHasToken() bool {
 type UserAddRequest struct {
 	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
 
-	// Instead of user: change an existing one. Releases up to 06685e6 refuse such a request.
+	// Instead of user: change an existing one. Releases up to 0.3.0 refuse such a request.
 	Update *UserUpdate `protobuf:"bytes,2,opt,name=update" json:"update,omitempty"`
 }
 
@@ -768,13 +768,13 @@ func (x *UserListReply) GetUsers() []*User {
 	return nil
 }
 
-// Cutover is a Redis server whose counters come to this cluster.
+// Cutover describes the Redis server whose counters are moving to this cluster.
 type Cutover struct {
 	Id   string `protobuf:"bytes,1,opt,name=id" json:"id,omitempty"`
 	Addr string `protobuf:"bytes,2,opt,name=addr" json:"addr,omitempty"`
 	User string `protobuf:"bytes,3,opt,name=user" json:"user,omitempty"`
 
-	// Not in answers.
+	// Omitted from replies.
 	Password string `protobuf:"bytes,4,opt,name=password" json:"password,omitempty"`
 	Db       uint32 `protobuf:"varint,5,opt,name=db" json:"db,omitempty"`
 	Tls      bool   `protobuf:"varint,6,opt,name=tls" json:"tls,omitempty"`
@@ -782,7 +782,7 @@ type Cutover struct {
 	// Which keys, with * for any characters and ? for one.
 	Pattern string `protobuf:"bytes,7,opt,name=pattern" json:"pattern,omitempty"`
 
-	// The space of those that are no uids.
+	// The space of the keys that are not uids.
 	Names string `protobuf:"bytes,8,opt,name=names" json:"names,omitempty"`
 
 	// The certificates, in PEM, that verify the server; empty for the system's. Needs cluster version 4.
@@ -904,7 +904,7 @@ func (x *CutoverGetRequest) Unmarshal(in []byte) error { return prutal.Unmarshal
 type CutoverGetReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// Missing: there is none.
+	// Unset if no cutover is running.
 	Cutover *Cutover `protobuf:"bytes,2,opt,name=cutover" json:"cutover,omitempty"`
 }
 
@@ -932,7 +932,7 @@ type EventsRequest struct {
 	// Only events with a higher number.
 	After uint64 `protobuf:"varint,1,opt,name=after" json:"after,omitempty"`
 
-	// The newest ones, so many at most; 0: all that there are.
+	// Return at most this many of the newest events; 0 for all.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit" json:"limit,omitempty"`
 }
 
@@ -981,7 +981,7 @@ func (x *EventsReply) GetEvents() []*Event {
 	return nil
 }
 
-// Event is something that an operator may want to know of later.
+// Event is an entry of the audit log.
 type Event struct {
 	// Grows by one from event to event.
 	Number uint64 `protobuf:"varint,1,opt,name=number" json:"number,omitempty"`
@@ -990,15 +990,15 @@ type Event struct {
 	// What happened, as in "drain" or "node lost".
 	Kind string `protobuf:"bytes,3,opt,name=kind" json:"kind,omitempty"`
 
-	// The Set that it happened in, and what it happened to: a node, a user, a move.
+	// The Set that it happened in, and its subject: a node, user or migration.
 	Set   string `protobuf:"bytes,4,opt,name=set" json:"set,omitempty"`
 	About string `protobuf:"bytes,5,opt,name=about" json:"about,omitempty"`
 
-	// Who asked for it and from where; empty: the cluster did it by itself.
+	// The requesting user and address; empty for automatic actions.
 	User string `protobuf:"bytes,6,opt,name=user" json:"user,omitempty"`
 	From string `protobuf:"bytes,7,opt,name=from" json:"from,omitempty"`
 
-	// What came of it, or more of it, in words; empty: all went well.
+	// The outcome or further details, as text; empty for plain success.
 	Detail string `protobuf:"bytes,8,opt,name=detail" json:"detail,omitempty"`
 
 	// It was refused, or failed.

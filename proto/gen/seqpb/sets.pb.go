@@ -77,7 +77,7 @@ type DirectoryReply struct {
 	// The encoding of sets.Directory's published part (map, Sets, their stores).
 	Published []byte `protobuf:"bytes,5,opt,name=published" json:"published,omitempty"`
 
-	// Who may do what, in the encoding of internal/access; empty: there are no users.
+	// The user list, in the encoding of internal/access; empty: there are no users.
 	Users []byte `protobuf:"bytes,6,opt,name=users" json:"users,omitempty"`
 
 	// The directory Set's cluster version; 0 means 1.
@@ -202,17 +202,17 @@ type ExportRequest struct {
 	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
 	Range     *Range `protobuf:"bytes,3,opt,name=range" json:"range,omitempty"`
 
-	// The key to go on after; not set: from the range's first.
+	// Resume after this key; if unset, start at the beginning of the range.
 	After *KeyRef `protobuf:"bytes,4,opt,name=after" json:"after,omitempty"`
 	Limit uint32  `protobuf:"varint,5,opt,name=limit" json:"limit,omitempty"`
 
-	// Answer only how many there are and their checksum.
+	// Return only the count and checksum of the records.
 	Digests bool `protobuf:"varint,6,opt,name=digests" json:"digests,omitempty"`
 
-	// Answer only how many there are, which takes far less.
+	// Return only the count, which is much cheaper.
 	CountOnly bool `protobuf:"varint,8,opt,name=count_only" json:"count_only,omitempty"`
 
-	// Answer the range's request IDs instead of its records, from this position in the Set's list of them.
+	// Return the range's request IDs instead of its records, from this position in the Set's list of them.
 	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids" json:"request_ids,omitempty"`
 	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from" json:"request_ids_from,omitempty"`
 }
@@ -300,10 +300,10 @@ type ExportReply struct {
 	// The checksum of the whole page.
 	Checksum uint64 `protobuf:"varint,7,opt,name=checksum" json:"checksum,omitempty"`
 
-	// Where keys without a record stand in this Set. The target's must not be below the source's.
+	// The value of keys without a record in this Set. The target's must not be below the source's.
 	Untouched uint64 `protobuf:"varint,9,opt,name=untouched" json:"untouched,omitempty"`
 
-	// With request_ids: where to go on, and since when (Unix ms) the Set's list is complete.
+	// With request_ids: the position to resume from, and since when (Unix ms) the Set's list is complete.
 	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next" json:"request_ids_next,omitempty"`
 	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms" json:"request_ids_since_ms,omitempty"`
 }
@@ -382,11 +382,11 @@ type PartStateRequest struct {
 	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
 	Move      uint64 `protobuf:"varint,3,opt,name=move" json:"move,omitempty"`
 
-	// As source: answer when no session is waited for any more, or after so long.
+	// On the source: wait up to this long for all sessions to release the frozen range.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms" json:"wait_ms,omitempty"`
 
-	// Answer only what the asked store is itself, whether it leads or not: its
-	// version and its room. A store that refuses that as no leader is an older one.
+	// Return only the called store's version and free space, even if it is a follower.
+	// An older store refuses this unless it is the leader.
 	Local bool `protobuf:"varint,5,opt,name=local" json:"local,omitempty"`
 }
 
@@ -434,31 +434,31 @@ func (x *PartStateRequest) GetLocal() bool {
 type PartStateReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// The newest part of the move that this Set has heard of; 0 for none.
+	// The latest chunk of the migration that this Set knows; 0 for none.
 	Part uint32 `protobuf:"varint,2,opt,name=part" json:"part,omitempty"`
 
 	// As source: "frozen", "sealed", "thawed", "gone"; as target: "importing",
 	// "active", "discarded"; "" for none.
 	Phase string `protobuf:"bytes,3,opt,name=phase" json:"phase,omitempty"`
 
-	// Sessions that have not vacated the frozen range yet.
+	// Sessions that have not released the frozen range yet.
 	Waiting uint32 `protobuf:"varint,4,opt,name=waiting" json:"waiting,omitempty"`
 	Ended   bool   `protobuf:"varint,5,opt,name=ended" json:"ended,omitempty"`
 
-	// Which commands of moves the store knows; 0 is a version that does not say.
+	// The version of the migration commands that the store supports; 0 from older stores.
 	Version uint32 `protobuf:"varint,6,opt,name=version" json:"version,omitempty"`
 
-	// Bytes that are free on its disk; 0 is not known. Only if no move was named.
+	// Free bytes on its disk; 0 if unknown. Set only if move is 0.
 	FreeBytes uint64 `protobuf:"varint,7,opt,name=free_bytes" json:"free_bytes,omitempty"`
 
-	// The id of the store that answers; "" is a version that does not say.
+	// The ID of the answering store; empty from older stores.
 	Store string `protobuf:"bytes,8,opt,name=store" json:"store,omitempty"`
 
-	// The Set has no AllocSvr: nobody would serve what moves there. Only if no move was named.
+	// The Set has no AllocSvr to serve migrated keys. Set only if move is 0.
 	Unserved bool `protobuf:"varint,9,opt,name=unserved" json:"unserved,omitempty"`
 
 	// The Set's cluster version, and the highest one that this store supports; 0 means 1.
-	// Only if no move was named.
+	// Set only if move is 0.
 	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version" json:"cluster_version,omitempty"`
 	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version" json:"max_version,omitempty"`
 }
@@ -582,11 +582,11 @@ func (x *VerdictRequest) GetPart() uint32 {
 type VerdictReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
-	// "open", "committed" or "aborted"; "over": it was decided long ago, and what is not
-	// committed by the map was aborted.
+	// "open", "committed" or "aborted"; "over" if the decision is no longer recorded, in
+	// which case the chunk was committed only if the map shows it.
 	Verdict string `protobuf:"bytes,2,opt,name=verdict" json:"verdict,omitempty"`
 
-	// With committed and over: the map that it made, or a newer one (published, as in DirectoryReply).
+	// With committed and over: the resulting map, or a newer one (published, as in DirectoryReply).
 	Published []byte `protobuf:"bytes,3,opt,name=published" json:"published,omitempty"`
 }
 

@@ -22,13 +22,13 @@ const (
 	RefusalCode_REFUSAL_INVALID         RefusalCode = 7
 	RefusalCode_REFUSAL_BUSY            RefusalCode = 8
 
-	// The Set was founded anew since, or the caller is of another one.
+	// The caller has a different bootstrap ID.
 	RefusalCode_REFUSAL_WRONG_FOUNDING RefusalCode = 9
 
 	// The Set is closed; the message says why, and what to do.
 	RefusalCode_REFUSAL_CLOSED RefusalCode = 10
 
-	// The caller's arena is an old copy: it must be put aside.
+	// The caller's arena is stale and must not be resumed.
 	RefusalCode_REFUSAL_OLD_ARENA RefusalCode = 11
 )
 
@@ -121,19 +121,19 @@ type Hello struct {
 	ResumeIncarnation uint32 `protobuf:"varint,9,opt,name=resume_incarnation" json:"resume_incarnation,omitempty"`
 	Version           string `protobuf:"bytes,10,opt,name=version" json:"version,omitempty"`
 
-	// The founding of the Set that the session is of; empty when it is not known.
+	// The bootstrap ID of the session's Set; empty if unknown.
 	Founding string `protobuf:"bytes,11,opt,name=founding" json:"founding,omitempty"`
 
-	// What the arena notes of the session to resume: the last batch that may have left,
-	// the last one that was answered, and the last heartbeat that may have left.
+	// The arena's record of the session to resume: the last batch that may have been sent,
+	// the last one acknowledged, and the last heartbeat that may have been sent.
 	BatchSent  uint64 `protobuf:"varint,12,opt,name=batch_sent" json:"batch_sent,omitempty"`
 	BatchAcked uint64 `protobuf:"varint,13,opt,name=batch_acked" json:"batch_acked,omitempty"`
 	Heartbeat  uint64 `protobuf:"varint,14,opt,name=heartbeat" json:"heartbeat,omitempty"`
 
-	// What the last Welcome gave to the session to resume.
+	// The credential of the session to resume, from its last Welcome.
 	Pass []byte `protobuf:"bytes,16,opt,name=pass" json:"pass,omitempty"`
 
-	// No store has welcomed this process yet: it has just started.
+	// The process has just started and has not received a Welcome yet.
 	Started bool `protobuf:"varint,17,opt,name=started" json:"started,omitempty"`
 
 	// The highest cluster version that this binary supports; 0 means 1.
@@ -269,7 +269,7 @@ type Heartbeat struct {
 	// Echoed in the acknowledgement; grows by one.
 	Number uint64 `protobuf:"varint,1,opt,name=number" json:"number,omitempty"`
 
-	// The directive that the AllocSvr has carried out up to.
+	// The version of the last directive that the AllocSvr has applied.
 	Directive uint64 `protobuf:"varint,2,opt,name=directive" json:"directive,omitempty"`
 
 	// Load: totals, and per owned section with any keys.
@@ -281,10 +281,10 @@ type Heartbeat struct {
 	MapVersion  uint64    `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
 	SetVersion  uint64    `protobuf:"varint,9,opt,name=set_version" json:"set_version,omitempty"`
 
-	// How far raises go, per space.
+	// The step policy of each space.
 	Steps []*SpaceSteps `protobuf:"bytes,10,rep,name=steps" json:"steps,omitempty"`
 
-	// How long the store group takes for a batch of raises and hand-backs, smoothed; 0: there was none.
+	// The smoothed latency of a batch of reservations and releases; 0 before the first.
 	StoreMs float64     `protobuf:"fixed64,11,opt,name=store_ms" json:"store_ms,omitempty"`
 	Report  *NodeReport `protobuf:"bytes,12,opt,name=report" json:"report,omitempty"`
 
@@ -568,17 +568,17 @@ func (x *NodeReport) GetCertRefused() string {
 	return ""
 }
 
-// SpaceSteps says how far raises of one space's keys go, and what came of them.
+// SpaceSteps describes one space's step policy and its reservation counts.
 type SpaceSteps struct {
 	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 
-	// Adaptive steps lie from min to max, and are to last target_ms; else all are of min numbers.
+	// Adaptive steps range from min to max and aim to last target_ms. A fixed step is min.
 	Adaptive bool   `protobuf:"varint,2,opt,name=adaptive" json:"adaptive,omitempty"`
 	Min      uint64 `protobuf:"varint,3,opt,name=min" json:"min,omitempty"`
 	Max      uint64 `protobuf:"varint,4,opt,name=max" json:"max,omitempty"`
 	TargetMs uint64 `protobuf:"varint,5,opt,name=target_ms" json:"target_ms,omitempty"`
 
-	// Raises since the session began, and the numbers that they asked for.
+	// The reservations since the session began, and their total size.
 	Raises  uint64 `protobuf:"varint,6,opt,name=raises" json:"raises,omitempty"`
 	Numbers uint64 `protobuf:"varint,7,opt,name=numbers" json:"numbers,omitempty"`
 }
@@ -666,11 +666,11 @@ type SessionDown struct {
 	Refusal   *Refusal      `protobuf:"bytes,5,opt,name=refusal" json:"refusal,omitempty"`
 	Goodbye   *Goodbye      `protobuf:"bytes,6,opt,name=goodbye" json:"goodbye,omitempty"`
 
-	// Who may do what, in the encoding of internal/access: after the Welcome, when it has changed.
+	// The user list, in the encoding of internal/access: after the Welcome, when it has changed.
 	Users []byte `protobuf:"bytes,7,opt,name=users" json:"users,omitempty"`
 
-	// Keys of the session's sections that an owner held whose lease ran out: a hint
-	// which ones to raise ahead of their callers.
+	// Keys in the session's sections that were active when the previous owner's lease
+	// expired. The new owner may prefetch them.
 	Held []*KeyRef `protobuf:"bytes,8,rep,name=held" json:"held,omitempty"`
 
 	// The Set's cluster version, with the Welcome and when it changes.
@@ -768,7 +768,7 @@ type Welcome struct {
 	// As in SessionDown, so that it is known before anything is served. Empty: there are no users.
 	Users []byte `protobuf:"bytes,14,opt,name=users" json:"users,omitempty"`
 
-	// What the session shows with all that it asks for; nobody else may know it.
+	// The session's secret credential, which it sends with every batch.
 	Pass []byte `protobuf:"bytes,16,opt,name=pass" json:"pass,omitempty"`
 
 	// The leader's node name.
@@ -911,14 +911,14 @@ func (x *HeartbeatAck) GetNumber() uint64 {
 	return 0
 }
 
-// Directive is the whole truth of what the session owns and what it should
-// hand back, so that a lost or repeated one does no harm.
+// Directive lists all sections that the session owns and must release, so a
+// lost or repeated directive needs no recovery.
 type Directive struct {
 	Version uint64   `protobuf:"varint,1,opt,name=version" json:"version,omitempty"`
 	Section []uint32 `protobuf:"varint,2,rep,packed,name=section" json:"section,omitempty"`
 	Epoch   []uint64 `protobuf:"varint,3,rep,packed,name=epoch" json:"epoch,omitempty"`
 
-	// Sections of the above to hand back now.
+	// The owned sections to release now.
 	Revoke []uint32 `protobuf:"varint,4,rep,packed,name=revoke" json:"revoke,omitempty"`
 
 	// For each of revoke: the session that it is planned to go to, and the epoch
@@ -926,21 +926,21 @@ type Directive struct {
 	NextSession []uint64 `protobuf:"varint,5,rep,packed,name=next_session" json:"next_session,omitempty"`
 	NextEpoch   []uint64 `protobuf:"varint,6,rep,packed,name=next_epoch" json:"next_epoch,omitempty"`
 
-	// Where the sessions in next_session are reached, each once.
+	// The addresses of the sessions in next_session, without duplicates.
 	Next []*NextOwner `protobuf:"bytes,7,rep,name=next" json:"next,omitempty"`
 
-	// Ranges that are leaving this Set: whatever the session holds of them is to
-	// be handed back, and then an OpVacate. A range that is not listed any more
-	// has thawed, or is not the Set's any more (the Set map says which).
+	// Ranges that are migrating out of this Set. The session must release its keys in
+	// them, and then send an OpVacate. A range that is no longer listed was either
+	// unfrozen or migrated; the Set map says which.
 	Frozen []*FrozenRange `protobuf:"bytes,8,rep,name=frozen" json:"frozen,omitempty"`
 
-	// For each of revoke: what proves to its next owner that this session gives it.
+	// For each of revoke: a permit that proves to the next owner that this session owned the section.
 	NextPermit [][]byte `protobuf:"bytes,11,rep,name=next_permit" json:"next_permit,omitempty"`
 
-	// Not sent any more.
+	// No longer sent.
 	Leaving []*Range `protobuf:"bytes,9,rep,name=leaving" json:"leaving,omitempty"`
 
-	// Why the Set is closed, and what opens it; empty: it is open.
+	// Why the Set is closed, and how to reopen it; empty: it is open.
 	Closed string `protobuf:"bytes,10,opt,name=closed" json:"closed,omitempty"`
 }
 
@@ -1027,7 +1027,7 @@ func (x *Directive) GetClosed() string {
 	return ""
 }
 
-// FrozenRange is one slice of a range's move to another Set.
+// FrozenRange is one chunk of a migration to another Set.
 type FrozenRange struct {
 	Move  uint64 `protobuf:"varint,1,opt,name=move" json:"move,omitempty"`
 	Part  uint32 `protobuf:"varint,2,opt,name=part" json:"part,omitempty"`
@@ -1134,10 +1134,10 @@ type ExecuteRequest struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Batch     []byte `protobuf:"bytes,2,opt,name=batch" json:"batch,omitempty"`
 
-	// The session's, from its Welcome.
+	// The session's credential, from its Welcome.
 	Pass []byte `protobuf:"bytes,4,opt,name=pass" json:"pass,omitempty"`
 
-	// Checked like cluster_id unless it is empty; so in every request that has both.
+	// The bootstrap ID. In every request that has one, it is checked like cluster_id unless empty.
 	Founding string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
 
 	// How many of the batch's operations have a caller waiting for them.
@@ -1302,8 +1302,8 @@ type ReadReply struct {
 	// Per key: the highest number that may have been issued by past epochs.
 	Value []uint64 `protobuf:"varint,2,rep,packed,name=value" json:"value,omitempty"`
 
-	// Indices of keys that this Set may not speak for now: not in its ranges, or
-	// sealed for a move. Their value is 0.
+	// Indices of keys that this Set cannot serve now: outside its ranges, or
+	// sealed for a migration. Their value is 0.
 	Elsewhere []uint32 `protobuf:"varint,3,rep,packed,name=elsewhere" json:"elsewhere,omitempty"`
 
 	// As in CurrentReply.
@@ -1365,7 +1365,7 @@ type ReadGapsReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Gaps    []*Gap   `protobuf:"bytes,2,rep,name=gaps" json:"gaps,omitempty"`
 
-	// This Set may not speak for one of the keys now, as in ReadReply; gaps is empty.
+	// This Set cannot serve one of the keys now, as in ReadReply; gaps is empty.
 	Elsewhere bool `protobuf:"varint,3,opt,name=elsewhere" json:"elsewhere,omitempty"`
 }
 
@@ -1405,13 +1405,13 @@ func (x *FoundingRequest) Marshal(in []byte) ([]byte, error) { return prutal.Mar
 
 func (x *FoundingRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
 
-// FoundingReply has nothing in it from a store that is of no Set yet.
+// FoundingReply is empty if the store has not joined a Set yet.
 type FoundingReply struct {
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id" json:"cluster_id,omitempty"`
 	Set       string `protobuf:"bytes,2,opt,name=set" json:"set,omitempty"`
 	Founding  string `protobuf:"bytes,3,opt,name=founding" json:"founding,omitempty"`
 
-	// The answering store. Releases up to 06685e6 leave these empty.
+	// The answering store. Releases up to 0.3.0 leave these empty.
 	Node     string `protobuf:"bytes,10,opt,name=node" json:"node,omitempty"`
 	RaftAddr string `protobuf:"bytes,11,opt,name=raft_addr" json:"raft_addr,omitempty"`
 
