@@ -17,7 +17,8 @@ type Allocated struct {
 	Prev          int64  `json:"prev"`
 	Discontinuity bool   `json:"discontinuity"`
 	Replayed      bool   `json:"replayed"`
-	// Hole is the gap that precedes First, if Discontinuity is set.
+	// Hole is the gap directly before the first allocated number. It is set only if Discontinuity
+	// is true.
 	Hole *Hole `json:"hole,omitempty"`
 	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
 	WindowSince string `json:"window_since,omitempty"`
@@ -47,7 +48,7 @@ type Current struct {
 	Current int64  `json:"current"`
 }
 
-// CurrentOf converts a successful reading.
+// CurrentOf converts the result of a successful read.
 func CurrentOf(r *client.Reading) Current { return Current{r.Key.Text(), r.Current} }
 
 // Difference describes the numbers of a key that a reader has not seen yet.
@@ -61,7 +62,8 @@ type Difference struct {
 	InHoles int64 `json:"in_holes"`
 	// Ahead is the amount by which the reader's last number exceeds the key's current value.
 	Ahead int64 `json:"ahead,omitempty"`
-	// Unused is true if the key has no known use, although a restore has put Current above 0.
+	// Unused is true if the cluster has no record of the key being used, and Current is above 0
+	// only because a restore advanced all counters.
 	Unused bool `json:"unused,omitempty"`
 }
 
@@ -114,7 +116,8 @@ type Drained struct {
 	Node  string `json:"node"`
 	Moved uint32 `json:"moved"`
 	MS    uint64 `json:"ms"`
-	// Lost counts the sections that were reassigned without a clean release.
+	// Lost counts the sections that were reassigned before their owner had released its unused
+	// ranges.
 	Lost uint64 `json:"lost"`
 }
 

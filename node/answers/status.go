@@ -35,15 +35,16 @@ type Set struct {
 	Moving       uint32   `json:"moving"`
 	// ClusterVersion is the version that all nodes of the Set support.
 	ClusterVersion uint32 `json:"cluster_version"`
-	// Lost are AllocSvrs that have neither returned nor been removed.
+	// Lost lists the AllocSvrs whose lease expired and that have neither rejoined nor been removed.
 	Lost []LostAlloc `json:"lost,omitempty"`
-	// Closed is the reason why the Set is closed, or empty if it is open.
+	// Closed is the reason why the Set serves nothing until it is restored or reopened. It is empty
+	// for an open Set.
 	Closed string `json:"closed,omitempty"`
 	// Differ describes a divergence between the stores' counters, or is empty if they agree.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
 	Backup *Backup `json:"backup,omitempty"`
-	// Said is the complete status that the Set reported.
+	// The Said field holds the complete status that the Set reported.
 	Said health.Set `json:"-"`
 }
 
@@ -88,7 +89,8 @@ type Alloc struct {
 	StoreMS float64 `json:"store_ms"`
 }
 
-// Steps is the step policy of a space on a node. Fixed steps have the same Min and Max.
+// Steps gives the smallest and largest range that a node reserves in a space. Min equals Max if the
+// size is fixed.
 type Steps struct {
 	Space    string  `json:"space"`
 	Policy   string  `json:"policy"`
@@ -145,8 +147,6 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 	return j
 }
 
-// problems returns the problems that need an operator's attention, or none if the cluster is
-// healthy.
 func problems(sets []Set, moves []Move) []health.Problem {
 	known := make([]health.Set, len(sets))
 	for i := range sets {
@@ -190,7 +190,7 @@ type Move struct {
 	// KeysTotal is an estimate; 0 when not known.
 	KeysTotal uint64 `json:"keys_total"`
 	Parts     uint32 `json:"parts"`
-	// FrozenMS is the longest time for which any chunk was frozen.
+	// FrozenMS is the longest time for which the migration paused allocation on a chunk of keys.
 	FrozenMS      float64           `json:"frozen_ms"`
 	FrozenP99MS   float64           `json:"frozen_p99_ms"`
 	KeysPerSecond float64           `json:"keys_per_second"`

@@ -11,8 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// BenchmarkAnyNode allocates on 100 warm keys per call in a three-node cluster. It compares gRPC,
-// where one node forwards two thirds of the keys, with the SDK, which calls each owner directly.
+// BenchmarkAnyNode allocates on 100 in-memory keys per call in a three-node cluster. It compares
+// gRPC, where one node forwards two thirds of the keys, with the SDK, which calls each owner
+// directly.
 func BenchmarkAnyNode(b *testing.B) {
 	const keys, callers = 100, 4
 	sdk, c := started(b, Options{Allocs: 3, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second})

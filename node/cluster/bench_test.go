@@ -12,7 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// warm starts a cluster with one AllocSvr, warms the first uids keys, and returns a client.
+// warm starts a cluster with one AllocSvr, loads the given number of keys into its memory, and
+// returns a client.
 func warm(b testing.TB, uids int) *client.Client {
 	sdk, _ := warmCluster(b, uids)
 	return sdk
@@ -33,8 +34,6 @@ func warmCluster(b testing.TB, uids int) (*client.Client, *Cluster) {
 	return sdk, c
 }
 
-// started starts a cluster in a temporary directory, waits until it is ready, and connects a
-// client.
 func started(b testing.TB, o Options) (*client.Client, *Cluster) {
 	b.Helper()
 	c := StartFor(b, o)

@@ -22,12 +22,12 @@ import (
 // application is a Redis client that sends INCR in a loop to its current address.
 type application struct {
 	addr atomic.Pointer[string]
-	// others are the addresses to fail over to.
+	// failover addresses
 	others []string
-	// given counts the numbers received.
+	// count of numbers received
 	given atomic.Int64
-	// calls counts finished calls. refused counts those that the old server rejected because it had
-	// stopped allocating, and failed counts other errors. A failed call may or may not have
+	// These fields count all finished calls, the calls that the old server rejected because it had
+	// stopped allocating, and the calls with other errors. Calls with other errors may have
 	// consumed a number.
 	calls, refused, failed atomic.Int64
 	got                    map[string][]int64
@@ -61,8 +61,8 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// withApplications runs the applications while do runs, and waits for all of them to make progress
-// before and after. It returns the number of failed calls.
+// withApplications keeps the applications running during the callback, and waits for all of them to
+// make progress before and after it. It returns the number of failed calls.
 func withApplications(t *testing.T, apps []*application, do func()) (failed int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -94,7 +94,6 @@ func awaitMore(count *atomic.Int64, more int64) {
 	}
 }
 
-// numbersOf returns the numbers that all applications received, by key.
 func numbersOf(apps []*application) map[string][]int64 {
 	all := map[string][]int64{}
 	for _, a := range apps {

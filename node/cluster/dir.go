@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// info holds the lock on a cluster's directory and the metadata saved in that directory.
+// An info holds the lock on a cluster's directory and the metadata saved in that directory.
 type info struct {
 	dir  string
 	lock *os.File
@@ -46,7 +46,6 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("%s is in use by another cluster%s: stop that one, or choose another directory", e.Dir, by)
 }
 
-// lockDir locks the directory for this process and reads its metadata.
 func lockDir(dir string, stores, sets int) (*info, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
@@ -100,7 +99,6 @@ func (i *info) read(stores, sets int) error {
 	return nil
 }
 
-// listen opens the address last recorded under name, or else a free port.
 func (i *info) listen(name string) (net.Listener, error) {
 	ln, err := net.Listen("tcp", i.addr(name))
 	if err != nil {
@@ -110,7 +108,8 @@ func (i *info) listen(name string) (net.Listener, error) {
 	return ln, nil
 }
 
-// addr returns the address last recorded under name if it is free, and otherwise any free port.
+// addr returns the named listener's previous address if that is still free, and otherwise any free
+// address.
 func (i *info) addr(name string) string {
 	i.mu.Lock()
 	last := i.data.Addrs[name]

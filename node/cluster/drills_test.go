@@ -21,13 +21,14 @@ import (
 type drill struct {
 	t *testing.T
 	p *Processes
-	// work is the working directory of the commands.
+	// working directory of the commands
 	work string
-	// closed makes stores start with found_closed, so that they bootstrap a closed Set.
+	// If set, stores start with found_closed, so a new Set serves nothing until it is restored or
+	// reopened.
 	closed bool
-	// steps implements the procedure's manual steps, keyed by their text.
+	// This map implements the procedure's manual steps, keyed by their text.
 	steps map[string]func()
-	// last is the highest number issued for each key.
+	// highest number issued for each key
 	last map[client.Key]int64
 }
 
@@ -51,7 +52,7 @@ var (
 	pageTitle = regexp.MustCompile("(?m)^##+ (.*)$")
 )
 
-// drilled lists the titles of the procedures that these tests run.
+// These are the titles of the recovery procedures that have a test.
 var drilled = []string{
 	"Replace a store's disk", "Back up and restore", "Rebuild from a backup", "Rebuild from one store", "Stores were started from stale data",
 	"A Set is lost", "Rebuild a cluster of several Sets", "Replicas have diverged",
@@ -82,7 +83,6 @@ func TestEveryRecoveryProcedureHasATest(t *testing.T) {
 	}
 }
 
-// run executes the procedure with the given title from top to bottom.
 func (d *drill) run(title string) {
 	d.t.Helper()
 	_, page, found := strings.Cut(guide(d.t), "\n### "+title+"\n")
@@ -161,7 +161,6 @@ func (d *drill) stop(nodes []*Process) {
 	}
 }
 
-// wipe deletes the nodes' data directories and arenas.
 func (d *drill) wipe(nodes []*Process) {
 	for _, m := range nodes {
 		if err := errors.Join(m.RemoveData(), m.RemoveArena()); err != nil {
@@ -186,7 +185,8 @@ func (d *drill) start(nodes []*Process) {
 	d.awaitOwners()
 }
 
-// awaitOwners waits until every section has an owner, whether or not it may serve.
+// awaitOwners waits until every section has an owner, even if the owner is not allowed to serve
+// yet.
 func (d *drill) awaitOwners() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
@@ -269,7 +269,7 @@ func TestRecoveryProcedureForStaleReplicas(t *testing.T) {
 	d.issue(70, 100)
 }
 
-// awaitClosed waits until the Set has detected the stale replicas and closed.
+// awaitClosed waits until the Set has detected the stale replicas and stopped serving.
 func (d *drill) awaitClosed() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)

@@ -25,15 +25,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// answer classifies how a node responded to a login.
 type answer string
 
 const (
 	admitted  answer = "admitted"
 	rejected  answer = "rejected"
 	retryable answer = "retryable"
-	// noAnswer means that the connection failed.
-	noAnswer answer = "no answer"
+	noAnswer  answer = "no answer"
 )
 
 func answerOf(err error) answer {
@@ -48,7 +46,7 @@ func answerOf(err error) answer {
 	return noAnswer
 }
 
-// probe makes one call on a new connection.
+// A probe makes one call on a new connection.
 type probe func(ctx context.Context, at Endpoints, token string) answer
 
 var oneUID = &seqpb.AllocRequest{Uids: []uint64{42}}
@@ -110,7 +108,8 @@ func probeHTTP(path, body string) probe {
 	}
 }
 
-// redisReply returns the first reply to inline commands that is not +OK; "" if there is none.
+// redisReply sends inline commands and returns the first reply other than +OK, or "" if there is
+// none.
 func redisReply(ctx context.Context, addr, commands string) string {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -171,11 +170,11 @@ var (
 	storeProbes = map[string]probe{"admin": probeAdmin}
 )
 
-// logins are the tokens that each phase is probed with.
 type logins struct{ revoked, valid string }
 
-// expect runs every probe with no token, the revoked token and the valid token. The first two must
-// get one of the answers in invalid, and the last one of those in valid.
+// expect runs every probe with no token, a revoked token and a valid token. The valid parameter
+// lists the acceptable answers for the valid token, and the invalid parameter those for the other
+// two cases.
 func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, invalid, valid []answer) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

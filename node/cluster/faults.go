@@ -36,8 +36,8 @@ type faults struct {
 	busy    sync.WaitGroup
 
 	mu   sync.Mutex
-	up   []*member[*node.Alloc] // the running AllocSvrs
-	open bool                   // faults are allowed from WaitReady until the cluster stops
+	up   []*member[*node.Alloc]
+	open bool // true while fault injection is allowed
 }
 
 func (c *Cluster) serveFaults(addr string) error {
@@ -67,7 +67,6 @@ func (f *faults) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	first.ServeHTTP(w, r)
 }
 
-// markRunning records that an AllocSvr has started.
 func (f *faults) markRunning(m *member[*node.Alloc]) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,7 +116,7 @@ func (f *faults) Unplug(id string) (time.Duration, error) {
 	off := f.cluster.opts.LeaseTTL + offAfterLease
 	go func() {
 		defer f.busy.Done()
-		_ = f.startAfter(m, off) // startAfter logs failures
+		_ = f.startAfter(m, off) // startAfter has already logged the error
 	}()
 	return off, err
 }
@@ -145,7 +144,6 @@ func (f *faults) startAfter(m *member[*node.Alloc], pause time.Duration) error {
 	return nil
 }
 
-// allow enables fault injection. It is called once all nodes are ready.
 func (f *faults) allow() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// lose asks the console's HTTP API to kill or unplug a node.
 func lose(t *testing.T, c *Cluster, how, node string) {
 	t.Helper()
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}

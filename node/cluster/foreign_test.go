@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// uidOwnedBy waits until the node has a section, and returns a uid in it.
 func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 	t.Helper()
 	eventually(t, owner+" has a section", func() bool {

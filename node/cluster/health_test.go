@@ -22,7 +22,7 @@ func TestStatusReportsFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// expect repeats a command for up to patience, until its exit status and output match.
+	// Repeat a seqctl command until its exit status and output match, or the timeout expires.
 	expect := func(patience time.Duration, args string, code int, pattern string) {
 		t.Helper()
 		for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {

@@ -64,7 +64,8 @@ type Cluster struct {
 	book   *raftBook
 	stores []*member[*node.Store]
 	allocs []*member[*node.Alloc]
-	// neighbours links the AllocSvrs, so that they serve each other's warm keys directly.
+	// This links the AllocSvrs, so that each can serve the others' in-memory keys without a network
+	// call.
 	neighbours *node.Neighbours
 	faults     *faults // nil unless fault injection is enabled
 }
@@ -76,7 +77,7 @@ type member[N interface {
 }] struct {
 	id, set string
 	rpcAddr string
-	// redisAddr and httpAddr are an AllocSvr's addresses, or "" if the protocol is disabled.
+	// These addresses are set only for an AllocSvr that has the protocol enabled.
 	redisAddr, httpAddr string
 	node                N
 	running             bool
@@ -373,7 +374,6 @@ func (c *Cluster) Endpoints() Endpoints {
 	return e
 }
 
-// reachable returns an address at which local clients can reach ln, or "" if ln is nil.
 func reachable(ln net.Listener) string {
 	if ln == nil {
 		return ""
@@ -411,12 +411,12 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 	}
 }
 
-// readyPoll is the interval at which the nodes' readiness is polled.
 const readyPoll = 5 * time.Millisecond
 
-// checkVersions returns an error until all Sets of a multi-Set cluster have reached the current
-// cluster version, which a single Set does before it serves. Before that, a seeded range would be
-// recorded as a gap. The check is skipped if a node is stopped, because that postpones the upgrade.
+// checkVersions returns an error until all Sets of a multi-Set cluster run the current cluster
+// version, because older versions record the numbers below a seeded counter as a gap. A single Set
+// upgrades before it serves, and needs no check. The check is also skipped while a node is stopped,
+// because the upgrade waits for that node.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil
@@ -481,7 +481,7 @@ func (c *Cluster) storeAddrs(set string) []string {
 func (c *Cluster) Store(n int) *node.Store { return c.stores[n].node }
 func (c *Cluster) Alloc(n int) *node.Alloc { return c.allocs[n].node }
 
-// Failed delivers the fatal error of each store that fails.
+// Failed returns a channel that receives the fatal error of each store that fails.
 func (c *Cluster) Failed(ctx context.Context) <-chan error {
 	out := make(chan error, len(c.stores))
 	for _, m := range c.stores {

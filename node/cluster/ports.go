@@ -17,9 +17,10 @@ const (
 	blockPorts        = 400
 )
 
-// block is a range of ports that one process owns until it exits.
+// A block is a range of ports that one process owns until it exits.
 type block struct {
-	// claim listens on the block's first port, only to keep other processes from taking the block.
+	// This listener holds the block's first port, only to keep other processes from taking the
+	// block.
 	claim net.Listener
 	first int
 
@@ -27,7 +28,6 @@ type block struct {
 	used int
 }
 
-// ownBlock returns this process's block of ports.
 var ownBlock = sync.OnceValues(claimBlock)
 
 func claimBlock() (*block, error) {
@@ -55,7 +55,6 @@ func (b *block) next() int {
 	return b.first + 1 + b.used%(blockPorts-1)
 }
 
-// listenLow opens a free loopback port from this process's block.
 func listenLow() (net.Listener, error) {
 	b, err := ownBlock()
 	if err != nil {

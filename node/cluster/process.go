@@ -37,12 +37,12 @@ type Process struct {
 	execution *execution
 }
 
-// execution is one run of the node's binary.
+// An execution is one run of the node's binary.
 type execution struct {
 	cmd   *exec.Cmd
 	ready chan struct{}
 	ended chan struct{}
-	err   error // result of cmd.Wait; valid once ended is closed
+	err   error // result of cmd.Wait; valid after the process has exited
 }
 
 const termTimeout = 30 * time.Second
@@ -80,8 +80,6 @@ func (m *Process) Start() error {
 	return nil
 }
 
-// watch copies the process's output to the log, detects the ready line, and records the exit
-// status.
 func (l *execution) watch(out io.Reader, log *os.File) {
 	defer close(l.ended)
 	defer log.Close()
@@ -160,7 +158,7 @@ func (m *Process) PID() int {
 	return l.cmd.Process.Pid
 }
 
-// WaitReady waits for the ready line.
+// WaitReady waits until the process prints that it is ready.
 func (m *Process) WaitReady(ctx context.Context) error {
 	l := m.current()
 	if l == nil {
@@ -186,7 +184,6 @@ func (m *Process) StartReady(ctx context.Context) error {
 	return m.WaitReady(ctx)
 }
 
-// lastLine returns the last line of the log, for use in error messages.
 func (m *Process) lastLine() string {
 	b, err := os.ReadFile(m.LogPath)
 	if err != nil {
@@ -276,7 +273,6 @@ func (m *Process) RemoveData() error {
 	return os.RemoveAll(m.DataDir)
 }
 
-// end stops the process gracefully, and kills it if that fails.
 func (m *Process) end() {
 	if !m.Running() {
 		return

@@ -45,7 +45,6 @@ type ProcessOptions struct {
 	Host func(*Process) (string, error)
 }
 
-// readyTimeout bounds the start of a node.
 const readyTimeout = 30 * time.Second
 
 // Processes is a running cluster in which each node is a separate process.
@@ -219,7 +218,6 @@ func (p *Processes) newAlloc(id, set string) (*Process, error) {
 	return m, nil
 }
 
-// addrsFor chooses the three addresses that a node listens on.
 func (p *Processes) addrsFor(m *Process) ([]string, error) {
 	addrs, err := freeAddrs(3)
 	if err != nil || p.opts.Host == nil {

@@ -105,7 +105,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	}
 	to := make([]uint64, keys)
 	for i := range to {
-		to[i] = 50 // higher than half of the counters
+		to[i] = 50
 	}
 	raised, err := conn.Advance(ctx, &seqpb.AdvanceRequest{Uids: q.Uids, To: to})
 	if err != nil || len(raised.Failures) > 0 || len(raised.Raised) != 49 {
@@ -393,8 +393,6 @@ func drainOnce(t *testing.T, conn *rpc.AdminConn, node string) (lost uint64) {
 	return lost
 }
 
-// pauseBeforeRetry waits before the next attempt unless done is set, and fails the test if ctx has
-// expired.
 func pauseBeforeRetry(t *testing.T, ctx context.Context, done bool, what string, r *seqpb.Refusal, err error) {
 	t.Helper()
 	switch {

@@ -92,7 +92,8 @@ func awaitProblem(t *testing.T, c *Cluster, kind health.Kind, id string) (found 
 	return found
 }
 
-// countOnce allocates for a uid in each of the first sections, and expects no gap.
+// countOnce allocates one number for each of 16 uids, and checks that each gets the expected
+// number.
 func countOnce(t *testing.T, cl *client.Client, want int64) {
 	t.Helper()
 	for i := range uint64(16) {
@@ -185,7 +186,7 @@ func TestUnreachableLeaderTransfersLeadership(t *testing.T) {
 	}
 	c := start(t, o)
 	cl := dial(t, c)
-	for round := range int64(2) { // After the second round, only one store is reachable.
+	for round := range int64(2) { // Each round blocks the current leader, so only one store is reachable in the end.
 		countOnce(t, cl, round+1)
 		var blocked *member[*node.Store]
 		eventually(t, "there is a leader", func() bool { blocked, _ = leaderView(t, c); return blocked != nil })
@@ -207,7 +208,7 @@ func TestRenewedCertificateWithoutNodeAddressIsRefusedAndReported(t *testing.T) 
 	c := startSecure(t, ca)
 	nodes := []string{c.allocs[0].id, c.stores[0].id}
 	for _, id := range nodes {
-		ca.OwnAt(id, "localhost") // overwrites the node's files
+		ca.OwnAt(id, "localhost") // overwrites the node's certificate files
 	}
 	for _, id := range nodes {
 		if p := awaitProblem(t, c, health.CertificateRefused, id); !strings.Contains(p.What, "does not name 127.0.0.1") {

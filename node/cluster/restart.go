@@ -31,7 +31,6 @@ func (c *Cluster) RestartStores(ctx context.Context, set string, whileDown func(
 	return nil
 }
 
-// restartStore starts a stopped store on its old addresses.
 func (c *Cluster) restartStore(m *member[*node.Store]) error {
 	var peers []state.StoreNode
 	for _, peer := range c.stores {

@@ -23,7 +23,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// callTimeout bounds every call, allowed or not. A timeout fails the test.
 const callTimeout = 20 * time.Second
 
 // login is a role and its token. The role access.Open stands for a caller who has not logged in.
@@ -39,7 +38,6 @@ func (l login) String() string {
 	return l.role.String()
 }
 
-// allowed reports whether the access rule permits this login.
 func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.role >= r.Role }
 
 // This test tries every RPC, Redis command and HTTP route with every role and without a login,
@@ -120,11 +118,9 @@ func adminOf(t *testing.T, addr string) string {
 // oversized field, so that the server rejects it.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
-// packages maps the standard gRPC services to their protobuf packages.
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
 
-// call reports whether the server rejects the caller as unauthorized. Any other reply means that
-// the caller was authorized.
+// call sends one RPC and reports whether the server rejected the caller as unauthorized.
 func call(ctx context.Context, transport http.RoundTripper, addr, name, token string) (refused bool, err error) {
 	body := append([]byte{0, 0, 0, 0, 0}, requests[name]...)
 	binary.BigEndian.PutUint32(body[1:], uint32(len(body)-5))
@@ -144,7 +140,8 @@ func call(ctx context.Context, transport http.RoundTripper, addr, name, token st
 	}
 	defer rep.Body.Close()
 	if rep.Header.Get("Grpc-Status") == "" {
-		// Read the first byte of a message, or else the trailers.
+		// The status arrives in the trailers if there is no message, so read until a message starts
+		// or the body ends.
 		if _, err := rep.Body.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
@@ -200,11 +197,11 @@ func (l login) tryCommands(t *testing.T, addr string) {
 	l.command(t, addr, "HINCRBY", 3)
 	for _, name := range access.Names(access.Redis) {
 		if name == "HELLO" && l.role == access.Open {
-			continue // HELLO is a login command, with its own error for a missing login
+			continue // without credentials, HELLO returns a different error from other commands
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
-			rule = access.RaiseRule // the counter already exists, so the command advances it
+			rule = access.RaiseRule // the counter already exists, so the rule for advancing applies, not the one for seeding
 		}
 		var reply string
 		for args := range 4 {

@@ -22,7 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// startSecure starts a cluster with a certificate for each node.
 func startSecure(t *testing.T, ca *certstest.Authority) *Cluster {
 	t.Helper()
 	c := StartFor(t, Options{

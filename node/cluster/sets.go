@@ -17,7 +17,6 @@ import (
 // yet.
 const createPause = 50 * time.Millisecond
 
-// createSets registers every Set except the first in the directory.
 func createSets(ctx context.Context, sets int, storesOf func(set string) []string) error {
 	for n := 1; n < sets; n++ {
 		if err := createSet(ctx, storesOf(setName(0)), setName(n), storesOf(setName(n))); err != nil {

@@ -21,7 +21,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// unauthenticatedMemoryLimit is how much memory a node may use for clients that have not logged in.
 const unauthenticatedMemoryLimit = 100 << 20
 
 // Unauthenticated clients send large requests that they never finish, on every port.

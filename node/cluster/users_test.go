@@ -23,7 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// users adds and removes users through an AllocSvr, as seqctl does.
+// This helper adds and removes users through an AllocSvr, as seqctl does.
 type users struct {
 	t     *testing.T
 	conn  *rpc.AdminConn
@@ -40,7 +40,6 @@ func usersOf(t *testing.T, addr string) *users {
 	return &users{t: t, conn: conn}
 }
 
-// add creates a user and returns its token.
 func (u *users) add(user *seqpb.User) string {
 	u.t.Helper()
 	token := ""

@@ -65,7 +65,6 @@ func parsePeer(s string) (Peer, error) {
 	return p, nil
 }
 
-// name validates the name of a node, a Set or a cluster.
 func name(s string) error {
 	if s == "" {
 		return errors.New("must be given")

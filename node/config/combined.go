@@ -15,7 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-// Combined is the configuration of seqsvr run. Check completes both tiers from it.
+// Combined is the configuration of seqsvr run, which runs a StoreSvr and an AllocSvr in one
+// process. The Check method derives the configuration of each.
 type Combined struct {
 	Store StoreSvr
 	Alloc AllocSvr
@@ -28,11 +29,13 @@ type Combined struct {
 	redisAdvertise            string
 	peers                     []string
 	arenaDir, tlsDir          string
-	// storeFlags are the store's own keys, including those that mirror the AllocSvr's.
+	// storeFlags holds the StoreSvr's settings, including its copies of those shared with the
+	// AllocSvr.
 	storeFlags *pflag.FlagSet
 }
 
-// derivedKeys are set from other keys, as are all listen and advertise addresses of the tiers.
+// derivedKeys lists the settings that are computed from other settings. The listen and advertise
+// addresses of both servers are computed too.
 var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
 
 func isDerived(flag string) bool {
@@ -114,7 +117,7 @@ func (c *Combined) Check(k *Keys) error {
 	return errors.Join(problems...)
 }
 
-// mirrorSharedKeys gives the store the values of the keys that both tiers declare.
+// mirrorSharedKeys copies the settings that both servers declare to the StoreSvr's configuration.
 func (c *Combined) mirrorSharedKeys(k *Keys) (err error) {
 	c.storeFlags.VisitAll(func(f *pflag.Flag) {
 		shared := k.fs.Lookup(f.Name)
@@ -143,7 +146,8 @@ func (c *Combined) allocKeys(k *Keys) *Keys {
 
 func storeKeys(k *Keys) *Keys { return k.renamed(map[string]string{"rpc-listen": "store-listen"}) }
 
-// arenaPath depends on the data directory, so that unrelated nodes with default names can share a machine.
+// arenaPath includes a hash of the data directory's path, so that unrelated nodes with default
+// names can share a machine.
 func (c *Combined) arenaPath() string {
 	sum := sha256.Sum256([]byte(c.Store.Data))
 	path := region.DefaultPath(c.Alloc.Cluster, fmt.Sprintf("%s-%x", c.Alloc.Node, sum[:4]), "arena")

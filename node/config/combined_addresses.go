@@ -30,7 +30,6 @@ func (c *Combined) declareAddresses(fs *pflag.FlagSet) {
 	fs.Lookup("admin-on-rpc").DefValue = "true"
 }
 
-// resolveAddresses fills in the addresses and the membership of both tiers.
 func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	a, s := &c.Alloc, &c.Store
 	if problems = c.resolveMembers(k); problems != nil {
@@ -90,11 +89,10 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	return problems
 }
 
-// listener is one port of a combined node.
 type listener struct {
 	flag              string
 	listen, advertise *string
-	// offset is added to the client port to get the default of an internal port. It is 0 for public
+	// An internal port defaults to the client port plus this offset. The offset is 0 for public
 	// ports.
 	offset int
 }
@@ -119,7 +117,6 @@ func (c *Combined) listeners() []listener {
 	}
 }
 
-// withHost completes an address that is only a port.
 func withHost(host, addr string) string {
 	if _, err := strconv.Atoi(addr); err == nil {
 		return net.JoinHostPort(host, addr)
@@ -127,7 +124,6 @@ func withHost(host, addr string) string {
 	return addr
 }
 
-// resolveHosts applies the defaults of advertise_host and listen_host.
 func (c *Combined) resolveHosts(k *Keys, clientHost string) []error {
 	if !wildcard(clientHost) {
 		c.listenHost = cmp.Or(c.listenHost, clientHost)
@@ -151,7 +147,7 @@ func (c *Combined) resolveHosts(k *Keys, clientHost string) []error {
 	return nil
 }
 
-// resolveMembers expands peers and join to the stores' addresses.
+// resolveMembers derives the stores' addresses from the "peers" and "join" settings.
 func (c *Combined) resolveMembers(k *Keys) (problems []error) {
 	if len(c.peers) > 0 && len(c.Join) > 0 {
 		return []error{k.Problem("join", "cannot be combined with peers: peers bootstraps a new cluster, join enters an existing one")}

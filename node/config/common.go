@@ -51,7 +51,6 @@ func (l *Log) Logger() (*zap.Logger, error) {
 	return c.Build()
 }
 
-// endpoint is a listen address and the corresponding advertised address.
 type endpoint struct {
 	flag              string // flag prefix: "rpc" declares --rpc-listen and --rpc-advertise
 	listen, advertise *string

@@ -23,7 +23,8 @@ type Keys struct {
 	fs     *pflag.FlagSet
 	source map[string]string // keyed by flag name; no entry means the default value
 	file   string
-	// names maps a tier's flag names to those of the binary that embeds the tier.
+	// This maps StoreSvr or AllocSvr flag names to the corresponding flag names of the combined
+	// binary.
 	names    map[string]string
 	warnings *[]error
 }
@@ -51,7 +52,6 @@ func isSecret(f *pflag.Flag) bool { return len(f.Annotations[secretAnnotation]) 
 
 func fileKey(flag string) string { return strings.ReplaceAll(flag, "-", "_") }
 
-// flagOf returns the flag name for a configuration file key.
 func flagOf(key string) string { return strings.ReplaceAll(key, "_", "-") }
 
 // EnvName is the environment variable of a key.
@@ -59,7 +59,6 @@ func EnvName(flag string) string {
 	return "SEQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// given reports whether a key was set by a flag, the environment or the file.
 func (k *Keys) given(flag string) bool { return k.source[flag] != "" }
 
 // Load sets each key that has no flag from the environment or, failing that, from the file. file
@@ -162,7 +161,6 @@ func pasteHint(text []byte) string {
 	return ""
 }
 
-// scalars returns the strings of a YAML scalar or list.
 func scalars(n *yaml.Node) ([]string, error) {
 	switch n.Kind {
 	case yaml.ScalarNode:
@@ -255,15 +253,15 @@ func (k *Keys) Warnings(environ []string) []error {
 	return warnings
 }
 
-// renamed returns a view that reports problems under other flag names.
+// renamed returns a copy of k that uses the given flag names in error messages.
 func (k *Keys) renamed(names map[string]string) *Keys {
 	view := *k
 	view.names = names
 	return &view
 }
 
-// absolutePaths resolves paths against the configuration file if they were set there,
-// and otherwise against the working directory.
+// absolutePaths makes path settings absolute. A path from the configuration file is relative to
+// that file's directory; any other path is relative to the working directory.
 func (k *Keys) absolutePaths(flags ...string) error {
 	for _, flag := range flags {
 		value := k.fs.Lookup(flag).Value
@@ -296,7 +294,6 @@ func (k *Keys) suggest(key string) string {
 	return fmt.Sprintf(": did you mean %q?", best)
 }
 
-// distance returns the edit distance between two strings.
 func distance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {

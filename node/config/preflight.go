@@ -67,7 +67,6 @@ func (c *StoreSvr) checkDirs(k *Keys) error {
 	return nil
 }
 
-// nearestExisting returns dir or, if it is missing, its nearest existing parent.
 func nearestExisting(dir string) string {
 	for dir != filepath.Dir(dir) {
 		if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -133,7 +132,7 @@ func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, other.describe(k)))
 			case k.given(other.flag):
 				problems = append(problems, k.Problem(other.flag, "port %d is also used by %s", port, l.describe(k)))
-			default: // Two defaults collide only if one is derived from the client port.
+			default: // Neither port was set explicitly, so one of them was derived from the "listen" setting.
 				problems = append(problems, k.Problem("listen", "%s and %s would share port %d", l.describe(k), other.describe(k), port))
 			}
 		}
@@ -141,7 +140,6 @@ func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 	return problems
 }
 
-// describe names a listener and, if the user has not set it, where its port comes from.
 func (l listener) describe(k *Keys) string {
 	switch {
 	case k.given(l.flag):

@@ -66,13 +66,12 @@ func (c *AllocSvr) parseSpaceSettings() (map[string]allocsvr.SpaceConfig, error)
 	return all, nil
 }
 
-// spaceSettings applies one space's KEY=VALUE overrides to the node's settings.
 func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, err error) {
 	steps, requests := c.Steps, c.Requests
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	steps, requests = c.Steps, c.Requests // Declare reset both to the defaults
+	steps, requests = c.Steps, c.Requests // declaring the flags has overwritten both values with the defaults
 	changed := map[string]bool{}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
@@ -96,8 +95,8 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	}
 	adapts := changed["step_min"] || changed["step_max"] || changed["step_target"]
 	if steps.Policy == policyAuto {
-		// Infer the policy from the step keys that the space sets. If it sets none, the node's
-		// steps apply.
+		// Infer the step policy from the step settings that the space overrides. Without overrides,
+		// the node's settings apply.
 		switch {
 		case changed["step"]:
 			steps.Policy = policyFixed

@@ -22,9 +22,9 @@ type Steps struct {
 }
 
 const (
-	// policyAuto uses fixed steps for uids and adaptive steps for names. There are many
-	// conversations and most are slow, so a machine loss should skip only a few numbers of each,
-	// not a whole step.
+	// policyAuto reserves ranges of a fixed size for uids, and of a size that follows the
+	// allocation rate for names. Most names are rarely used conversations, so small ranges keep
+	// their gaps small after a machine loss.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"

@@ -45,7 +45,7 @@ type StoreSvr struct {
 }
 
 const (
-	// raftTimeoutMin is what the minimum lease_ttl allows.
+	// raftTimeoutMin is low enough to be used with the shortest allowed lease_ttl.
 	raftTimeoutMin = 20 * time.Millisecond
 	// trailingLogsMin is twice the number of entries that a leader can have in flight to a
 	// follower. See storesvr.Config.
@@ -144,8 +144,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	return errors.Join(problems...)
 }
 
-// checkLimits applies the store's own rules. It first shortens the default of raft_timeout
-// to what lease_ttl allows.
+// checkLimits validates the limits of storesvr.Config. If raft_timeout is not set, it first reduces
+// the default to the maximum that lease_ttl allows.
 func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 	if k.given("raft-timeout") {
 		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)

@@ -49,7 +49,6 @@ const (
 // expiryCritical is the remaining validity below which a certificate is a critical problem.
 const expiryCritical = 24 * time.Hour
 
-// inspection collects the problems of one Set.
 type inspection struct {
 	*Set
 	now   time.Time
@@ -58,7 +57,7 @@ type inspection struct {
 
 func (s *inspection) add(p Problem, what string, args ...any) {
 	p.Set, p.What = s.Name, fmt.Sprintf(what, args...)
-	if !slices.Contains(s.found, p) { // Both tiers of one process report its certificate.
+	if !slices.Contains(s.found, p) { // A combined node's StoreSvr and AllocSvr report the same certificate problem.
 		s.found = append(s.found, p)
 	}
 }
@@ -220,7 +219,8 @@ func (s *inspection) checkFiles() {
 	}
 }
 
-// checkBackupCoverage reports a problem if the backups are outdated and no store has a current one.
+// checkBackupCoverage reports a problem if a store considers its backup outdated and no store has
+// an up-to-date one.
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {

@@ -51,7 +51,6 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 	return notAllocated(err)
 }
 
-// callAdmin makes a unary admin call through API.admin, and converts a refusal to an error.
 func callAdmin[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
 	return r, err

@@ -37,7 +37,8 @@ type Config struct {
 	Ids seqpb.Ids
 	// HTTPAddr is the advertised HTTP address. Its host name is accepted in the Host header.
 	HTTPAddr string
-	// AllowedHosts and the names in Certs, which may be nil, are also accepted in the Host header.
+	// The Host header may also name one of AllowedHosts, or a host in the node's certificate. Certs
+	// may be nil.
 	AllowedHosts []string
 	Certs        *certs.Own
 	// Dialer connects to other nodes for admin calls.
@@ -50,7 +51,7 @@ type Config struct {
 type API struct {
 	cfg      Config
 	mux      *http.ServeMux
-	patterns []string      // the patterns registered with mux
+	patterns []string
 	watches  chan struct{} // semaphore for open watch streams
 	lists    chan struct{} // semaphore for large bodies being read
 	overview overview
@@ -62,17 +63,15 @@ const (
 	callTimeout = 5 * time.Second
 	// bodyMax limits the size of a request body, and listMax that of a body with a list of keys. At
 	// most listsMax large bodies are read concurrently.
-	bodyMax  = 4 << 10
-	listMax  = 256 << 10
-	listsMax = 64
-	// watchesMax bounds the event streams of a node.
+	bodyMax    = 4 << 10
+	listMax    = 256 << 10
+	listsMax   = 64
 	watchesMax = 1000
 )
 
 //go:embed openapi.json
 var openAPI []byte
 
-// route is one operation of the API.
 type route struct {
 	method, path string
 	serve        func(http.ResponseWriter, *http.Request) error
@@ -159,7 +158,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func writeJSON(w http.ResponseWriter, v any) error {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // only the connection can fail
+	_ = json.NewEncoder(w).Encode(v) // an error can only mean that the client has disconnected
 	return nil
 }
 

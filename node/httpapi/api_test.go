@@ -28,7 +28,6 @@ func start(t *testing.T) (*cluster.Cluster, string) {
 	return c, "http://" + c.Endpoints().HTTP
 }
 
-// answer is an HTTP response with its JSON body decoded.
 type answer struct {
 	status int
 	kind   string

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// newIDsRequest is a seqpb.NewIdsRequest whose kind is in the path.
+// newIDsRequest is the JSON form of seqpb.NewIdsRequest. The ID kind comes from the URL path.
 type newIDsRequest struct {
 	Count        uint32      `json:"count"`
 	Space        string      `json:"space"`

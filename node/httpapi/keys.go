@@ -15,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
-// keyList names the keys in a request body: either Key or Keys.
 type keyList struct {
 	Space string   `json:"space"`
 	Key   string   `json:"key"`
@@ -26,7 +25,7 @@ type allocRequest struct {
 	keyList
 	// N is how many numbers to allocate per key. The default is 1.
 	N json.Number `json:"n"`
-	// RequestID is for all keys, and RequestIDs has one for each.
+	// RequestID applies to all keys; RequestIDs gives each key its own ID.
 	RequestID  idText   `json:"request_id"`
 	RequestIDs []idText `json:"request_ids"`
 }
@@ -67,7 +66,6 @@ func (x *exchange) bodyKeys(l keyList) ([]string, error) {
 	return l.Keys, x.SetKeys(l.Space, l.Keys)
 }
 
-// queryKeys is bodyKeys for the query string.
 func (x *exchange) queryKeys() ([]string, error) {
 	keys := x.query["key"]
 	if len(keys) == 0 {
@@ -76,7 +74,6 @@ func (x *exchange) queryKeys() ([]string, error) {
 	return keys, x.SetKeys(x.query.Get("space"), keys)
 }
 
-// queryKey is queryKeys for exactly one key.
 func (x *exchange) queryKey() (string, error) {
 	keys, err := x.queryKeys()
 	if err != nil {
@@ -88,8 +85,8 @@ func (x *exchange) queryKey() (string, error) {
 	return keys[0], nil
 }
 
-// run executes the request. If single is set, it returns the only key's result or error; otherwise
-// it returns a results value.
+// run executes the request. For a single-key request it returns that key's result or error, and
+// otherwise the list of all results.
 func (x *exchange) run(keys []string, single bool, result func(key string, it *dispatch.Item) any) (any, error) {
 	if err := x.Run(); err != nil {
 		return nil, err
@@ -167,8 +164,8 @@ func (a *API) advance(x *exchange) (any, error) {
 	})
 }
 
-// readKeys sets the keys of a read from the query string of a GET or the body of a POST. list must
-// point into body.
+// readKeys takes the keys of a read request from the query string of a GET or the body of a POST.
+// The list parameter must point to a field of the body parameter.
 func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
 	if x.r.Method != http.MethodPost {
 		keys, err = x.queryKeys()
@@ -253,7 +250,7 @@ func (a *API) gaps(x *exchange) (any, error) {
 	})
 }
 
-// route answers from the SDK's routing table, which covers all Sets.
+// route looks up a key's owner in the SDK's route table, which covers all Sets.
 func (a *API) route(x *exchange) (any, error) {
 	text, err := x.queryKey()
 	if err != nil {

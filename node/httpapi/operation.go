@@ -14,18 +14,19 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// exchange is an HTTP request for an operation of the pipeline.
+// An exchange pairs an HTTP request with its request in the dispatch pipeline.
 type exchange struct {
 	*dispatch.Request
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// quoted is set if the caller requested sequence numbers as strings.
+	// This is true if the caller requested sequence numbers as JSON strings.
 	quoted bool
 }
 
-// operation routes a path to the pipeline operation that the access rules assign to it. The
-// handler returns the response body, or nil if it has written the response itself.
+// operation returns a route that runs the handler in the dispatch pipeline, under the access rule
+// for the path. The handler returns the response body, or nil if it has written the response
+// itself.
 func (a *API) operation(method, path string, handle func(*exchange) (any, error)) route {
 	op := dispatch.OperationOf(access.HTTP, method+" "+path)
 	if op == nil {
@@ -48,14 +49,14 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			return notAllocated(err)
 		case err == nil && body != nil:
 			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write(append(x.encode(body), '\n')) // only the connection can fail
+			_, _ = w.Write(append(x.encode(body), '\n')) // an error can only mean that the client has disconnected
 		}
 		return err
 	}}
 }
 
-// checkQuery refuses a query parameter that is a field of the body and has another value there.
-// Ignoring it would change the wrong counter, or by the wrong amount.
+// checkQuery rejects a query parameter that conflicts with the body field of the same name.
+// Ignoring the parameter could change the wrong counter, or change a counter by the wrong amount.
 func (x *exchange) checkQuery(body any) error {
 	if len(x.query) == 0 || len(x.query) == 1 && x.query.Has("numbers") {
 		return nil
@@ -66,7 +67,7 @@ func (x *exchange) checkQuery(body any) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)
 		isDefault := name == "space" && have == "" && want == terms.DefaultSpace
-		if want != "" && want != have && !isDefault && name != "key" && name != "keys" { // a body without keys fails anyway
+		if want != "" && want != have && !isDefault && name != "key" && name != "keys" { // keys given only in the query are rejected elsewhere
 			return badRequest("%s is in the query string: a POST takes it in the JSON body", name)
 		}
 	}
@@ -79,7 +80,7 @@ var sequenceField = regexp.MustCompile(`("(?:first|count|prev|from|to|before|cur
 
 // encode returns v as one line of JSON. Quoted numbers survive JavaScript, which rounds above 2^53.
 func (x *exchange) encode(v any) []byte {
-	b, _ := json.Marshal(v) // responses hold only text and integers
+	b, _ := json.Marshal(v) // cannot fail: responses hold only text and integers
 	if x.quoted {
 		b = sequenceField.ReplaceAll(b, []byte(`$1"$2"`))
 	}

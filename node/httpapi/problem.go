@@ -29,7 +29,7 @@ type problem struct {
 
 func (p *problem) Error() string { return p.Detail + ": " + p.Remedy }
 
-// SeqCode is the code under which the pipeline records the problem.
+// SeqCode returns the problem's result code, for the request pipeline to record.
 func (p *problem) SeqCode() seqpb.Code {
 	return seqpb.Code(seqpb.Code_value["CODE_"+strings.ToUpper(p.Kind)])
 }
@@ -38,7 +38,7 @@ func writeProblem(w http.ResponseWriter, err error) {
 	p := problemOf(err)
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(p.Status)
-	_ = json.NewEncoder(w).Encode(p) // only the connection can fail
+	_ = json.NewEncoder(w).Encode(p) // an error can only mean that the client has disconnected
 }
 
 func badRequest(format string, args ...any) *problem {
@@ -48,7 +48,7 @@ func badRequest(format string, args ...any) *problem {
 	}
 }
 
-// notAllocated returns the problem for a call that cannot have allocated numbers.
+// notAllocated converts an error to a response which states that no numbers were allocated.
 func notAllocated(err error) *problem {
 	p := *problemOf(err)
 	p.MayHaveAllocated = false

@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// assessHealth fills in the status's problems, and whether each Set is served.
 func (o *overview) assessHealth(s *answers.Console) {
 	if o.leases == nil {
 		o.leases = map[string]time.Time{}

@@ -21,7 +21,8 @@ const (
 	storeTimeout = time.Second
 )
 
-// overview caches the last status and, per Set, the latest lease expiry that a leader has reported.
+// This type caches the last status and, for each Set, the latest lease expiry that a leader has
+// reported.
 type overview struct {
 	mu     sync.Mutex
 	at     time.Time
@@ -119,8 +120,8 @@ func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
 	return rep.Sets[0]
 }
 
-// leads reports whether the store at addr claims to be the leader itself. Other stores' reports may
-// be stale.
+// leads reports whether a status lists the store at addr as the leader. Pass the address of the
+// store that sent the status, because its view of other stores may be stale.
 func leads(s *seqpb.SetStatus, addr string) bool {
 	for _, n := range s.Stores {
 		if n.Addr == addr {
@@ -132,8 +133,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf converts a Set's status. heard is nil if the status is the leader's; otherwise it holds the
-// addresses of the stores that answered.
+// setOf converts a Set's status. The map holds the addresses of the stores that answered, and is
+// nil if the status came from the leader.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {
@@ -148,8 +149,8 @@ func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	return answers.ConsoleSetOf(said)
 }
 
-// moves returns the migrations in progress. It returns none if the directory does not answer, which
-// is reported as a problem of the directory's Set.
+// moves returns the migrations in progress, or none if the directory Set does not answer. That
+// Set's own status reports the outage.
 func (a *API) moves(ctx context.Context) []answers.ConsoleMove {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

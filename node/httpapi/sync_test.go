@@ -26,7 +26,7 @@ func TestAThousandConversationsSyncInOneCall(t *testing.T) {
 		}
 		return a.body["results"].([]any)
 	}
-	post("advance", `,"to":100`) // a gap from 1 to 100
+	post("advance", `,"to":100`) // creates a gap from 1 to 100
 	post("alloc", `,"n":400`)
 	current, gaps, diff := post("current", ""), post("gaps", ""), post("diff", `,"last":`+string(lastJSON))
 	for i, key := range keys {

@@ -16,7 +16,7 @@ type trafficReply struct {
 	TimeMS   int64           `json:"time_ms"`
 	WindowMS int64           `json:"window_ms"`
 	Points   []traffic.Point `json:"points"`
-	// Missing are the AllocSvrs that did not report.
+	// Missing lists the AllocSvrs that did not report their traffic.
 	Missing []string `json:"missing"`
 }
 
@@ -50,7 +50,7 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
 	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Window.Milliseconds(), Missing: []string{}}
-	nodes := map[string]string{} // by address: a restarted node can briefly have two sessions
+	nodes := map[string]string{} // keyed by address, because a restarted node can briefly have two sessions
 	for _, set := range routes.Sets {
 		for _, n := range set.Nodes {
 			nodes[n.Addr] = n.ID
@@ -64,7 +64,7 @@ func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficR
 			rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Traffic: true})
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil || len(rep.Sets) > 0 { // An older release answers with the ordinary status.
+			if err != nil || len(rep.Sets) > 0 { // An older version does not support traffic requests, and returns the cluster status instead.
 				reply.Missing = append(reply.Missing, id)
 			}
 			samples = append(samples, rep.GetTraffic()...)

@@ -44,7 +44,6 @@ func (a *API) watch(x *exchange) (any, error) {
 
 var heartbeats = map[string]string{"": ":\n\n", "comment": ":\n\n", "event": "event: heartbeat\ndata: {}\n\n"}
 
-// eventStream encodes a watch as server-sent events.
 type eventStream struct {
 	*exchange
 	keys      []string

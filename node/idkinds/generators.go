@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Callers choose the names, so a node keeps only the most recently used generators of each kind. A
-// time slot generator takes 7 MB.
+// Callers can create any number of named generators, so a node keeps only the most recently used
+// ones of each kind. Time slot generators have a lower limit, because each takes 7 MB.
 const (
 	namedMax          = 1024
 	namedTimeSlotsMax = 16
@@ -18,7 +18,7 @@ const (
 
 type generatorKey struct{ kind, space, name string }
 
-// running is a generator and the value of Service.uses at its last use.
+// This type pairs a generator with the logical time of its last use, for LRU eviction.
 type running struct {
 	*Generator
 	used uint64
@@ -85,7 +85,8 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	return g, nil
 }
 
-// started returns the running generator for at, or nil if there is none.
+// started returns the running generator with the given key, or nil if there is none, and records
+// the use.
 func (s *Service) started(at generatorKey) (*Generator, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -40,7 +40,8 @@ type Message struct {
 	above        int64
 }
 
-// Above requests IDs greater than floor, which only segments support. A floor of 0 has no effect.
+// Above returns a copy of m that requests IDs greater than the given minimum. Only segment IDs
+// support a minimum, and 0 means none.
 func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	switch {
 	case floor > 0 && k.Name != "segment":

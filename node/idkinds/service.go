@@ -30,11 +30,12 @@ const (
 // and name, on first use.
 type Service struct {
 	client func(context.Context) (*client.Client, error)
-	// starting is a lock held while a generator starts, which may involve calls to the cluster.
+	// This channel is a lock that is held while a generator starts, which may involve calls to the
+	// cluster.
 	starting chan struct{}
 
 	mu sync.Mutex
-	// generators is nil after Close.
+	// nil after Close
 	generators map[generatorKey]*running
 	uses       uint64
 }
@@ -90,7 +91,7 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	reply := &seqpb.NewIdsReply{Ids: make([]*seqpb.Id, q.Count)}
 	for i := range reply.Ids {
 		text, err := g.Next(ctx, message)
-		if errors.Is(err, ids.ErrClosed) { // evicted during this call
+		if errors.Is(err, ids.ErrClosed) { // the generator was evicted during this call
 			if g, err = s.generator(ctx, kind, at); err == nil {
 				text, err = g.Next(ctx, message)
 			}
@@ -105,8 +106,9 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	return reply, nil
 }
 
-// mayStartAbove applies the access rules of Advance, because generators use the node's own
-// credentials. A caller that may not advance counters may only seed an unused one.
+// mayStartAbove checks that the caller may request IDs above the given minimum. Generators use the
+// node's credentials, so the caller's role must be checked here. A caller without permission to
+// advance counters may only set the start of an unused counter.
 func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
 	if floor == 0 {
 		return nil

@@ -19,7 +19,6 @@ var axe string
 const audit = `axe.run(document, {resultTypes: ["violations"]}).then(r => r.violations.filter(v => v.impact === "serious" || v.impact === "critical")
 	.map(v => v.id + ": " + v.nodes.map(n => n.target + " " + n.failureSummary).join("; ")).join("\n"))`
 
-// checkAccessibility fails the test if axe-core finds a serious or critical violation.
 func (p page) checkAccessibility(state string) {
 	p.Helper()
 	var found string
@@ -79,7 +78,7 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 			p.click(`[data-alloc="a2"] button`)
 			p.sees("#ask", "drain a2")
 			p.checkAccessibility("a question")
-			p.click("#ask .acts button") // the Cancel button
+			p.click("#ask .acts button")
 			p.run(`fetch = () => Promise.reject(new Error("cut off"))`)
 			p.sees("#verdict", "No answer")
 			p.checkAccessibility("stale")

@@ -31,7 +31,7 @@ func TestConsoleShowsAndAbortsMigration(t *testing.T) {
 	p.click("#moves [data-abort]")
 	p.sees("#ask", "set abort 7")
 	p.click("#ask .main")
-	p.sees("#done", "there is no move 7") // the cluster's reply, since the migration is fake
+	p.sees("#done", "there is no move 7") // the real cluster does not know the fake migration
 }
 
 func TestConsoleReportsUnknownOutcomeOfUnansweredAction(t *testing.T) {

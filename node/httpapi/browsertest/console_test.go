@@ -23,8 +23,7 @@ import (
 // pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
 const pageTimeout = 60 * time.Second
 
-// bin is the directory of the built binaries. cluster is shared by all tests, except those that
-// need to stop their own.
+// All tests share the built binaries and one cluster. A test that stops a cluster starts its own.
 var (
 	bin     string
 	cluster *dev
@@ -62,7 +61,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if _, err := exec.LookPath("chromium"); err != nil {
-		return m.Run() // every test skips itself
+		return m.Run() // without Chromium, every test is skipped
 	}
 	dir, err := os.MkdirTemp("", "seqsvr-browser-")
 	if err != nil {
@@ -135,7 +134,6 @@ func (p page) click(selector string) {
 	p.do(chromedp.Click(selector, chromedp.ByQuery, chromedp.NodeEnabled))
 }
 
-// sees waits until the selected element contains the text.
 func (p page) sees(selector, text string) {
 	p.Helper()
 	var got string
@@ -149,7 +147,7 @@ func (p page) sees(selector, text string) {
 }
 
 func TestDemoDetectsAndFetchesLostMessage(t *testing.T) {
-	p := open(t, "") // the default view
+	p := open(t, "")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
 	p.sees("#phone1 .chat", "Dinner?")
@@ -167,7 +165,7 @@ func TestDemoShowsNoGapAfterProcessKill(t *testing.T) {
 	p.click("#kill")
 	p.sees("#service", "killed")
 	p.sees("#say", "resumed at 2")
-	p.sees("#phone0 .chat", "Where?") // sent during the outage
+	p.sees("#phone0 .chat", "Where?") // this message was sent during the outage
 	p.do(chromedp.Navigate(cluster.address + "#overview"))
 	p.sees("#events", "restarted")
 }
@@ -227,7 +225,7 @@ func TestWriteREADMEPictures(t *testing.T) {
 			picture, err = cdp.CaptureScreenshot().WithFormat(cdp.CaptureScreenshotFormatWebp).WithQuality(80).Do(ctx)
 			return err
 		}))
-		p.sees("#phone1 header", "missing 4") // still shown, so the screenshot captured it
+		p.sees("#phone1 header", "missing 4") // the notice is still visible, so the screenshot includes it
 		if err := os.WriteFile("../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +239,7 @@ func TestConsoleDrainsAndUndrainsNode(t *testing.T) {
 	p.sees("#ask", "drain a2") // the dialog shows the equivalent seqctl command
 	p.click("#ask .main")
 	p.sees("#done", "no number lost")
-	p.sees("#answer", " ms") // the release produced a store latency sample
+	p.sees("#answer", " ms") // the drain made a store request, so a latency is shown
 	p.sees(`[data-alloc="a2"]`, "drained")
 	p.click(`[data-alloc="a2"] button`)
 	p.click("#ask .main")
@@ -293,7 +291,6 @@ func TestConsoleUpdatesKeyViewLive(t *testing.T) {
 	p.sees("#hint", "abc")
 }
 
-// seqctl runs seqctl and returns its output.
 func seqctl(t *testing.T, token string, args ...string) string {
 	t.Helper()
 	c := exec.Command(filepath.Join(bin, "seqctl"), append([]string{"--server", cluster.server, "--timeout", "30s"}, args...)...)

@@ -77,7 +77,7 @@ type fixture struct {
 	conn *rpc.AdminConn
 	sdk  *client.Client
 	web  *http.Client
-	used uint64 // number of candidate keys generated so far
+	used uint64
 }
 
 func must(t *testing.T, err error) {
@@ -101,8 +101,8 @@ func start(t *testing.T) *fixture {
 		Sets: 2, Stores: 1, Allocs: nodes / 2, Sections: sections, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		LeaseTTL: 10 * time.Second,
 		Alloc: func(c *node.AllocConfig) {
-			c.Neighbours = nil                              // forward over the network
-			c.RedisDatabases = map[int][]string{2: {"uid"}} // uids only, as on the other protocols
+			c.Neighbours = nil                              // make nodes forward requests over the network
+			c.RedisDatabases = map[int][]string{2: {"uid"}} // Redis database 2 accepts only uids, like the uid space of other protocols
 		},
 	})}
 	var err error
@@ -190,7 +190,7 @@ func (f *fixture) keys(t *testing.T, space string, want place, n int) (keys []st
 	return keys, owner
 }
 
-// spent sums the quota that a user has used on all nodes, so that a duplicate charge at the owner
+// spent sums a user's quota usage over all nodes, so that a forwarded request that is charged twice
 // is detected.
 func (f *fixture) spent(u user) (units uint64) {
 	for i := range nodes {
@@ -199,7 +199,6 @@ func (f *fixture) spent(u user) (units uint64) {
 	return units
 }
 
-// metrics scrapes the node that clients call.
 func (f *fixture) metrics(t *testing.T) map[string]float64 {
 	t.Helper()
 	rep, err := f.fetch(t.Context(), admin, http.MethodGet, "/metrics", nil)

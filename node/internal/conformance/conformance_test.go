@@ -35,12 +35,13 @@ const (
 	unauthorized = seqpb.Code_CODE_UNAUTHORIZED
 )
 
-// operation is the expected behavior, written out here rather than read from the server's tables.
+// An operation describes the expected behavior of one API call, independently of the server's own
+// tables.
 type operation struct {
 	name string
 	role access.Role
 	arg  uint64
-	// after is the counter after the operation, which is also its result.
+	// This computes the counter's value after the operation, which is also the operation's result.
 	after func(before uint64) uint64
 	// costPerKey is the quota cost of each key. 0 means that the whole request costs one unit.
 	costPerKey uint64
@@ -82,7 +83,8 @@ func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
 	}
 }
 
-// seed advances key i to first+i, which also gives it a gap that ends there.
+// seed advances each key to its own value, counting up from the given one. This leaves a gap below
+// each value.
 func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (values []uint64) {
 	t.Helper()
 	var targets []client.Target
@@ -95,8 +97,8 @@ func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (
 	return values
 }
 
-// check makes a call on counters whose current values are in values, and updates that slice. It
-// then reads the counters back, to verify that a refused call changed nothing.
+// check makes a call and updates the expected counter values in place. It then reads the counters
+// back, to verify that a refused call changed nothing.
 func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values []uint64) {
 	t.Helper()
 	c.op, c.arg = op.name, op.arg
@@ -109,7 +111,7 @@ func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values [
 		want = outcome{ok, values, max(1, op.costPerKey*uint64(len(c.keys)))}
 	}
 	if want.code != ok && op.name == "advance" && p.name == "redis" && c.user.role == access.Allocate && inScope {
-		want.cost = uint64(len(c.keys)) // SET is admitted as a seed, and denied when it finds a counter
+		want.cost = uint64(len(c.keys)) // SET is charged before the server finds that the key exists and denies it
 	}
 	f.expect(t, p, c, want)
 	for i, key := range c.keys {
@@ -176,7 +178,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 func (f *fixture) testMixedBatch(t *testing.T) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		if p.name == "frames" {
-			return // frames clients split batches by owner
+			return // clients of the frames protocol split batches by owner themselves
 		}
 		var keys []string
 		for _, at := range slices.Repeat(places, 2) {
@@ -187,7 +189,8 @@ func (f *fixture) testMixedBatch(t *testing.T) {
 	})
 }
 
-// testRequestIDsAndGaps repeats one allocation after a gap over HTTP, gRPC and frames.
+// testRequestIDsAndGaps sends the same allocation request, which follows a gap, over HTTP, gRPC and
+// the frames protocol.
 func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
 	conn, err := rpc.Dialer{Token: admin.token}.Seq(f.Endpoints().RPC)
 	must(t, err)
@@ -271,8 +274,8 @@ func (f *fixture) testMetrics(t *testing.T) {
 	await(t, "new connections to be counted", func() bool { return connections("redis") == 1 && connections("grpc") == 1 })
 }
 
-// testCutover covers the protocols that refuse keys under cutover. Package cluster tests Redis
-// against a real old server.
+// testCutover checks that protocols other than Redis reject keys that are being migrated from a
+// Redis server. Package cluster tests the Redis protocol against a real server.
 func (f *fixture) testCutover(t *testing.T) {
 	old, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)

@@ -23,20 +23,19 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// call is a request in terms that every protocol shares.
 type call struct {
 	user      user
 	op, space string
 	keys      []string
-	// arg is the count of alloc, or the target of advance.
+	// how many numbers to allocate, or the value to advance to
 	arg uint64
-	// owner is where frames clients send the call.
+	// address of the keys' owner, which clients of the frames protocol call directly
 	owner string
 }
 
-// protocol makes calls over one wire protocol. do returns one number per key: the counter after the
-// call, or the end of the last gap (gaps), or the number of numbers after 0 (diff). Errors from the
-// server carry their code; all other errors count as unknown_result.
+// A protocol makes calls over one wire protocol. A call returns one number per key: the end of the
+// last gap for "gaps", the count of numbers above 0 for "diff", and otherwise the counter after the
+// call. Errors that do not come from the server count as unknown_result.
 type protocol struct {
 	name string
 	do   func(context.Context, *fixture, call) ([]uint64, error)
@@ -48,7 +47,7 @@ func (p protocol) offers(op string) bool {
 	switch p.name {
 	case "redis":
 		return op != "gaps" && op != "watch" && op != "diff"
-	case "frames": // the SDK combines current and gaps
+	case "frames": // no "diff" request exists; the SDK derives it from "current" and "gaps"
 		return op != "diff"
 	}
 	return true
@@ -173,7 +172,6 @@ func overSeq(ctx context.Context, c call, conn seqClient, watch func(*seqpb.Watc
 	return values, err
 }
 
-// httpBody has the fields of all responses.
 type httpBody struct {
 	Key, Kind, Detail    string
 	Prev, Count, Current uint64

@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// examples returns the command of each example.
 func examples(t *testing.T) map[string][]string {
 	const dir = "../../../client/examples/http/"
 	needs(t, "python3", "--version")
@@ -69,7 +68,8 @@ func (e *example) next(lines chan string) int64 {
 	}
 }
 
-// receive returns the next allocated number, once the watch has reached it.
+// receive returns the next allocated number, after waiting for the watching process to print it or
+// a higher one.
 func (e *example) receive() int64 {
 	e.t.Helper()
 	n := e.next(e.allocated)

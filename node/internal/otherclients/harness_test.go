@@ -35,7 +35,6 @@ func needs(t *testing.T, command ...string) {
 	}
 }
 
-// addUser makes the cluster require a login, and returns the token.
 func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
 	t.Helper()
 	admin, err := dialer.Admin(addr)
@@ -50,7 +49,6 @@ func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
 	return token
 }
 
-// startProcesses returns three AllocSvrs and a token for them.
 func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	t.Helper()
 	bin := t.TempDir()
@@ -63,7 +61,7 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
 }
 
-// faults are the node failures to test. Each uses new clients and a different node.
+// These are the node failures to test. Each uses new clients and a different node.
 var faults = []struct {
 	name         string
 	inject, heal func(*cluster.Process) error
@@ -72,7 +70,8 @@ var faults = []struct {
 	{"killed", (*cluster.Process).Kill, (*cluster.Process).Start},
 }
 
-// run starts a program that ends with the test, and passes each line of its output to printed.
+// run starts a program that is killed when the test ends, and passes each line of its output to the
+// callback.
 func run(t *testing.T, env []string, printed func(line string), command ...string) (stdin io.Writer) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
@@ -91,7 +90,7 @@ func run(t *testing.T, env []string, printed func(line string), command ...strin
 	})
 	t.Cleanup(func() {
 		reading.Wait()
-		_ = cmd.Wait() // fails, because the process was killed
+		_ = cmd.Wait() // always an error, because the process was killed
 		if t.Failed() {
 			t.Logf("%q: %s", command, stderr.Bytes()[max(0, stderr.Len()-3000):])
 		}

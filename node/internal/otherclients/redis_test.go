@@ -20,7 +20,7 @@ type tally struct {
 	t      *testing.T
 	mu     sync.Mutex
 	issued map[string]string
-	// keys has the keys that each client has incremented since await began.
+	// the keys that each client has incremented during the current wait
 	keys map[string]map[string]int
 }
 
@@ -66,7 +66,8 @@ func (y *tally) await(when string, names []string) {
 	y.t.Logf("%s: all clients continued within %v", when, time.Since(start).Round(time.Second))
 }
 
-// documentedModes returns CLIENT/MODE for the table of clients in the reference.
+// documentedModes returns a CLIENT/MODE name for each client and mode listed in
+// docs/reference/redis.md.
 func documentedModes(t *testing.T) (names []string) {
 	page, err := os.ReadFile("../../../docs/reference/redis.md")
 	must(t, err)

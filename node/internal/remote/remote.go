@@ -24,7 +24,7 @@ func (dial SDK) client(ctx context.Context) (*client.Client, error) {
 	return c, err
 }
 
-// forward makes one batch call of the SDK for all items.
+// forward sends all items in one batch call through the SDK.
 func forward[Q, R any](ctx context.Context, dial SDK, items []*dispatch.Item,
 	call func(*client.Client, context.Context, []Q) ([]R, error), request func(*dispatch.Item) Q, result func(*dispatch.Item, *R),
 ) error {
