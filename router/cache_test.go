@@ -18,7 +18,7 @@ func TestCacheRoundTrips(t *testing.T) {
 	if _, err := Load(path); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("a missing file: %v", err)
 	}
-	for _, version := range []uint64{7, 8} { // the second save overwrites the first
+	for _, version := range []uint64{7, 8} {
 		want := demo(t)
 		want.Sets[0].Version = version
 		if err := Save(path, want); err != nil {

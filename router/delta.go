@@ -25,8 +25,9 @@ type SetDelta struct {
 	// Version is the version of the Set's routes. It is 0 if the Delta does not include the Set's
 	// owners; all following fields except Stores are then zero.
 	Version uint64
-	// If Since is 0, Changes lists every section in order. Otherwise Changes lists at least all
-	// sections that changed after version Since.
+	// Since is the version that the changes are relative to. If it is 0, the Changes field lists
+	// every section in order; otherwise it lists at least the sections that changed after that
+	// version.
 	Since uint64
 	// SectionCount is the Set's total number of sections, regardless of how many Changes lists.
 	SectionCount uint32
@@ -77,8 +78,8 @@ func (t *Table) SinceOf(set string, mapVersion, setVersion uint64) (Delta, bool)
 	return t.since(mapVersion, func(s *SetRoutes) (uint64, bool) { return setVersion, s.Name == set })
 }
 
-// since implements Since and SinceOf. It omits the owners of the Sets for which known returns
-// false.
+// This is the shared implementation of the Since and SinceOf methods. It omits the owners of each
+// Set for which the callback returns false.
 func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64, wanted bool)) (Delta, bool) {
 	d := Delta{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version}
 	withMap := mapVersion < t.Map.Version

@@ -15,11 +15,10 @@ var ErrHubClosed = errors.New("route hub is closed")
 type Hub struct {
 	current atomic.Pointer[publication]
 
-	mu     sync.Mutex // serializes calls to publish
+	mu     sync.Mutex // serializes updates of the table
 	closed bool
 }
 
-// publication is a published table with the channel that signals its replacement.
 type publication struct {
 	table *Table
 	// superseded is closed when another table is published or the hub is closed.
@@ -71,7 +70,7 @@ func (h *Hub) publish(t *Table) {
 	if t == last.table {
 		return
 	}
-	if h.closed { // keep the channel that Close has already closed
+	if h.closed { // reuse the closed channel, so that watchers never block on a closed hub
 		h.current.Store(&publication{table: t, superseded: last.superseded})
 		return
 	}

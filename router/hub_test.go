@@ -12,7 +12,6 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// advance returns a delta that assigns section 0 to owner at the given version.
 func advance(table *Table, version uint64, owner terms.SessionID) Delta {
 	s := table.Sets[0]
 	return Delta{Cluster: table.Cluster, ClusterID: table.ClusterID, MapVersion: 1, Sets: []SetDelta{{

@@ -50,7 +50,7 @@ func (t *Table) Merge(d Delta) (*Table, error) {
 	return New(d.Cluster, d.ClusterID, spaces, m, parts...)
 }
 
-// mergeMap returns the newer of the table's and the delta's Set maps, with that map's spaces.
+// mergeMap compares the table's Set map with the delta's, and returns the newer map and its spaces.
 func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	if len(d.Spaces) == 0 {
 		if d.MapVersion > t.Map.Version || !t.Known() {
@@ -87,7 +87,7 @@ func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	return t.Map, t.Spaces, nil
 }
 
-// merge returns r itself when the message has nothing newer.
+// merge returns the receiver unchanged if the delta has nothing newer.
 func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	if d.Version <= r.Version {
 		return r, nil
@@ -113,7 +113,7 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 			return nil, &ConflictError{Reason: fmt.Sprintf("set %q section %d: epoch %d at version %d, after epoch %d at version %d",
 				r.Name, c.Section, c.Epoch, d.Version, s.Epoch, r.Version)}
 		}
-		// An owner and epoch pair never recurs, so an equal pair means that the section has not
+		// A section never returns to an earlier owner and epoch, so if both are equal it has not
 		// changed.
 		if s.Owner != c.Owner || s.Epoch != c.Epoch {
 			*s = Section{Owner: c.Owner, Epoch: c.Epoch, Changed: d.Version}
@@ -122,9 +122,8 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// withStores returns r with the store addresses from d, which must belong to a Delta with the
-// newest Set map. If r already knows the Set's owners, it keeps its addresses, because they came
-// from the Set itself.
+// withStores returns the routes with the store addresses from d, which must come with the newest
+// Set map. Routes that already include owners keep their addresses, which came from the Set itself.
 func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r

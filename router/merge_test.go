@@ -96,7 +96,7 @@ func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
-		near, far := subscriber{&Table{}}, subscriber{&Table{}} // far also receives deltas from near
+		near, far := subscriber{&Table{}}, subscriber{&Table{}} // the second subscriber also receives deltas from the first
 		var sentNear, sentFar []Delta
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			switch rapid.SampledFrom([]string{"step", "step", "near", "far", "far from truth", "deliver near", "deliver far"}).Draw(t, "do") {
@@ -111,7 +111,7 @@ func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
 				if d, ok := near.table.SinceOf("s1", known.Map, known.Sets["s1"]); ok && near.table.Known() {
 					sentFar = append(sentFar, d)
 				}
-			case "far from truth": // lets far be newer than near, or older than near's first table
+			case "far from truth": // a delta directly from the stores, so that either subscriber can be ahead
 				if d, ok := w.table(t).Since(far.table.Versions()); ok {
 					sentFar = append(sentFar, d)
 				}

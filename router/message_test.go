@@ -31,7 +31,6 @@ func staggeredTable(t testing.TB) *Table {
 	return table
 }
 
-// overTheWire marshals and unmarshals a message, as sending it to a peer would.
 func overTheWire(t testing.TB, pb *seqpb.RouteTable) *seqpb.RouteTable {
 	t.Helper()
 	b, err := pb.Marshal(nil)

@@ -30,10 +30,9 @@ type Section struct {
 	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is at least the version at which Owner or Epoch last changed, and at most the Set's
-	// Version. It is 0 only if the section was never assigned, because an epoch never returns to 0.
-	// The sections with Changed > v therefore include every change that a reader at version v
-	// lacks.
+	// Changed is a version no older than the last change of Owner or Epoch, and no newer than the
+	// Set's Version. A reader at version v therefore needs only the sections with Changed > v. It
+	// is 0 only if the section was never assigned.
 	Changed uint64
 }
 
@@ -42,7 +41,7 @@ type SetRoutes struct {
 	Name string
 	// Version is 0 when only the Set's ranges are known, not its owners.
 	Version uint64
-	// Sections is indexed by terms.Section. Empty only when Version is 0.
+	// Sections is indexed by section number. It is empty only if Version is 0.
 	Sections []Section
 	// Nodes are sorted by session, and include every section's owner.
 	Nodes []Node
@@ -55,9 +54,9 @@ type SetRoutes struct {
 
 // Restores describes a Set's recent restores.
 type Restores struct {
-	// TimesMS is in Unix ms, ascending.
+	// TimesMS lists the times of the restores in Unix milliseconds, in ascending order.
 	TimesMS []int64
-	// Floor is the number above which previously unused keys start since the last restore.
+	// Floor is the counter value that the last restore gave to all unused keys.
 	Floor uint64
 }
 
@@ -71,7 +70,8 @@ type Table struct {
 	// Sets has one entry for each of Map.Sets, in the same order.
 	Sets []*SetRoutes
 
-	// entrySet has the index in Sets for each of Map.Entries, -1 for an unassigned one.
+	// entrySet maps each index of Map.Entries to an index of Sets, or to -1 if the entry is
+	// unassigned.
 	entrySet []int
 }
 
