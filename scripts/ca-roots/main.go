@@ -12,7 +12,7 @@ import (
 
 func main() {
 	for root := range bundle.Roots() {
-		if root.Constraint != nil { // PEM cannot express a root's constraint
+		if root.Constraint != nil { // skip roots with restricted trust, which PEM cannot express
 			continue
 		}
 		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {

@@ -32,7 +32,6 @@ func cliPage(ctx context.Context, dir string) (string, error) {
 	return b.String(), nil
 }
 
-// writeHelp writes the help of a command and of all commands below it.
 func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []string) error {
 	title := strings.Join(command, " ")
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, command[0]), slices.Concat(command[1:], []string{"--help"})...)

@@ -56,7 +56,7 @@ func run(ctx context.Context, check bool) error {
 	)
 }
 
-// update writes a page or, with check, only compares it.
+// update writes a page or, in check mode, only compares it with the existing file.
 func update(path, text string, check bool) error {
 	text = notice + text
 	if !check {
@@ -72,5 +72,4 @@ func update(path, text string, check bool) error {
 	return nil
 }
 
-// cell escapes plain text for a Markdown table.
 var cell = strings.NewReplacer("|", `\|`, "<", "&lt;", "*", `\*`, "\n", " ").Replace

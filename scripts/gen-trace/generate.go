@@ -82,8 +82,8 @@ func sizes(p params) []int {
 	return out
 }
 
-// talk spreads n messages of a conversation over the day in bursts: people reply within seconds,
-// and then go quiet.
+// talk spreads a conversation's n messages over the day, in bursts of quick replies separated by
+// idle periods.
 func talk(p params, rng *rand.Rand, conversation, n, members int) []testdata.Send {
 	var out []testdata.Send
 	for n > 0 {
@@ -117,7 +117,7 @@ func sortByTime(s []testdata.Send) {
 	slices.SortStableFunc(s, func(a, b testdata.Send) int { return cmp.Compare(a.At, b.At) })
 }
 
-// number assigns message indexes in time order.
+// This function numbers the messages in time order.
 func number(t *testdata.Trace) {
 	sortByTime(t.Sends)
 	for i := range t.Sends {
