@@ -96,7 +96,7 @@ func (d *Directory) without(name string) []SetInfo {
 	return slices.DeleteFunc(slices.Clone(d.Sets), func(s SetInfo) bool { return s.Name == name })
 }
 
-// publish sorts the Sets of next, validates it, and installs it as the next version.
+// publish validates the given Set map and Set list, and makes them the directory's next version.
 func (d *Directory) publish(next Published) error {
 	slices.SortFunc(next.Sets, func(a, b SetInfo) int { return strings.Compare(a.Name, b.Name) })
 	next.Map.Sets = nil

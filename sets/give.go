@@ -34,7 +34,8 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 	next.Entries = append(next.Entries, Entry{Range: r, Set: to})
 	next.sort()
 	next.merge()
-	// If part of r lies outside every entry, it extends the space, and Validate rejects the result.
+	// The result must cover the same positions as the old map, so this rejects a range that extends
+	// beyond its space.
 	if err := next.Validate(m.spaces()); err != nil {
 		return Map{}, err
 	}

@@ -55,9 +55,10 @@ const (
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver means that the chunk was decided and has ended, and that the directory no longer
-	// records the decision. Only a target Set that the coordinator abandoned can have missed the
-	// decision, and in that case the chunk was not committed.
+	// VerdictOver means that the chunk has ended and the directory no longer records whether it was
+	// committed. A Set that still waits for the decision can treat it as an abort: only an
+	// abandoned target Set can miss a decision, and a target is never abandoned with a committed
+	// chunk in progress.
 	VerdictOver Verdict = 3
 )
 
@@ -82,7 +83,8 @@ const (
 	PartKeysMin     = 1
 	PartKeysMax     = 1 << 17
 	PartKeysDefault = 4 << 10
-	// A chunk that is not sealed within the freeze timeout unfreezes automatically.
+	// The source Set pauses allocation on a chunk while it migrates. It resumes automatically if
+	// the chunk has not been sealed (made final for transfer) within the freeze timeout.
 	FreezeTimeoutMin     = 50 * time.Millisecond
 	FreezeTimeoutDefault = 3 * time.Second
 )
@@ -95,12 +97,13 @@ type Move struct {
 	Ranges []Range
 	State  MoveState
 	Reason string
-	// At and Next record the progress: everything before position Next of Ranges[At] has been
-	// migrated. When the migration is complete, At is len(Ranges) and Next is 0.
+	// The At and Next fields record the progress: the index of the current range in Ranges, and the
+	// first position in that range that has not been migrated. When the migration is complete, they
+	// are len(Ranges) and 0.
 	At   int
 	Next terms.Position
-	// Part is the number of the most recently opened chunk. While that chunk is in progress
-	// (PartState is not PartNone), PartRange begins at position Next of Ranges[At].
+	// Part is the number of the most recently opened chunk. While that chunk is in progress,
+	// PartRange begins at the first position that has not been migrated.
 	Part      Part
 	PartRange Range
 	PartState PartState
@@ -138,7 +141,6 @@ func (m *Move) Moved() []Range {
 	return moved
 }
 
-// advance moves At and Next past the committed chunk r.
 func (m *Move) advance(r Range) {
 	if r.Last < m.Ranges[m.At].Last {
 		m.Next = r.Last + 1

@@ -135,9 +135,9 @@ func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	return nil
 }
 
-// Verdict returns the decision for a chunk. An ended chunk is reported as aborted only until the
-// next chunk is opened or the migration is dropped from Moves. An abandoned target Set that returns
-// later than that gets VerdictOver.
+// Verdict returns the commit or abort decision for a chunk. The directory remembers an abort only
+// until the next chunk is opened or the migration's record is dropped. After that, the result is
+// VerdictOver.
 func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	m, listed := d.Move(id)
 	switch {

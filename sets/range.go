@@ -19,7 +19,7 @@ type Range struct {
 // whole64 is 2^64, the exclusive end of a range that reaches the last position.
 const whole64 = "18446744073709551616"
 
-// ErrBadRange is wrapped by every refusal of a range; the wrapping says why.
+// ErrBadRange is wrapped by every error about an invalid range.
 var ErrBadRange = errors.New("invalid range")
 
 // Whole returns the range of all positions of a space.
@@ -68,7 +68,8 @@ func (r Range) Text() string {
 	return lo + "-" + strconv.FormatUint(uint64(r.Last)+1, 10)
 }
 
-// In formats the range as SPACE:LO-HI. SPACE is the space's name, or its ID if it is not in spaces.
+// In formats the range as SPACE:LO-HI. SPACE is the space's name if the given list has the space,
+// and otherwise its ID.
 func (r Range) In(spaces []terms.Space) string {
 	for _, s := range spaces {
 		if s.ID == r.Space {
@@ -87,7 +88,7 @@ func Texts(ranges []Range, spaces []terms.Space) []string {
 	return out
 }
 
-// String is SPACE:LO-HI with the id of the space.
+// String formats the range as SPACE:LO-HI, where SPACE is the space's ID.
 func (r Range) String() string { return r.In(nil) }
 
 // Contains reports whether r contains position p of the given space.
@@ -105,7 +106,6 @@ func (r Range) Covers(o Range) bool {
 	return r.Space == o.Space && r.Lo <= o.Lo && o.Last <= r.Last
 }
 
-// compare orders by space, then by position.
 func (r Range) compare(o Range) int {
 	switch {
 	case r.Space != o.Space:

@@ -36,7 +36,6 @@ func IsNormal(ranges []Range) bool {
 	return true
 }
 
-// adjoins reports whether o begins immediately after r ends.
 func (r Range) adjoins(o Range) bool {
 	return r.Space == o.Space && r.Last < o.Lo && r.Last+1 == o.Lo
 }

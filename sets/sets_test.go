@@ -72,7 +72,7 @@ func TestSingleSetMapOwnsAllPositions(t *testing.T) {
 	}
 }
 
-// namesWhole covers space 2, so that the cases below are about space 1.
+// This entry covers all of space 2, so that the test cases need to describe only space 1.
 var namesWhole = Entry{Range: Whole(testSpaces[1]), Set: "a"}
 
 func uids(lo, last terms.Position, set string) Entry {

@@ -28,8 +28,8 @@ func CheckSpaces(spaces []terms.Space) error {
 	return nil
 }
 
-// AddSpace adds s to the cluster's existing spaces, which has lists. The directory Set owns the new
-// space until it is migrated. The ID in s is ignored.
+// AddSpace adds a space to the cluster, given the list of existing spaces. The directory Set owns
+// the new space until it is migrated. The ID in s is ignored.
 func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	if err := checkNameOf("space", s.Name); err != nil {
 		return err

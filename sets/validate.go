@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// String is SPACE:LO-HI=SET with the id of the space.
+// String formats the entry as SPACE:LO-HI=SET, where SPACE is the space's ID.
 func (e Entry) String() string { return e.in(nil) }
 
 func (e Entry) in(spaces []terms.Space) string {
@@ -50,7 +50,7 @@ func (m *Map) Validate(spaces []terms.Space) error {
 	return nil
 }
 
-// validateForm checks what Lookup relies on: order and unique names.
+// validateForm checks that the map is sorted and its Set names are unique, as Map.Lookup requires.
 func (m *Map) validateForm() error {
 	for i, name := range m.Sets {
 		switch {
