@@ -76,11 +76,11 @@ type alloc struct {
 	lostKeys  []*seqpb.KeyRef // keys that a previous owner held
 	acked     uint64
 	sent      uint64
-	// holds maps each held key to its last issued number, which is sent to the store on release.
-	holds map[terms.Key]terms.Seq
-	quiet bool // suppresses heartbeats
-	keep  bool // ignores revocations and freezes
-	// releasedChunks records the migration chunks whose keys have been released.
+	// This maps each held key to its last issued number, which is sent to the store when the key is
+	// released.
+	holds          map[terms.Key]terms.Seq
+	quiet          bool // suppresses heartbeats
+	keep           bool // ignores revocations and freezes
 	releasedChunks map[[2]uint64]bool
 	done           chan struct{}
 }
@@ -100,16 +100,13 @@ func (g *group) attachAt(lead func() *Node, h *seqpb.Hello) *alloc {
 	return a
 }
 
-// owner attaches one AllocSvr and waits until it owns all sections.
 func (g *group) owner(node string) *alloc { return g.owners(node)[0] }
 
-// pair attaches two AllocSvrs and waits until each owns half of the sections.
 func (g *group) pair() (a, b *alloc) {
 	all := g.owners("a1", "a2")
 	return all[0], all[1]
 }
 
-// owners attaches AllocSvrs and waits until they share the sections.
 func (g *group) owners(nodes ...string) (all []*alloc) {
 	g.t.Helper()
 	for _, n := range nodes {
@@ -131,7 +128,7 @@ func (g *group) owners(nodes ...string) (all []*alloc) {
 func (a *alloc) open(h *seqpb.Hello) {
 	n := a.lead()
 	if h.ResumeSession != 0 && h.Pass == nil {
-		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node) // a real AllocSvr keeps the pass in its arena
+		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node) // a real AllocSvr keeps this session credential in shared memory
 	}
 	a.pipe = dialSession(n)
 	a.pipe.up <- &seqpb.SessionUp{Hello: h}
@@ -198,7 +195,6 @@ func (a *alloc) beat(p *pipe) {
 	}
 }
 
-// execute sends ops as one batch.
 func (a *alloc) execute(ops ...state.Op) (state.Reply, error) {
 	a.mu.Lock()
 	a.seq++
@@ -232,7 +228,6 @@ func executeBatch(n *Node, cluster string, b state.Batch) (state.Reply, error) {
 	return codec.DecodeReply(rep.Outcome)
 }
 
-// extend reserves a range for a key of the default uid space.
 func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	a.t.Helper()
 	rep, err := a.execute(state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Cur: a.held(k), Step: step})
@@ -246,7 +241,7 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// issues records that all numbers of k up to last have been issued.
+// This method simulates issuing all numbers of k up to the given one.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -271,7 +266,6 @@ func (a *alloc) held(k terms.Key) terms.Seq {
 	return a.holds[k]
 }
 
-// holding returns a copy of the holds map.
 func (a *alloc) holding() map[terms.Key]terms.Seq {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -295,7 +289,6 @@ func (a *alloc) epoch(sec terms.Section) terms.Epoch {
 	return 0
 }
 
-// anyKey returns a key in one of the AllocSvr's sections.
 func (a *alloc) anyKey() terms.Key {
 	for i := range uint64(16) {
 		if a.epoch(uid(i*256).Section(16)) != 0 {
@@ -332,7 +325,6 @@ func (a *alloc) releaseRevoked() {
 	a.releaseFrozen(d)
 }
 
-// releaseOps returns the operations that release the held keys selected by the filter.
 func (a *alloc) releaseOps(of func(terms.Key) bool) (ops []state.Op) {
 	for k, cur := range a.holding() {
 		if of(k) {
@@ -342,7 +334,6 @@ func (a *alloc) releaseOps(of func(terms.Key) bool) (ops []state.Op) {
 	return ops
 }
 
-// releaseFrozen releases the held keys that lie in frozen migration chunks.
 func (a *alloc) releaseFrozen(d *seqpb.Directive) {
 	for _, f := range d.Frozen {
 		id := [2]uint64{f.Move, uint64(f.Part)}

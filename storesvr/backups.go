@@ -11,20 +11,20 @@ import (
 )
 
 const (
-	// catchUpTimeout bounds how far behind the leader a store's backup may be.
+	// catchUpTimeout limits how long a store waits to catch up with the leader before it writes a
+	// backup.
 	catchUpTimeout = 2 * time.Second
 	catchUpPoll    = 20 * time.Millisecond
 )
 
-// backupSource adapts a store to the interface that backup.Keeper needs.
 type backupSource struct {
 	*raftnode.Group
 	node *Node
 }
 
 // AwaitCurrent waits until this store has applied everything that the leader had applied at the
-// time of the call. A follower must ask the leader, because heartbeats arrive no matter how far it
-// lags.
+// time of the call. A follower must ask the leader for its index, because receiving heartbeats does
+// not prove that the follower is up to date.
 func (s backupSource) AwaitCurrent(ctx context.Context) error {
 	n := s.node
 	if err := n.Ready(); err != nil {

@@ -58,8 +58,8 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 		n, other := g.leader(), g.leader().passOf(2, "a2")
 		last := metaOf(t, n).Sessions[1].LastBatch
 
-		// If accepted, a forged release would lower a bound, and the highest batch number would
-		// block all later batches.
+		// These forged batches must be rejected. The first would lower a key's reserved bound, and
+		// the second uses the highest batch number, which would block all later batches.
 		for _, pass := range [][]byte{nil, other} {
 			for _, b := range []state.Batch{
 				{Session: 1, Incarnation: 1, Seq: last + 1, Ops: []state.Op{{Kind: state.OpReturn, Key: uid(1), Epoch: 1}}},
@@ -72,7 +72,8 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 				}
 			}
 		}
-		// If accepted, each of these Hello messages would take over the session or close the Set.
+		// These forged Hello messages must be rejected, because each would take over the session or
+		// make the Set stop serving.
 		for _, session := range []uint64{1, 2, 99} {
 			h := hello("a1")
 			h.ClusterId, h.Founding, h.Pass = a.welcome.ClusterId, a.welcome.Founding, other

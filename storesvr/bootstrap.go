@@ -64,7 +64,8 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		}
 		todo = append(todo, state.PutMap{Published: p})
 	}
-	// The stores come last, so a Set without any has not finished its bootstrap.
+	// The stores are registered last, so an empty store list means that the bootstrap has not
+	// finished.
 	for _, p := range cfg.Peers {
 		todo = append(todo, state.PutStore{Node: p})
 	}

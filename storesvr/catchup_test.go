@@ -101,7 +101,7 @@ func TestDeposedLeaderWithLongerLogCatchesUpFromSnapshot(t *testing.T) {
 	})
 }
 
-// installs records the last InstallSnapshot request and its data.
+// This type records the last InstallSnapshot request and its data.
 type installs struct {
 	mu   sync.Mutex
 	req  *raft.InstallSnapshotRequest

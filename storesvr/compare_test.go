@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// corruptKey changes a key's record on one store, as a disk fault or a bug would.
 func corruptKey(t *testing.T, st durable.Storage, key uint64) {
 	t.Helper()
 	r, ok := st.Keys.Get(uid(key))

@@ -56,8 +56,8 @@ type Config struct {
 	// the data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll asserts that the Set has never had members other than Peers, so it can be
-	// bootstrapped without delay. It is meant for clusters with fixed membership.
+	// PeersAreAll asserts that the Peers field lists every member that the Set has ever had, so the
+	// Set can be bootstrapped without delay. It is meant for clusters with fixed membership.
 	PeersAreAll bool
 	// Directory lists the RPC addresses of the directory Set's StoreSvrs. It is empty on the
 	// directory Set itself. Any other Set's first leader fetches the cluster's name, ID and spaces
@@ -106,7 +106,8 @@ type Config struct {
 	// FoundClosed bootstraps the Set closed: it serves nothing until a backup is restored or it is
 	// reopened.
 	FoundClosed bool
-	// InitialAdmin is an administrator without a token that a new cluster starts with; empty for none.
+	// InitialAdmin names an administrator that is created without a token at bootstrap. If it is
+	// empty, none is created.
 	InitialAdmin string
 	// BackupDir is the directory to which the node writes a backup every BackupEvery. The newest
 	// BackupKeep backups are kept. An empty BackupDir disables scheduled backups.
@@ -237,7 +238,6 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 	return problems
 }
 
-// raftNode returns the configuration of the node's Raft group.
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
 		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
@@ -262,7 +262,6 @@ func NewTransport(cfg Config, listen string) (*raftnet.Transport, error) {
 	return raftnet.NewTransport(raftnet.TransportConfig{RaftAddr: cfg.RaftAddr, Resolve: cfg.Resolve, Certs: cfg.Certs, Logger: cfg.Logger}, listen)
 }
 
-// node returns the node description that packages leader, moves and admin share.
 func (c *Config) node(changed *notify.Signal) leader.Node {
 	return leader.Node{
 		Cluster: c.Cluster, Set: c.Set, Self: state.StoreNode{ID: c.ID, RaftAddr: c.RaftAddr, RPCAddr: c.RPCAddr, HTTPAddr: c.HTTPAddr}, LeaseTTL: c.LeaseTTL,

@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// wipe replaces the disks of the given stopped nodes with empty ones.
 func (g *group) wipe(ids ...string) {
 	for _, id := range ids {
 		g.disks[id] = durable.MemoryStorage()
@@ -28,7 +27,6 @@ func (g *group) others(id string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(g.nodes)), func(o string) bool { return o == id })
 }
 
-// requireNoLeader fails the test if any node becomes the leader within 20 seconds.
 func (g *group) requireNoLeader(t *testing.T) {
 	t.Helper()
 	for range 200 {
@@ -224,7 +222,7 @@ func TestStaleReplicaCannotElectLeader(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				g.kill(stale)
-				newWriter(t, first).extend(0, 10, 100) // committed only by the stores first and old
+				newWriter(t, first).extend(0, 10, 100) // the stale store misses these entries
 				g.kill(old)
 				g.kill(first.cfg.ID)
 				if g.disks[old] = copied; c.wiped {

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// progress records the progress messages of a drain.
 type progress struct {
 	ctx      context.Context
 	messages []*seqpb.DrainProgress
@@ -22,7 +21,6 @@ func (p *progress) Send(d *seqpb.DrainProgress) error {
 	return nil
 }
 
-// drain runs a drain to its end.
 func drain(t *testing.T, n *Node, node string) []*seqpb.DrainProgress {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

@@ -33,9 +33,9 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A wiped voter that has received only the start of a long log holds entries of the leader's term,
-// but lacks later entries that it acknowledged before the wipe. It must neither vote for a node
-// that was partitioned in the meantime nor receive that node's vote.
+// A store loses its disk and then receives only the start of a long log. It has entries of the
+// leader's term, but lacks later ones that it had acknowledged. This store and a store that was
+// partitioned must not elect each other.
 func TestPartlyRecoveredStoreCannotElectLeader(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
@@ -60,8 +60,8 @@ func TestPartlyRecoveredStoreCannotElectLeader(t *testing.T) {
 					}
 					w.extend(uint64(i), uint64(i+1), 100)
 				}
-				// Only first and witness have the end of the log. Reconnect the stale store so that
-				// the leader keeps its quorum, but drop all entries sent to that store.
+				// The stale store lacks the end of the log. Reconnect it so that the leader keeps
+				// its quorum, but drop all entries sent to it.
 				loss := func(to raft.ServerID, q *raft.AppendEntriesRequest) bool {
 					if to == raft.ServerID(stale) {
 						return len(q.Entries) > 0
@@ -112,8 +112,8 @@ func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 	})
 }
 
-// The first leader never catches up from another store, but it must still vote when its successor
-// stands for election.
+// A store normally may vote only after it has caught up with a leader. The first leader has never
+// done so, but must still vote in the next election.
 func TestTheFirstLeaderVotesForTheNextOne(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()

@@ -59,10 +59,10 @@ func (g *realGroup) config(id string) Config {
 		// Use a long timeout so that a busy machine does not depose the leader that these tests
 		// write through.
 		RaftTimeout: time.Second, Logger: testLogger(g.t),
-		LeaseTTL: time.Hour, // the writer sends no heartbeats
+		LeaseTTL: time.Hour, // the test client sends no heartbeats
 	}
 	if len(g.peers) == 1 {
-		cfg.RaftTimeout = 100 * time.Millisecond // A single node cannot be deposed.
+		cfg.RaftTimeout = 100 * time.Millisecond // A single node cannot lose leadership, so a short timeout is safe.
 	}
 	for _, p := range g.peers {
 		if p.ID == id {
@@ -174,7 +174,6 @@ func (w *writer) propose(c state.Command) state.Reply {
 	return rep
 }
 
-// extend reserves a range for each key in [from, to).
 func (w *writer) extend(from, to uint64, step uint64) {
 	w.t.Helper()
 	w.seq++
@@ -194,7 +193,8 @@ func (w *writer) extend(from, to uint64, step uint64) {
 // number of keys.
 func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	t.Helper()
-	// The leader commits entries of its own, such as an expired lease, so compare at one index.
+	// The leader may commit further entries at any time, such as a lease expiry, so compare both
+	// states at the same index.
 	var got, want state.Meta
 	eventually(t, 20*time.Second, "the node catches up", func() bool {
 		var gotAt, wantAt uint64

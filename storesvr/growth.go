@@ -13,8 +13,8 @@ import (
 
 const (
 	growthPoll = 250 * time.Millisecond
-	// growthUnrecorded is how much counter growth may go unrecorded, and so be lost if all stores
-	// restart.
+	// growthUnrecorded is how far the measured counter growth may exceed the replicated value. The
+	// excess is forgotten if all stores restart.
 	growthUnrecorded = growth.BaseMargin / 20
 )
 

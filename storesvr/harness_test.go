@@ -32,31 +32,31 @@ const (
 	testSet     = "s1"
 )
 
-// group is a Raft group on the in-memory transport, for a synctest bubble.
+// A group is a Raft group that uses the in-memory transport and simulated time.
 type group struct {
 	t    *testing.T
 	n    int
 	tune func(*Config)
-	// wrap, if set, wraps each node's transport.
+	// optional wrapper for each node's transport
 	wrap  func(*raft.InmemTransport) raft.Transport
 	mu    sync.Mutex
 	nodes map[string]*Node
 	trs   map[string]*raft.InmemTransport
 	wires map[string]*wire
 	disks map[string]durable.Storage
-	// cut marks the nodes that are partitioned from all others.
+	// nodes that are partitioned from all others
 	cut map[string]bool
 	// allocs are the attached fake AllocSvrs. Their sessions are closed before the nodes stop.
 	allocs []*alloc
 }
 
-// simulate starts a Raft group in simulated time and runs play against it.
+// simulate starts a Raft group in simulated time and runs the test function against it.
 func simulate(t *testing.T, nodes int, tune func(*Config), play func(t *testing.T, g *group)) {
 	t.Helper()
 	simulateOver(t, nodes, tune, nil, play)
 }
 
-// simulateOver is like simulate, but wraps each node's transport with wrap.
+// simulateOver is like simulate, but lets the caller wrap each node's transport.
 func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.InmemTransport) raft.Transport, play func(t *testing.T, g *group)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -70,7 +70,6 @@ func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.I
 	})
 }
 
-// emptyGroup returns a group that has empty disks and no running nodes.
 func emptyGroup(t *testing.T, n int, tune func(*Config)) *group {
 	g := &group{t: t, n: n, tune: tune, nodes: map[string]*Node{}, trs: map[string]*raft.InmemTransport{}, wires: map[string]*wire{}, disks: map[string]durable.Storage{}, cut: map[string]bool{}}
 	for i := range n {
@@ -226,7 +225,6 @@ func (g *group) follower() *Node {
 	return nil
 }
 
-// admin is an admin.Conn that calls the node directly.
 func (g *group) admin(addr string) (admin.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -277,14 +275,12 @@ func metaOf(t *testing.T, n *Node) state.Meta {
 	return m
 }
 
-// stateOf returns a copy of a node's meta state and its applied index.
 func stateOf(n *Node) (m state.Meta, applied uint64, err error) {
 	err = n.group.Read(func(st *state.State) { m, applied = st.Meta.Clone(), st.Applied })
 	m.Events = state.Events{} // the event log changes asynchronously, so exclude it from comparisons
 	return m, applied, err
 }
 
-// ownSet is a store's Sets service, called without a connection.
 type ownSet struct{ *moves.Service }
 
 func (ownSet) Close() error { return nil }

@@ -201,7 +201,7 @@ func TestConfigRejectsRaftTimeoutTooLongForLease(t *testing.T) {
 		want      time.Duration
 	}{
 		{ttl: 2 * time.Second, want: 300 * time.Millisecond, ok: true},
-		{ttl: time.Second, want: 200 * time.Millisecond, ok: true}, // the default is reduced to fit the lease
+		{ttl: time.Second, want: 200 * time.Millisecond, ok: true}, // a short lease reduces the default Raft timeout
 		{ttl: 2 * time.Second, raft: 400 * time.Millisecond, want: 400 * time.Millisecond, ok: true},
 		{ttl: 2 * time.Second, raft: 401 * time.Millisecond, want: 401 * time.Millisecond},
 	} {

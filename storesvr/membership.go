@@ -36,7 +36,8 @@ func (n *Node) Standing() Standing {
 	}
 }
 
-// HasGeneration reports whether the store has the latest data of the member whose generation token is given.
+// HasGeneration reports whether this store has a member's latest data. The argument is that
+// member's generation token, an ID that distinguishes its current data from older copies.
 func (n *Node) HasGeneration(token string) bool { return n.group.HasGeneration(token) }
 
 // updateRaftAddress runs on the leader and updates its own Raft address in the configuration if it

@@ -19,7 +19,6 @@ type flusher interface {
 	Flushes() (n uint64, took time.Duration)
 }
 
-// storeDescs collects every descriptor that storeDesc creates.
 var storeDescs []*prometheus.Desc
 
 func storeDesc(name, help string, labels ...string) *prometheus.Desc {

@@ -24,7 +24,7 @@ type multiSet struct {
 	t  *testing.T
 	mu sync.Mutex
 	of map[string]*group
-	// down marks the Sets that are partitioned from the other Sets.
+	// Sets that are partitioned from the other Sets
 	down map[string]bool
 	// partState, if set, can modify or drop the PartState replies between Sets.
 	partState func(*seqpb.PartStateReply) error
@@ -45,8 +45,8 @@ func (w *multiSet) stores(set string) (out []string) {
 	return out
 }
 
-// simulateSets starts Sets with the given numbers of nodes in simulated time, and runs play against
-// them.
+// simulateSets starts Sets with the given numbers of nodes in simulated time, and runs the test
+// function against them.
 func simulateSets(t *testing.T, nodes map[string]int, tune func(*Config), play func(t *testing.T, w *multiSet)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -170,7 +170,6 @@ func (r setConn) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seq
 	return rep, err
 }
 
-// owner attaches an AllocSvr to a Set.
 func (w *multiSet) owner(set string) *alloc {
 	w.t.Helper()
 	return w.of[set].owner(set + "-a")
@@ -221,7 +220,7 @@ func (w *multiSet) await(id uint64, within time.Duration, want string) *seqpb.Mo
 	return w.status(id)
 }
 
-// owning returns the Sets that own a key according to their own state.
+// owning returns the Sets that consider themselves the owner of a key.
 func (w *multiSet) owning(k terms.Key) (out []string) {
 	for _, set := range slices.Sorted(maps.Keys(w.of)) {
 		n := w.of[set].leader()
@@ -234,7 +233,6 @@ func (w *multiSet) owning(k terms.Key) (out []string) {
 	return out
 }
 
-// ownedBy fails the test unless the given Set is the only owner of the key.
 func (w *multiSet) ownedBy(k terms.Key, set string) {
 	w.t.Helper()
 	if got := w.owning(k); len(got) != 1 || got[0] != set {
@@ -242,8 +240,8 @@ func (w *multiSet) ownedBy(k terms.Key, set string) {
 	}
 }
 
-// requireSplit checks the keys created by fill: s2 must own the given number of leading keys, and
-// s1 the rest.
+// requireSplit checks that Set s2 owns the given number of leading test keys, and that Set s1 owns
+// the rest.
 func (w *multiSet) requireSplit(moved, all uint64) {
 	w.t.Helper()
 	for i := range all {
@@ -262,7 +260,7 @@ func (a *alloc) fill(keys int) {
 	}
 }
 
-// requireNoGap checks that each key created by fill continues right after last, without a gap.
+// requireNoGap checks that each test key continues directly after the given number.
 func (a *alloc) requireNoGap(keys int, last terms.Seq) {
 	a.t.Helper()
 	for i := range keys {

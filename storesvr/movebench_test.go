@@ -93,7 +93,7 @@ func BenchmarkMove(b *testing.B) {
 		}
 	}
 	w.propose(state.Expire{Session: w.session.ID, Incarnation: 1})
-	time.Sleep(3 * time.Second) // let the stores settle the expired session and flush
+	time.Sleep(3 * time.Second) // let the stores finish processing the expired session and flush
 	from, to := "s1", "s2"
 	var last *seqpb.MoveStatus
 	b.ResetTimer()

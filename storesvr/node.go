@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// quiesceMax bounds the wait for streams when stopping.
+	// quiesceMax limits how long a stopping node waits for its streams to end.
 	quiesceMax = 5 * time.Second
 )
 
@@ -33,13 +33,12 @@ type Node struct {
 	st    durable.Storage
 	log   *zap.Logger
 	group *raftnode.Group
-	// changed is signaled when the meta state, leadership or readiness may have changed.
-	changed *notify.Signal
-	leader  *leader.Leader
-	moves   *moves.Service
-	admin   *admin.Service
-	backups *backup.Keeper
-	// clusterID is set by learnUsers.
+	// This signal fires when the replicated metadata, leadership or readiness may have changed.
+	changed   *notify.Signal
+	leader    *leader.Leader
+	moves     *moves.Service
+	admin     *admin.Service
+	backups   *backup.Keeper
 	clusterID atomic.Pointer[string]
 
 	// ctx ends when the node begins to stop.
@@ -184,7 +183,6 @@ func (n *Node) stop(ctx context.Context, orderly bool) error {
 	return errors.Join(errs...)
 }
 
-// transferLeadership transfers leadership to a peer, if this node leads and has one.
 func (n *Node) transferLeadership(ctx context.Context) {
 	if !n.group.Status().Leads || len(n.group.Members()) < 2 || n.group.Err() != nil || n.leader.Releasing() {
 		return

@@ -39,7 +39,7 @@ func TestReadReturnsCommittedValuesWithoutReserving(t *testing.T) {
 	})
 }
 
-// observedKeys is a Backend that calls got on every lookup.
+// observedKeys is a Backend that invokes a callback on every lookup.
 type observedKeys struct {
 	durable.Backend
 	got func()

@@ -36,7 +36,7 @@ func TestSessionResumesAfterLostWelcomeMessages(t *testing.T) {
 		a.crash()
 		h := hello("a1")
 		h.ResumeSession, h.ResumeIncarnation, h.Pass = 1, 1, a.welcome.Pass
-		for range 3 { // each attempt resumes the session but discards the Welcome
+		for range 3 { // each attempt resumes the session, but the reply is lost
 			p := dialSession(g.leader())
 			p.up <- &seqpb.SessionUp{Hello: h}
 			<-p.down
@@ -50,8 +50,8 @@ func TestSessionResumesAfterLostWelcomeMessages(t *testing.T) {
 		}
 		eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 		a.crash()
-		// Incarnation 5 has sent a heartbeat, so a process that knows only incarnation 1 has a
-		// stale arena.
+		// The session's fifth process has sent a heartbeat, so a process that resumes from the
+		// first one's state has stale shared memory.
 		b := g.attach(h)
 		if b.welcome.GetResumed() || b.welcome.GetNotResumed() == "" || b.welcome.Session == 1 {
 			t.Fatalf("a stale arena was resumed: %+v %+v", b.welcome, b.refusal)
@@ -150,8 +150,8 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 		if !a.goodbye {
 			t.Fatalf("no goodbye: %v", a.refusal)
 		}
-		// The Goodbye and the other AllocSvr's directive use separate streams, so the directive may
-		// arrive later.
+		// The other AllocSvr learns of its new sections on a separate stream, possibly after the
+		// Goodbye has arrived.
 		eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
 		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
 			t.Fatalf("%+v", r)

@@ -19,7 +19,6 @@ func (w *multiSet) abort(id uint64, lost bool) *seqpb.SetMoveReply {
 	return rep
 }
 
-// setDown makes a Set unreachable, or reachable again.
 func (w *multiSet) setDown(set string, down bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

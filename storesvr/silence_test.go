@@ -99,7 +99,7 @@ func TestHandoverIsRetargetedWhenTargetIsUnresponsive(t *testing.T) {
 			simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 				all := g.owners("a1", "a2", "a3")
 				a, b := all[0], all[1]
-				a.setKeep(true) // keep the handovers pending
+				a.setKeep(true) // ignore revocations, so that the section handovers stay pending
 				setDraining(t, g, "a1", true)
 				heads := func() (to map[string]bool) {
 					to = map[string]bool{}

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// slowDisk is a log store that delays every write.
 type slowDisk struct {
 	raft.LogStore
 	delay *atomic.Int64

@@ -10,7 +10,7 @@ import (
 // confirmPoll is how often a starting store checks whether it has caught up.
 const confirmPoll = 10 * time.Millisecond
 
-// followUsers keeps the guard in step with the list that this store has applied.
+// followUsers passes each change of the replicated user list to the access guard.
 func (n *Node) followUsers() {
 	for {
 		changed := n.changed.Wait()
@@ -27,8 +27,9 @@ func (n *Node) followUsers() {
 	}
 }
 
-// learnUsers reports whether the guard's list is confirmed. Until the store has caught up
-// with a leader, its disk may lack a revocation or the first user.
+// learnUsers passes the user list to the access guard, and reports whether the list is known to be
+// current. Until the store has caught up with a leader, its list may lack a revocation or the first
+// user.
 func (n *Node) learnUsers() (confirmed bool) {
 	guard := n.cfg.Guard
 	before := guard.Ready() == nil
@@ -48,12 +49,13 @@ func (n *Node) learnUsers() (confirmed bool) {
 		return false
 	}
 	if guard.Replace(users); !before {
-		n.changed.Give() // Ready depends on the guard.
+		n.changed.Give() // the node's readiness depends on the access guard
 	}
 	return true
 }
 
-// ClusterID is empty until the store has bootstrapped or joined a Set, and without Config.Guard.
+// ClusterID returns the cluster's ID. It returns "" before the store has bootstrapped or joined a
+// Set, and always if Config.Guard is nil.
 func (n *Node) ClusterID() string {
 	if id := n.clusterID.Load(); id != nil {
 		return *id

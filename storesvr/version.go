@@ -38,8 +38,8 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// checkOtherSets makes the directory Set enable a new version last, because all other Sets read
-// what it publishes.
+// checkOtherSets fails until all other Sets have enabled the new cluster version. The directory Set
+// must enable it last, because the other Sets read the data that it publishes.
 func (n *Node) checkOtherSets(ctx context.Context) error {
 	var names []string
 	if err := n.group.Read(func(st *state.State) {

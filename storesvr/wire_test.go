@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// wire is an in-memory Raft transport that exchanges preambles before any other request, once per
-// pair of processes, as the TCP transport does.
+// A wire is an in-memory Raft transport. Like the TCP transport, it performs a handshake with each
+// peer process before the first request.
 type wire struct {
 	raft.Transport
 	g  *group
@@ -19,7 +19,7 @@ type wire struct {
 
 	mu   sync.Mutex
 	host raftnet.Host
-	// met maps each address to the peer process with which preambles have been exchanged.
+	// peer processes that have completed the handshake, by address
 	met map[string]raftnet.Host
 }
 
@@ -37,7 +37,6 @@ func (w *wire) speaker() raftnet.Host {
 	return w.host
 }
 
-// at returns the host that is reachable at an address, or nil if there is none.
 func (w *wire) at(addr string) raftnet.Host {
 	w.g.mu.Lock()
 	defer w.g.mu.Unlock()

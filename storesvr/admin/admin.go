@@ -34,13 +34,14 @@ type Config struct {
 	// DialAlloc connects to an AllocSvr in order to restart it. If it is nil, restarts are
 	// unavailable.
 	DialAlloc func(addr string) (AllocConn, error)
-	// RaftTimeout bounds how short leases may become.
+	// RaftTimeout is the election timeout, which determines the shortest allowed lease.
 	RaftTimeout time.Duration
 	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
-	// Missing is reported in the status: see durable.Storage.
+	// Missing returns the path of a data file that has been deleted or replaced, or "", for the
+	// status report.
 	Missing func() string
-	// Certs are reported in the status; nil without TLS.
+	// Certs are the node's certificates, for the status report. It is nil without TLS.
 	Certs *certs.Own
 	// InitialAdmin is the user created at bootstrap. Restoring a backup replaces it with the
 	// backup's users.
@@ -81,7 +82,8 @@ func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (
 	return conn.Status(ctx, q)
 }
 
-// Service implements the Admin and SetAdmin services. It is composed of one type per subject.
+// Service implements the Admin and SetAdmin services. Each embedded type implements one group of
+// operations.
 type Service struct {
 	members
 	allocs
@@ -101,7 +103,6 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader, m
 	return &Service{members: members{n}, allocs: allocs{node: n}, thisSet: thisSet{n}, directory: directory{n}, overview: overview{n}}
 }
 
-// node holds the dependencies that all parts of Service share.
 type node struct {
 	cfg    Config
 	ctx    context.Context
@@ -109,10 +110,10 @@ type node struct {
 	group  *raftnode.Group
 	leader *leader.Leader
 	moves  *moves.Service
-	// redirects counts the calls that were redirected to the directory Set.
+	// This counts the calls that were redirected to the directory Set.
 	redirects atomic.Uint32
-	// users is held during a change of the user list, so that concurrent changes do not overwrite
-	// each other.
+	// This lock is held during a change of the user list, so that concurrent changes do not
+	// overwrite each other.
 	users sync.Mutex
 }
 
@@ -141,16 +142,17 @@ func (n *node) requireDirectoryLeader() error {
 	return &status.Refused{Refusal: r}
 }
 
-// refused is deferred by handlers. If *err means that the request was not executed, refused moves
-// it into the reply's refusal.
+// Handlers defer a call to this method. If the error means that the request was not executed, the
+// method clears the error and reports it as a refusal in the reply.
 func (n *node) refused(r **seqpb.Refusal, err *error) {
 	if why := n.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
 	}
 }
 
-// audit is like refused, and also records the caller, the requested change and its outcome in the
-// event log. Read-only calls are not recorded, except backups, which expose all data.
+// audit converts an error to a refusal, as node.refused does, and records the caller, the requested
+// change and its outcome in the event log. Read-only calls are not audited, except backups, which
+// expose all data.
 func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)

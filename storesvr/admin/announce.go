@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// announceEvery is how often a member retries announcing its new addresses.
 const announceEvery = time.Second
 
 // Announce sends this node's addresses to the leader when they differ from the recorded ones, as
@@ -64,7 +63,8 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
-	// A leader records its own addresses in two steps, and may have been deposed between them.
+	// Check the Raft address too. A leader updates it separately from its other addresses, and may
+	// lose leadership in between.
 	for _, m := range s.group.Members() {
 		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
 	}

@@ -44,9 +44,9 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	return s.Send(&seqpb.BackupChunk{Done: true})
 }
 
-// BackupCoverage reports whether this store knows a backup that covers the Set, or else why the
-// newest backup does not. Both results are zero for a Set that is closed or was never backed up or
-// restored.
+// BackupCoverage reports whether the newest backup known to this store is recent enough for a safe
+// restore and, if not, why. It returns false and "" if the Set is closed, or has never been backed
+// up or restored.
 func (o overview) BackupCoverage() (covers bool, outdated string) {
 	now, open := o.group.Coverage(false)
 	var downloaded, scheduled state.Coverage

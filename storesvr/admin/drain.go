@@ -14,10 +14,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// allocs implements the operations on this Set's AllocSvrs.
+// This type implements the operations on this Set's AllocSvrs.
 type allocs struct {
 	*node
-	// restarting holds the names of the AllocSvrs that are being restarted.
+	// names of the AllocSvrs that are being restarted
 	restarting sync.Map
 }
 
@@ -33,8 +33,8 @@ func (a *allocs) Drain(q *seqpb.DrainRequest, s seqpb.Admin_DrainServer) error {
 	return err
 }
 
-// drain calls tell whenever the drain makes progress, until no section remains. It returns the last
-// progress message.
+// drain reports progress through the callback until the AllocSvr has no sections left. It returns
+// the last progress message.
 func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainProgress) error) (last *seqpb.DrainProgress, err error) {
 	leading, err := a.leading()
 	if err != nil {
@@ -69,14 +69,13 @@ func (a *allocs) drain(ctx context.Context, node string, tell func(*seqpb.DrainP
 	}
 }
 
-// drainWatch tracks what happens to the sections that an AllocSvr owned.
 type drainWatch struct {
 	*allocs
 	node  string
 	began time.Time
-	// had maps each section that the AllocSvr owned at the start to its epoch.
+	// This maps each section that the AllocSvr owned at the start to its epoch.
 	had map[terms.Section]terms.Epoch
-	// lost marks the sections whose epoch ended without a release.
+	// sections that were taken from the AllocSvr before it had released them
 	lost map[terms.Section]bool
 }
 
@@ -84,7 +83,6 @@ func (a *allocs) watchNode(node string) *drainWatch {
 	return &drainWatch{allocs: a, node: node, began: time.Now(), had: map[terms.Section]terms.Epoch{}, lost: map[terms.Section]bool{}}
 }
 
-// note records the sections that the AllocSvr currently owns.
 func (w *drainWatch) note(m *state.Meta) {
 	for i := range m.Sections {
 		if o := m.Sessions[m.Sections[i].Owner]; o != nil && o.Node == w.node {
@@ -93,7 +91,6 @@ func (w *drainWatch) note(m *state.Meta) {
 	}
 }
 
-// begin marks the AllocSvr as draining, unless it already is.
 func (w *drainWatch) begin(ctx context.Context) error {
 	var known, others, already bool
 	if err := w.group.Read(func(st *state.State) {

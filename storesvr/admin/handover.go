@@ -39,8 +39,9 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// reachedFollower returns the ID of a voter that recently redirected an AllocSvr which then did not
-// reach this leader. It returns "" if there is none.
+// reachedFollower looks for a voting follower that AllocSvrs can reach: one that redirected an
+// AllocSvr after this leader last heard from any. It returns the follower's ID, or "" if there is
+// none.
 func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) string {
 	for _, member := range o.group.Members() {
 		if member.ID == o.cfg.Self.ID || !member.Voter || member.Silent > 0 {
@@ -51,7 +52,8 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
 		cancel()
-		// The factor of 3/4 allows for the time between a redirect and the Hello that follows it.
+		// The factor of 3/4 allows for the time that a redirected AllocSvr needs to contact the
+		// leader.
 		ago := time.Duration(s.GetReport().GetRedirectedMsAgo()) * time.Millisecond
 		if err == nil && ago > 0 && ago < min(o.leader.SinceContact()*3/4, redirectIsRecent) {
 			return member.ID
@@ -60,6 +62,6 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 	return ""
 }
 
-// redirectIsRecent exceeds an AllocSvr's connection timeout. After that time, the AllocSvr has
-// either retried or stopped.
+// redirectIsRecent is the age after which a redirect is ignored. It exceeds an AllocSvr's
+// connection timeout, so by then the AllocSvr has either retried or stopped.
 const redirectIsRecent = 3 * time.Second

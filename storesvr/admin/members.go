@@ -20,10 +20,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// catchUpPoll is how often the leader polls a joining store's progress.
 const catchUpPoll = 50 * time.Millisecond
 
-// members implements the membership changes of this Set's Raft group.
+// This type implements the membership changes of this Set's Raft group.
 type members struct{ *node }
 
 // AddStore adds a store to the Raft group. The store replicates as a non-voter until it has caught
@@ -85,7 +84,8 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 	return nil
 }
 
-// waitCaughtUp waits until the store has applied what was committed when it was added.
+// waitCaughtUp waits until a new store has applied all entries that were committed before it
+// joined.
 func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) error {
 	if s.cfg.Dial == nil {
 		return nil // the store cannot be polled, but Raft replicates to it anyway
@@ -212,7 +212,6 @@ func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	return err == nil
 }
 
-// addrOf returns a member's RPC address, or "" if it is unknown.
 func (s members) addrOf(m raftnode.Member) (addr string, err error) {
 	err = s.group.Read(func(st *state.State) { addr = st.Meta.Stores[m.ID].RPCAddr })
 	return addr, err

@@ -35,7 +35,8 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	return c, nil
 }
 
-// witnessedGrowth is how far a counter may be ahead of stale stores, according to AllocSvrs that kept running.
+// witnessedGrowth returns how much more counter growth the running AllocSvrs have seen than this
+// store has. The result is positive if the stores were started from stale data.
 func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	own := t.group.Growth().Total
 	seen := own

@@ -19,8 +19,7 @@ const (
 	// successorTimeout limits the wait for the new process. It allows for an AllocSvr that releases
 	// all its keys before it restarts.
 	successorTimeout = 2 * time.Minute
-	// restartPoll is how often the leader checks whether a restarting AllocSvr is back.
-	restartPoll = 2 * time.Millisecond
+	restartPoll      = 2 * time.Millisecond
 )
 
 // Restart restarts an AllocSvr in place, and returns when the new process has renewed the lease.

@@ -127,7 +127,6 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	return out, nil
 }
 
-// hasMoreLeases reports whether status a lists more active leases than status b.
 func hasMoreLeases(a, b *seqpb.StatusReply) bool {
 	count := func(r *seqpb.StatusReply) (n int) {
 		for _, s := range r.Sets {

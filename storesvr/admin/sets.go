@@ -17,7 +17,6 @@ import (
 // the spaces, the users, and the event log.
 type directory struct{ *node }
 
-// commit commits a command, provided that this store leads the directory Set.
 func (d directory) commit(ctx context.Context, c state.Command) error {
 	if err := d.requireDirectoryLeader(); err != nil {
 		return err

@@ -15,14 +15,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// overview reports the status of Sets and nodes.
 type overview struct{ *node }
 
 // Status can be called on any store. It returns the leader's view if the leader is reachable, and
 // this store's own view otherwise.
 func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if !q.GetLocal() && o.leader.Leading() == nil {
-		// The leader itself may wait peerTimeout for an unresponsive store.
+		// Allow twice the timeout, because the leader may itself be waiting for an unresponsive
+		// store.
 		pctx, cancel := context.WithTimeout(ctx, 2*peerTimeout)
 		defer cancel()
 		leader := o.leader.Address()
@@ -102,7 +102,6 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	return rep, nil
 }
 
-// addBackups adds the state of this store's scheduled backups to the status.
 func (o overview) addBackups(set *seqpb.SetStatus) {
 	k := o.cfg.Backups
 	if k == nil || k.Every() == 0 {
@@ -115,7 +114,7 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 	}
 }
 
-// report has the facts that only this store can observe.
+// This method returns the health data that only this store can observe.
 func (o overview) report() *seqpb.NodeReport {
 	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
@@ -137,7 +136,6 @@ func (o overview) report() *seqpb.NodeReport {
 	return r
 }
 
-// storeStatuses lists the members as this store knows them.
 func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreStatus {
 	leader := o.group.Status().Leader
 	leads := o.leader.Leading() != nil
@@ -164,7 +162,8 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 	return out
 }
 
-// probe fills in what the other stores report about themselves, and returns the error of each.
+// probe requests each other store's own status, adds it to the list, and returns one error per
+// store.
 func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()

@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// thisSet implements the operations on this Set as a whole.
 type thisSet struct{ *node }
 
 // CloseSet stops the Set until it is reopened. Repeating it is harmless.

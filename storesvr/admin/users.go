@@ -40,7 +40,8 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 	})
 }
 
-// userUpdate replaces the list in one step, so that the user is never missing from it.
+// userUpdate replaces the whole user list with one command, so that the updated user is never
+// missing from it.
 func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
@@ -81,8 +82,8 @@ func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
 	return nil
 }
 
-// changeUsers commits c only if tried succeeds on the current user list, so that rejected changes
-// are not written to the Raft log.
+// changeUsers first tries the change on the current user list through the callback, and commits the
+// command only if that succeeds. Rejected changes thus stay out of the Raft log.
 func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(access.Users) (access.Users, error)) error {
 	return d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		_, err := tried(m.Users)
@@ -90,7 +91,7 @@ func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(
 	})
 }
 
-// decideUsers commits the command that decide derives from the current list.
+// decideUsers commits the command that the callback derives from the current user list.
 func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (state.Command, error)) error {
 	d.users.Lock()
 	defer d.users.Unlock()

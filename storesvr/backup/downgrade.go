@@ -37,7 +37,6 @@ func (n *newerFields) restore(m *state.Meta) {
 	}
 }
 
-// withMeta wraps a snapshot source and replaces its metadata.
 type withMeta struct {
 	snapshots.Source
 	meta *state.Meta

@@ -23,10 +23,11 @@ type Heading struct {
 	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers is zero in backups made from a data directory, and in backups written by version
-	// 0.2.0.
+	// Covers identifies the state that the backup holds. It is zero in backups made from a data
+	// directory, and in those written by version 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
-	// Applied is a log index that the Set had reached. It is zero whenever Covers is zero.
+	// Applied is a Raft index that the Set had reached at the time of the backup. It is zero if the
+	// Covers field is zero.
 	Applied uint64 `json:"applied,omitzero"`
 }
 
@@ -40,7 +41,6 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrNotOne is wrapped by the error for a file that is not a backup or is damaged.
 var ErrNotOne = errors.New("not a whole backup")
 
-// storedHeading is the JSON of the first line.
 type storedHeading struct {
 	Heading
 	Newer *newerFields `json:"newer,omitempty"`
@@ -91,12 +91,12 @@ func (s *Summary) PeakRate() uint64 {
 type Counter struct {
 	Space terms.Space
 	Key   terms.Key
-	// Most is the highest number that may have been issued.
+	// The Most field is the highest number that may have been issued.
 	Most terms.Seq
 }
 
-// Read verifies a whole backup and calls each, which may be nil, for every key. The keys are valid
-// only if Read succeeds.
+// Read verifies a whole backup and invokes the callback, which may be nil, for every key. The keys
+// are valid only if Read succeeds.
 func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 	if each == nil {
 		return ReadHistory(r, nil)
@@ -104,7 +104,8 @@ func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 	return ReadHistory(r, func(c Counter, _ terms.Seq, _ []state.Gap) error { return each(c) })
 }
 
-// ReadHistory is Read with each key's history: every number up to issued was issued or lies in gaps.
+// ReadHistory is like Read, but also passes each key's gaps to the callback, and a number up to
+// which all numbers outside those gaps were issued.
 func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
 	b := bufio.NewReaderSize(r, headingMax)
 	h, err := readHeading(b)
@@ -129,10 +130,10 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 	return s, nil
 }
 
-// reader is the sink of a snapshot that is read for its counters.
+// A reader extracts the counters from a snapshot.
 type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
-	// failed is the error returned by the each callback. It does not indicate a damaged file.
+	// This is the error that the callback returned. It does not indicate a damaged file.
 	failed error
 	newer  *newerFields
 	meta   *state.Meta

@@ -35,10 +35,9 @@ type KeeperConfig struct {
 type Keeper struct {
 	cfg  KeeperConfig
 	from Source
-	// postponed is when Run last logged that the store is behind.
+	// time of the last log message about a backup postponed because the store lags
 	postponed time.Time
-	// inherited is the newest backup that existed when this process started, and inheritedFile is
-	// its path.
+	// These are the header and path of the newest backup that existed when this process started.
 	inherited     Heading
 	inheritedFile string
 
@@ -58,9 +57,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	return k
 }
 
-// NewerThan returns the path of a backup that is newer than st, which proves that st is stale, or
-// "" if there is none. st must include every committed entry. A later backup, restore or reopen
-// voids the proof.
+// NewerThan detects a stale state. It returns the path of a backup that was found at startup and is
+// newer than st, or "" if there is none. It also returns "" after a later backup, restore or
+// reopen. The state must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -96,8 +95,6 @@ func (k *Keeper) firstOverdue() string {
 	return ""
 }
 
-// lost returns an error message if the newest backup's file is missing. It returns "" if the file
-// exists or no backup was ever made.
 func (k *Keeper) lost() string {
 	k.mu.Lock()
 	file := k.file
@@ -118,7 +115,8 @@ func (k *Keeper) Failures() uint64 {
 	return k.failures
 }
 
-// Covers is what the newest backup covers; zero if there is none.
+// Covers identifies the state that the newest backup holds. It returns the zero value if there is
+// no backup.
 func (k *Keeper) Covers() state.Coverage {
 	if k.lost() != "" {
 		return state.Coverage{}
@@ -131,15 +129,16 @@ func (k *Keeper) Covers() state.Coverage {
 const (
 	// retryAfter is the maximum pause after a failed backup.
 	retryAfter = time.Minute
-	// coveragePoll is how often the Keeper checks whether the newest backup still covers the Set.
-	// It also keeps file names distinct, because their timestamps have a resolution of one second.
+	// coveragePoll is how often the Keeper checks whether the newest backup is outdated. The pause
+	// also keeps file names distinct, because their timestamps have a resolution of one second.
 	coveragePoll = time.Second
-	// restFactor limits unscheduled backups to about a tenth of the time during a long import or
-	// migration.
+	// restFactor is the minimum pause before an unscheduled backup, as a multiple of the last
+	// backup's duration. It limits the load during a long import or migration.
 	restFactor = 10
 )
 
-// Run makes a backup whenever the newest one in the directory is old enough, is gone, or no longer covers the Set.
+// Run makes a backup whenever the interval has passed, or the newest backup has been deleted or is
+// too outdated for a safe restore.
 func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
@@ -171,16 +170,16 @@ func (k *Keeper) loadNewest() {
 	}
 	defer f.Close()
 	if st, err := f.Stat(); err == nil {
-		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a damaged heading is treated as covering nothing
+		h, _ := readHeading(bufio.NewReaderSize(f, headingMax)) // a backup with a damaged header counts as outdated
 		h.Made = st.ModTime()
 		k.note(h.Heading, f.Name())
 		k.inherited, k.inheritedFile = h.Heading, f.Name()
 	}
 }
 
-// awaitDue waits until a backup is due. Before an unscheduled backup it waits for at least rest. A
-// closed Set is never due, because backups of its empty or stale state would displace the ones
-// needed to restore it.
+// awaitDue waits until a backup is due. An unscheduled backup is delayed by at least the given
+// duration. No backup is due while the Set is closed, because backups of its empty or stale state
+// would displace the ones needed to restore it.
 func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	made, failure := k.Newest()
 	// Cap the wait, because a clock that was ahead may have dated the newest backup in the future.
@@ -201,8 +200,8 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	return false
 }
 
-// current reports whether the store has caught up and the Set is still open. A lagging store would
-// write old counters under a new date.
+// This method reports whether the store has caught up and the Set is still open. A lagging store
+// would write old counters under a new date.
 func (k *Keeper) current(ctx context.Context) bool {
 	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
 	if !ok {

@@ -21,7 +21,6 @@ type Source interface {
 	Backup(context.Context) (made time.Time, r io.ReadCloser, err error)
 }
 
-// coverageOf calls the source's Coverage method (see raftnode.Group.Coverage), if it has one.
 func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
 	if measured, ok := from.(interface {
 		Coverage(bool) (state.Coverage, bool)
@@ -72,8 +71,8 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	// Write the snapshot to a temporary file first, because the heading precedes it but needs the
-	// time that Salvage returns.
+	// The backup's header comes first but contains a time that is known only after the snapshot is
+	// written, so write the snapshot to a temporary file.
 	body, err := os.Create(filepath.Join(tmp, "snapshot"))
 	if err != nil {
 		return err

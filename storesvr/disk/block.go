@@ -26,8 +26,8 @@ import (
 // State format 4 is the special case of one group per block.
 const (
 	blockShift = 7
-	// blockBytes is the size above which a block splits. bbolt keeps up to
-	// four entries together, so four must fit a page.
+	// blockBytes is the size above which a block splits. Four blocks must fit in a page, because
+	// bbolt does not split a page with four or fewer entries.
 	blockBytes = 800
 )
 
@@ -57,20 +57,18 @@ func readBlockID(key []byte) blockID {
 
 var errBlock = errors.New("truncated block")
 
-// item is a key with its encoded value.
 type item struct {
 	key   terms.Key
 	value []byte
 }
 
-// blockReader iterates over a block.
 type blockReader struct {
 	group blockID
 	rest  []byte
 }
 
-// openBlock returns a reader for the block in a chain entry. The reader is empty if the entry
-// belongs to another space.
+// openBlock returns a reader for the block stored in an entry of the file. The reader is empty if
+// the entry belongs to another space.
 func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
 	if len(entry.Key) != files.BlockKeyBytes || readBlockID(entry.Key).space != space {
 		return blockReader{}
@@ -123,7 +121,6 @@ func (r *blockReader) find(k terms.Key) ([]byte, error) {
 	return nil, nil
 }
 
-// records appends all records of a block to out.
 func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
 	if len(block) == 0 {
 		return nil, errBlock
@@ -142,7 +139,8 @@ func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
 	return out, nil
 }
 
-// appendItem appends a key to a block whose previous key is in the given group.
+// appendItem appends a key to a block. The group parameter is the group of the block's previous
+// key.
 func appendItem(block []byte, group blockID, it *item) []byte {
 	block = append(block, byte(it.key.Hi))
 	if distance := blockOf(it.key).no - group.no; distance != 0 {
@@ -168,7 +166,7 @@ func (p *packer) add(kr *KeyRecord) {
 	p.items = append(p.items, item{kr.Key, p.values[at:]})
 }
 
-// merge collects the keys of a block, with ascending changes applied to them.
+// merge applies changes, sorted by key, to a block's keys and collects the result.
 func (p *packer) merge(old blockReader, changed []keyedChange) (err error) {
 	var it item
 	for old.more() {
@@ -204,9 +202,9 @@ func (p *packer) insert(c *keyedChange) {
 	}
 }
 
-// pack groups the collected keys into blocks and passes them to put. The first block is stored
-// under id, and may be empty. Each group of unhashed uids starts a new block. put must not retain a
-// block.
+// pack groups the collected keys into blocks and passes them to the callback, which must not retain
+// them. The first block gets the given ID, and may be empty. Each group of unhashed uids starts a
+// new block.
 func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	items := p.items
 	p.items, p.values = p.items[:0], p.values[:0]
@@ -225,7 +223,6 @@ func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	}
 }
 
-// split passes items to put in blocks of about equal size.
 func (p *packer) split(id blockID, items []item, put func(blockID, []byte) error) error {
 	p.encode(id, items, math.MaxInt)
 	if len(p.block) <= blockBytes {
@@ -241,7 +238,8 @@ func (p *packer) split(id blockID, items []item, put func(blockID, []byte) error
 	}
 }
 
-// encode fills p.block up to the first group boundary at or after size, and returns the remaining items.
+// encode encodes items into p.block until it has reached the given size and the current group has
+// ended. It returns the remaining items.
 func (p *packer) encode(group blockID, items []item, size int) []item {
 	p.block = p.block[:0]
 	for i := range items {

@@ -29,7 +29,6 @@ import (
 // overrides it.
 const defaultCorruptionTrials = 300
 
-// dirFixture holds the files of an undamaged data directory and their expected contents.
 type dirFixture struct {
 	files   map[string][]byte // file contents without trailing zeros, which fill most of a bbolt file
 	sizes   map[string]int64
@@ -37,7 +36,7 @@ type dirFixture struct {
 	records map[terms.Key]state.Record
 	gaps    map[terms.Key][]state.Gap
 	absent  []terms.Key
-	// log maps each entry's index to its term, and vote is the term of the last vote.
+	// the term of each log entry by index, and the term of the last vote
 	log  map[uint64]uint64
 	vote uint64
 	snap raft.SnapshotMeta
@@ -137,7 +136,8 @@ func newDirFixture(t *testing.T) *dirFixture {
 	return s
 }
 
-// write writes the fixture's files to dir, replacing the contents of file with other.
+// write writes the fixture's files to a directory, substituting the given contents for the named
+// file.
 func (s *dirFixture) write(t *testing.T, dir, file string, other []byte) {
 	t.Helper()
 	for name, b := range s.files {
@@ -177,8 +177,7 @@ func damage(r *rand.Rand, good []byte) (bad []byte, what string) {
 	return bad, fmt.Sprintf("%d bytes from %d", n, at)
 }
 
-// catchPanic runs f and returns its error or the error that it panics with, as the state machine
-// does.
+// catchPanic runs f and returns its error. Like the state machine, it converts a panic to an error.
 func catchPanic(t *testing.T, f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -288,7 +287,7 @@ func (s *dirFixture) readSnapshot(t *testing.T, dir string) error {
 	return err
 }
 
-// change writes to the state file and the log, leaving the existing records and entries unchanged.
+// change adds data to the state file and the log, without altering existing records and entries.
 func (s *dirFixture) change(t *testing.T, d *Dir) error {
 	_, meta, err := d.State.Load()
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// BenchmarkCut reads a page of a range from the file, with many changes of other keys in memory.
+// BenchmarkCut reads one page of a key range from the file, while many other keys have unflushed
+// changes.
 func BenchmarkCut(b *testing.B) {
 	for _, dirty := range []int{0, 16_000, 250_000} {
 		b.Run(strconv.Itoa(dirty)+" dirty", func(b *testing.B) {

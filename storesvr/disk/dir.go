@@ -225,7 +225,7 @@ func (d *Dir) Identity() Identity {
 	return d.identity
 }
 
-// SaveIdentity applies learn to the identity and saves the result if it changed. See
+// SaveIdentity lets the callback modify the identity, and saves the result if it changed. See
 // Identity.Learn.
 func (d *Dir) SaveIdentity(learn func(*Identity)) error {
 	d.mu.Lock()

@@ -20,7 +20,6 @@ import (
 
 var testIdentity = Identity{Cluster: "c", Set: "s1", Node: "n1"}
 
-// writeForeignState replaces state.db with a valid file from another cluster.
 func writeForeignState(t *testing.T, dir string) {
 	path := filepath.Join(dir, files.StateFile)
 	if err := os.Remove(path); err != nil {
@@ -251,7 +250,6 @@ func TestOpenDirCompletesInterruptedInitialization(t *testing.T) {
 	}
 }
 
-// flip changes one byte wherever pattern is found.
 func flip(t *testing.T, path string, pattern []byte) {
 	t.Helper()
 	b, err := os.ReadFile(path)

@@ -29,8 +29,8 @@ func (s *Store) flusher() {
 
 // flush writes the flushable generations to the file, and reports whether it wrote any.
 func (s *Store) flush() bool {
-	// A restore drops all generations while it holds dbMu. Holding the lock for the whole flush
-	// keeps dropped generations out of the new file.
+	// A restore discards all unflushed changes while it holds dbMu. Hold the lock for the whole
+	// flush, so that discarded changes cannot be written to the restored file.
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
@@ -69,18 +69,18 @@ const (
 	urgentBlocks    = 4096
 	// keysPerBlock converts a limit on blocks to a limit on changed keys.
 	keysPerBlock = 32
-	// freePerBlock is the number of free pages for which a transaction may merge one block. Every
-	// transaction rewrites the free list, so a long list calls for larger transactions.
+	// A transaction may merge one block for every freePerBlock free pages. Every transaction
+	// rewrites the free list, so a long list makes small transactions inefficient.
 	freePerBlock  = 32
 	maxFlushPause = 20 * time.Millisecond
 )
 
-// flush merges generations into the blocks, one transaction at a time.
+// A flush merges unflushed changes into the file's blocks, one transaction at a time.
 type flush struct {
 	s     *Store
 	next  *changes
 	total int
-	// head is the applied index and meta state to write. It is nil after the first transaction.
+	// the applied index and metadata to write; nil after the first transaction
 	head *head
 	done bool
 
@@ -93,7 +93,6 @@ func newFlush(s *Store, gens []*generation) *flush {
 	return &flush{s: s, next: next, total: max(next.remaining(), 1), head: gens[len(gens)-1].head}
 }
 
-// step commits the next transaction.
 func (f *flush) step() error {
 	s, began := f.s, time.Now()
 	s.mu.RLock()
@@ -106,7 +105,8 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// Taking both s.last and s.mu lets a reader in Store.begin finish before the next commit.
+	// A reader in Store.begin holds s.last or s.mu, so taking both locks lets it finish before the
+	// next commit.
 	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
@@ -135,7 +135,6 @@ func (f *flush) write(tx *files.Tx, blocks int) error {
 	return nil
 }
 
-// merge rewrites at most the given number of blocks.
 func (f *flush) merge(tx *files.Tx, blocks int) error {
 	// Blocks are read as of the last commit, because a bbolt cursor cannot step
 	// back over a page that its own transaction has emptied.
@@ -145,7 +144,8 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	}
 	defer func() { _ = before.Rollback() }()
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
-	// A block that reaches the key limit ends the transaction, so no block is read twice.
+	// If the key limit is reached within a block, the transaction ends, so that it never reads the
+	// same block twice.
 	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
 		first, more := f.next.peek()
 		if !more {
@@ -158,7 +158,8 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	return w.Settle()
 }
 
-// mergeBlock applies up to limit changes to the block that covers a group.
+// mergeBlock applies at most the given number of changes to the block that contains the given key
+// group.
 func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, limit int) error {
 	if err := r.SeekFloor(id.key()); err != nil {
 		return err
@@ -193,7 +194,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 			if tx.ID() != free.Tx+1 {
 				return files.ErrHeader(s.path)
 			}
-			if tx.Size() > s.mapped/2 { // bbolt may have to remap; below half, no flush can outgrow the mapping
+			if tx.Size() > s.mapped/2 { // the file fills over half of its memory mapping, so this flush may make bbolt remap it
 				s.last.invalidate(true)
 			}
 			return write(files.NewTx(tx, free))

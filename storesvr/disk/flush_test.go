@@ -60,7 +60,8 @@ func checkContents(t *testing.T, s *Store, want *state.MapKeys) {
 	}
 }
 
-// manualFlush returns a flush of all changes that the background flusher does not see.
+// manualFlush prepares a flush of all pending changes, for the test to run instead of the
+// background flusher.
 func manualFlush(s *Store, index uint64) *flush {
 	g := newGeneration()
 	g.records, g.gaps, g.head = s.active.records, s.active.gaps, headOf(index, testMeta())

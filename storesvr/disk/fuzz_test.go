@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// collector is an in-memory snapshots.Sink.
 type collector struct {
 	mapSource
 	finished bool

@@ -60,7 +60,6 @@ func (id Identity) Learn(change func(*Identity)) (Identity, error) {
 	return next, next.Check("", id)
 }
 
-// identityFile is an identity with the checksum of its encoding.
 type identityFile struct {
 	Identity
 	Checksum string `json:"checksum"`
@@ -150,7 +149,6 @@ func (id Identity) Save(dir string) error {
 	return files.WriteAtomic(filepath.Join(dir, files.IdentityFile), append(b, '\n'))
 }
 
-// marksMax is the number of generation tokens that a directory keeps.
 const marksMax = 16
 
 // Mark is a generation token: a random ID that a node saves in its directory at each start and
@@ -173,7 +171,7 @@ func (m Marks) Last() Mark {
 	return m[len(m)-1]
 }
 
-// Remember reports whether a token that a peer has seen belongs to this directory.
+// Remember reports whether this directory generated the given token, which a peer has reported.
 func (m Marks) Remember(seen Mark) bool {
 	if seen.Number > m.Last().Number {
 		return false
@@ -183,7 +181,7 @@ func (m Marks) Remember(seen Mark) bool {
 			return k == seen
 		}
 	}
-	return true // seen is older than every retained token
+	return true // the token is older than every retained token, so it cannot be checked
 }
 
 // Next returns the tokens with a new one appended, keeping at most marksMax.
@@ -192,8 +190,8 @@ func (m Marks) Next() Marks {
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After returns a new list with a single token, numbered above both m and forgotten, a token that a
-// peer has seen but this directory lacks.
+// After returns a new list with one new token. Its number is higher than those of the existing
+// tokens and of the argument, which is a token that a peer has seen but this directory lacks.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

@@ -30,7 +30,6 @@ const formatWithoutJournal = 4
 
 var errJournal = errors.New("incomplete or damaged")
 
-// journalSum identifies a journal's contents.
 type journalSum struct{ chunks, crc uint32 }
 
 func (s *journalSum) add(chunk []byte) {
@@ -41,7 +40,8 @@ func (s *journalSum) encode() []byte {
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, s.chunks), s.crc)
 }
 
-// writeJournal replaces the journal, and consumes next.
+// writeJournal replaces the journal with the iterator's remaining changes, which exhausts the
+// iterator.
 func writeJournal(tx *bbolt.Tx, next *changes) error {
 	if err := tx.DeleteBucket(bucketJournal); err != nil && !errors.Is(err, berrors.ErrBucketNotFound) {
 		return err

@@ -21,8 +21,8 @@ type overlay struct {
 	active *generation
 	// flushAt is the number of changed keys at which the next flush starts.
 	flushAt int
-	// flushing is the number of frozen generations being flushed, and progress is the fraction of
-	// that flush that is done.
+	// These fields give the number of generations in the running flush, and the completed fraction
+	// of that flush.
 	flushing int
 	progress float64
 	// frozen lists the generations that await a flush, oldest first. Only the flusher removes
@@ -30,19 +30,19 @@ type overlay struct {
 	frozen []*generation
 	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is the end of the request log as of the last generation frozen with a head.
+	// requestsFrozen is the end of the request ID log at the time when the last flush was
+	// scheduled.
 	requestsFrozen uint64
-	// awaited is the number of callers that are waiting for a flush.
+	// number of callers that are waiting for a flush
 	awaited int
 	err     error
-	// progressed is closed and replaced whenever a flush makes progress or err is set.
+	// This channel is closed and replaced whenever a flush makes progress or fails.
 	progressed chan struct{}
 
-	// wake signals the flusher that a generation was frozen. Its capacity is one.
+	// This channel tells the flusher that there are changes to flush. Its capacity is one.
 	wake chan struct{}
 }
 
-// written returns the latest unflushed change to a key's record.
 func (o *overlay) written(k terms.Key) recordChange {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -53,7 +53,6 @@ func (o *overlay) written(k terms.Key) recordChange {
 	return w
 }
 
-// writtenGaps returns a key's gaps if they have an unflushed change, and false otherwise.
 func (o *overlay) writtenGaps(k terms.Key) ([]state.Gap, bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -90,12 +89,12 @@ func (o *overlay) Delete(k terms.Key) {
 // flush's first transaction.
 const flushRequests = 256 << 10
 
-// frozenMax is the number of frozen generations that starts a flush even if they hold few changes,
-// because a lookup may have to check every generation.
+// A flush starts when frozenMax generations of changes are waiting, even if they are small, because
+// a lookup may have to check each one.
 const frozenMax = 32
 
-// flushable returns the frozen generations up to the last one that has a head. The caller holds
-// o.mu.
+// flushable returns the frozen generations up to the last one that ends at a Raft entry boundary.
+// The caller holds o.mu.
 func (o *overlay) flushable() []*generation {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
@@ -122,9 +121,9 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog returns the fraction of their memory allowance that the changes queued behind the running
-// flush use. At 1, Commit blocks. The allowance grows to half of HardKeys as the flush progresses,
-// so that a slow disk causes many short waits instead of one long one. The caller holds o.mu.
+// backlog returns the size of the changes queued behind the running flush, as a fraction of their
+// limit. At 1, Commit blocks. The limit grows to half of HardKeys as the flush progresses, so that
+// a slow disk causes many short waits instead of one long one. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.flushable())
 	if complete == 0 {
@@ -134,17 +133,18 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share returns the fraction of the dirty-key budget that is not taken up by request IDs, but at
-// least half. The caller holds o.mu.
+// share returns the fraction of the memory budget that request IDs leave for unflushed keys, but at
+// least 0.5. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
 
-// head is the state other than the keys, as of the end of a generation.
+// A head is the non-key part of the state (applied index, metadata and request IDs) at the end of a
+// batch of changes.
 type head struct {
-	// encoded is the applied index and meta state, in the format of files.EncodeHead.
+	// the applied index and metadata, in the format of files.EncodeHead
 	encoded []byte
-	// requests is the request log, or nil if the file already contains it.
+	// the request ID log, or nil if the file already contains it
 	requests *requestlog.Log
 }
 
@@ -153,8 +153,8 @@ func headOf(index uint64, meta *state.Meta) *head {
 	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
-// freeze ends the active generation and starts a new one. If head is not nil, it also wakes the
-// flusher. The caller holds o.mu.
+// freeze makes the active generation of changes immutable and starts a new one. If the argument is
+// not nil, it also schedules a flush. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
@@ -165,7 +165,6 @@ func (o *overlay) freeze(head *head) {
 	}
 }
 
-// flushThreshold returns a randomized number of changed keys at which to start the next flush.
 func flushThreshold(o Options) int { return o.FlushKeys + int(o.Spread()*float64(o.FlushKeys)) }
 
 // Dirty is the number of changed keys that are not in the file yet.
@@ -195,8 +194,8 @@ type generation struct {
 	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// head is the rest of the state after all of these changes. It is nil if the generation may end
-	// in the middle of an entry, in which case it is flushed together with the next generation.
+	// This is the non-key state after all of these changes. It is nil if the generation may end in
+	// the middle of a Raft entry; such a generation is flushed together with the next one.
 	head *head
 
 	sorting sync.Once
@@ -213,11 +212,9 @@ func newGeneration() *generation {
 	return &generation{records: map[terms.Key]recordChange{}, gaps: map[terms.Key][]state.Gap{}}
 }
 
-// recordChange is an unflushed change to a record.
 type recordChange struct {
 	record state.Record
-	// kind distinguishes an unchanged, a stored and a deleted record.
-	kind changeKind
+	kind   changeKind
 }
 
 // change is an unflushed change to a key's record, its gaps, or both.
@@ -248,7 +245,6 @@ func (g *generation) delete(k terms.Key) {
 	g.records[k], g.gaps[k] = recordChange{kind: absent}, nil
 }
 
-// with combines a record change with the generation's change to the same key's gaps.
 func (g *generation) with(k terms.Key, w recordChange) change {
 	c := change{recordChange: w}
 	if gaps, ok := g.gaps[k]; ok {
@@ -270,7 +266,7 @@ func (g *generation) inOrder() []keyedChange {
 	return g.sorted
 }
 
-// over returns the combined effect of old followed by c.
+// This method returns the combined effect of applying the older change and then c.
 func (c change) over(old change) change {
 	if c.kind == recordUnchanged {
 		c.recordChange = old.recordChange
@@ -281,8 +277,8 @@ func (c change) over(old change) change {
 	return c
 }
 
-// applyTo applies the change to kr. known is whether the key had a record before, and the result is
-// whether it has one afterwards.
+// applyTo applies the change to kr. The boolean parameter tells whether the key had a record
+// before, and the result whether it has one afterwards.
 func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	if c.gaps != nil {
 		kr.Gaps = *c.gaps
@@ -297,8 +293,8 @@ func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 // per generation, newest first.
 type changes struct{ lists [][]keyedChange }
 
-// changesFrom returns an iterator over the changes to first and all later keys. gens must be
-// ordered oldest first.
+// changesFrom returns an iterator over the changes, starting at the given key. The generations must
+// be ordered oldest first.
 func changesFrom(gens []*generation, first terms.Key) *changes {
 	c := &changes{}
 	for _, g := range slices.Backward(gens) {
@@ -318,7 +314,7 @@ func (c *changes) remaining() (n int) {
 	return n
 }
 
-// peek returns the combined change to the lowest remaining key. more is false at the end.
+// peek returns the combined change to the lowest remaining key, or false if none remains.
 func (c *changes) peek() (first keyedChange, more bool) {
 	for _, l := range c.lists {
 		switch {
@@ -332,7 +328,7 @@ func (c *changes) peek() (first keyedChange, more bool) {
 	return first, more
 }
 
-// pop advances past first, which must be the lowest remaining key.
+// pop advances past the given key, which must be the lowest remaining one.
 func (c *changes) pop(first terms.Key) {
 	for i, l := range c.lists {
 		if len(l) > 0 && l[0].key == first {

@@ -47,7 +47,6 @@ func (s *Store) Stage(r io.Reader, check func(applied uint64, meta *state.Meta) 
 	return sum, func() error { return s.swap(tmp) }, nil
 }
 
-// swap replaces the current state file with the verified file tmp.
 func (s *Store) swap(tmp string) error {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
@@ -55,8 +54,8 @@ func (s *Store) swap(tmp string) error {
 	if err := os.Rename(tmp, s.path); err != nil {
 		return &files.IOError{Path: s.path, Op: "rename", Err: err}
 	}
-	// The path now refers to the new state, so an error must fail the store to avoid mixing old and
-	// new state.
+	// The file has already been replaced, so any error from here on is fatal. Continuing would mix
+	// old and new state.
 	err := files.SyncDir(filepath.Dir(s.path))
 	var db *bbolt.DB
 	var free *files.FreePages
@@ -74,8 +73,8 @@ func (s *Store) swap(tmp string) error {
 	s.frozen, s.active = nil, newGeneration()
 	s.signal()
 	s.mu.Unlock()
-	// The replaced file can be closed only after all its views are closed. A view's holder may be
-	// waiting for swap's caller, so the wait happens in the background.
+	// The replaced file can be closed only after all its views are closed. Wait in the background
+	// to avoid a deadlock, because a goroutine with an open view may be waiting for this one.
 	s.wg.Go(func() {
 		readers.Wait()
 		if err := old.Close(); err != nil {
@@ -85,7 +84,6 @@ func (s *Store) swap(tmp string) error {
 	return nil
 }
 
-// buildState writes a snapshot to a new state file at path.
 func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error) (sum snapshots.Summary, err error) {
 	o := stateOptions()
 	o.NoSync = true // the file is synced once, at the end
@@ -110,7 +108,6 @@ func buildState(path string, r io.Reader, check func(uint64, *state.Meta) error)
 	return sum, err
 }
 
-// builder is the snapshots.Sink that fills a new state file.
 type builder struct {
 	path  string
 	db    *bbolt.DB
@@ -142,7 +139,6 @@ func (b *builder) Record(k terms.Key, r state.Record, gaps []state.Gap) error {
 	return nil
 }
 
-// commit writes the collected keys.
 func (b *builder) commit() error {
 	if len(b.keys.items) == 0 {
 		return nil

@@ -37,7 +37,6 @@ type Options struct {
 	Failed func(error)
 }
 
-// defaultHardKeys suits the default memory budget.
 var defaultHardKeys = budget.DirtyKeys(budget.DefaultMB)
 
 // Store implements state.Keys on state.db. Only the apply goroutine may call Put, PutGaps, Delete,
@@ -51,7 +50,7 @@ type Store struct {
 	// dbMu guards db. A restore holds it for writing while it swaps the file.
 	dbMu sync.RWMutex
 	db   *bbolt.DB
-	// readers counts the open views of db, which must not be closed before they are.
+	// This counts the open views of db. All of them must be closed before db is.
 	readers *sync.WaitGroup
 	// free lists db's free pages after the last flush.
 	free atomic.Pointer[files.FreePages]
@@ -59,7 +58,7 @@ type Store struct {
 	// mapped is a size up to which the file can grow without being remapped.
 	mapped int64
 
-	// open is canceled when the store closes.
+	// This context is canceled when the store closes.
 	open  context.Context
 	close context.CancelFunc
 	wg    sync.WaitGroup
@@ -117,8 +116,8 @@ func putMeta(tx *bbolt.Tx, key, value []byte) error {
 	return tx.Bucket(files.BucketMeta).Put(key, files.Seal(key, slices.Clip(value)))
 }
 
-// putHead writes the applied index and the meta state, and journals the changes
-// up to that index that are not in the blocks.
+// putHead writes the applied index and the metadata. It also writes to the journal the changes that
+// have not been merged into the blocks yet.
 func putHead(tx *bbolt.Tx, head []byte, unmerged *changes) error {
 	return errors.Join(
 		putMeta(tx, files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)),
@@ -135,7 +134,8 @@ func Open(dir string, o Options) (*Store, error) {
 		o.HardKeys = max(defaultHardKeys, 2*o.FlushKeys)
 	}
 	if o.FlushKeys <= 0 {
-		// Names are scattered, so a small flush rewrites almost as many pages as a large one.
+		// Prefer large flushes: hashed names are scattered over the file, so a small flush rewrites
+		// almost as many pages as a large one.
 		o.FlushKeys = max(o.HardKeys/4, 1)
 	}
 	path := filepath.Join(dir, files.StateFile)
@@ -266,13 +266,13 @@ type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// block is a copy of the block that covers id, or empty if there is none. start is positioned
-	// at its beginning, and at is positioned at key, the last key looked up.
+	// These fields hold a copy of the cached block (empty if there is none), one reader at its
+	// start, one reader at the last key looked up, and that key.
 	block     []byte
 	start, at blockReader
 	key       terms.Key
-	// tx stays open between lookups, because opening a transaction costs as much as a lookup.
-	// records reads through tx.
+	// The transaction and its record reader stay open between lookups, because opening a
+	// transaction costs as much as a lookup.
 	tx      *files.Tx
 	records *files.Chain
 	// closeAfterRead ends tx after each read. It is set when a flush may have to remap the file,
@@ -291,7 +291,6 @@ func (l *lastBlock) invalidate(closes bool) {
 
 func (l *lastBlock) end() {
 	if l.tx != nil {
-		// Rolling back a read transaction cannot fail.
 		_ = l.tx.Rollback()
 		l.tx, l.records = nil, nil
 	}
@@ -335,7 +334,6 @@ func (s *Store) begin() (*files.Tx, error) {
 	return files.NewTx(tx, free), nil
 }
 
-// lookup reads a key's record and gaps from the file.
 func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -367,7 +365,6 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	return kr, kept != nil
 }
 
-// corrupt wraps err in a CorruptError that names the key. It returns nil if err is nil.
 func (s *Store) corrupt(k terms.Key, err error) error {
 	if err == nil {
 		return nil

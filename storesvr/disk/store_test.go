@@ -57,7 +57,6 @@ func mustClose(t testing.TB, s *Store) {
 
 func uid(n uint64) terms.Key { return terms.Key{Space: 1, Hi: n} }
 
-// drawKey generates a random uid or name key.
 func drawKey(rt *rapid.T, what string) terms.Key {
 	n := rapid.Uint64Range(0, 5000).Draw(rt, what)
 	if n%4 == 0 {
@@ -68,7 +67,6 @@ func drawKey(rt *rapid.T, what string) terms.Key {
 
 func rec(n terms.Seq) state.Record { return state.Record{Floor: n, Bound: n + 10, Epoch: 1} }
 
-// recordsOf returns the selected keys in order, with their records and gaps.
 func recordsOf(m *state.MapKeys, wants func(terms.Key) bool) (out []KeyRecord) {
 	m.Each(func(k terms.Key, r state.Record) bool {
 		if wants(k) {
@@ -79,7 +77,6 @@ func recordsOf(m *state.MapKeys, wants func(terms.Key) bool) (out []KeyRecord) {
 	return out
 }
 
-// readAll returns the records of all pages that match a filter.
 func readAll(s *Store, f Filter, limit int) (all []KeyRecord) {
 	for after, done := (terms.Key{}), false; !done; {
 		var page []KeyRecord
@@ -89,7 +86,6 @@ func readAll(s *Store, f Filter, limit int) (all []KeyRecord) {
 	return all
 }
 
-// churn changes a few random keys, and sometimes flushes.
 func churn(rt *rapid.T, s *Store, want *state.MapKeys, index *uint64) {
 	for range rapid.IntRange(0, 4).Draw(rt, "churn") {
 		k := drawKey(rt, "churned")
@@ -362,8 +358,8 @@ func TestRestoreDoesNotWaitForOpenView(t *testing.T) {
 	within(t, "closing", func() { mustClose(t, s) })
 }
 
-// The wait for a replaced file's last reader must not block on a mutex. synctest does not advance
-// time while a goroutine waits for a mutex, so that wait would never end.
+// Waiting for the readers of a replaced file must not use a mutex. Simulated time (synctest) stops
+// while a goroutine waits for a mutex, so a sleeping reader would never finish.
 func TestReplacedFileWaitDoesNotStallSimulatedTime(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()

@@ -35,8 +35,9 @@ func (s *Store) openView(head *head) (m readView, err error) {
 	if head != nil || len(s.active.records) > 0 {
 		s.freeze(head)
 	}
-	// A generation leaves memory only under mu, after it has been flushed. So every change that is
-	// not in gens is in tx, and tx has nothing newer than gens.
+	// Changes are removed from memory only under s.mu, after they have been flushed. So the
+	// transaction includes every change that has left memory, and none newer than the changes still
+	// in memory.
 	m.path, m.gens = s.path, slices.Clone(s.frozen)
 	if m.tx, err = s.begin(); err == nil {
 		m.readers = s.readers
@@ -64,7 +65,7 @@ type cursor struct {
 	records, buffer []KeyRecord
 }
 
-// from returns a cursor positioned at the first record whose key is not below first.
+// This method returns a cursor positioned at the first record at or after the given key.
 func (m *readView) from(first terms.Key) (*cursor, error) {
 	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())
@@ -83,7 +84,6 @@ func (m *readView) from(first terms.Key) (*cursor, error) {
 	return c, nil
 }
 
-// fill reads the next block once the current block is exhausted.
 func (c *cursor) fill() (err error) {
 	at := &c.blocks.At
 	if len(c.records) > 0 || at.Key == nil {
@@ -96,7 +96,6 @@ func (c *cursor) fill() (err error) {
 	return c.blocks.Next()
 }
 
-// next returns the next record. more is false at the end.
 func (c *cursor) next() (kr KeyRecord, more bool, err error) {
 	for {
 		if err := c.fill(); err != nil {
@@ -167,7 +166,8 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 type Filter struct {
 	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections is the number of sections in the Set. Of selects some of them; nil selects all.
+	// Sections is the number of sections in the Set. The Of field selects some of them, or all if
+	// it is nil.
 	Sections uint32
 	Of       map[terms.Section]bool
 	// Match, if set, is a further condition that a record must meet.
@@ -180,7 +180,8 @@ func (f *Filter) Wants(k terms.Key, r state.Record) bool {
 		(f.Match == nil || f.Match(k.Section(f.Sections), r))
 }
 
-// first returns the key at which to start the scan for the page that follows after.
+// This method returns the key at which the next page's scan starts, given the key at which the
+// previous page ended.
 func (f *Filter) first(after terms.Key) terms.Key {
 	if f.Within != nil {
 		if lo := (terms.Key{Space: f.Within.Space, Hi: uint64(f.Within.Lo)}); after.Compare(lo) < 0 {
@@ -190,7 +191,6 @@ func (f *Filter) first(after terms.Key) terms.Key {
 	return after
 }
 
-// beyond reports whether k lies past the end of the filter's range.
 func (f *Filter) beyond(k terms.Key) bool {
 	return f.Within != nil && (k.Space > f.Within.Space || k.Space == f.Within.Space && k.Position() > f.Within.Last)
 }
@@ -205,7 +205,7 @@ type Cut struct {
 	limit  int
 }
 
-// Cut returns a page of at most limit records that follow the key after; the zero Key starts at the
+// Cut returns a page of up to limit records that follow the given key; the zero Key starts at the
 // beginning. If it is called between two applied entries, the page shows the state after the
 // earlier entry.
 func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {

@@ -54,7 +54,8 @@ func (l *Link) Sealed() []byte {
 
 var ErrChain = errors.New("entries are missing, or out of place")
 
-// Follows checks that key immediately follows the entry. A nil key stands for the end of the chain.
+// Follows returns an error unless the given key is the next key after this entry. A nil key stands
+// for the end of the chain.
 func (l *Link) Follows(key []byte) error {
 	if l.Next != LinkTo(key) || key != nil && bytes.Compare(l.Key, key) >= 0 {
 		return ErrChain
@@ -88,9 +89,9 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// before steps back from next, the entry at which a search for key ended, and returns the preceding
-// entry. It verifies that the two are linked and that key lies between them. The cursor stays on
-// the returned entry.
+// This method moves the cursor back from the entry at which a search for the key ended, and returns
+// the preceding entry. It verifies that the two entries are linked and that the key lies between
+// them.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()
 	if k == nil {
@@ -171,11 +172,11 @@ func (c *Chain) take(key, sealed []byte) (err error) {
 type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
-	// found is the result of the last Find. Its Key is nil if the key was absent.
+	// This is the result of the last call to Find. Its Key is nil if the key was absent.
 	found Link
-	// last is an entry that precedes the next change, and after is the key that follows last, or
-	// nil at the end of the chain. Because its link may still change, a dirty last is written only
-	// by Settle.
+	// These fields hold the entry that precedes the next change, the key that follows that entry
+	// (nil at the end of the chain), and whether the entry was modified. A modified entry is
+	// written only by the Settle method, because its link may still change.
 	last  Link
 	after []byte
 	dirty bool
@@ -183,7 +184,7 @@ type ChainWriter struct {
 
 func ChangeChain(tx *Tx) *ChainWriter {
 	b := tx.Bucket(BucketRecords)
-	b.FillPercent = 0.9 // bbolt's default would put two blocks in a page that fits three
+	b.FillPercent = 0.9 // with bbolt's default, a page that fits three blocks would hold only two
 	return &ChainWriter{bucket: b, cursor: tx.cursor()}
 }
 
@@ -202,7 +203,7 @@ func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 		}
 	}
 	if w.last.Key != nil && (w.after == nil || bytes.Compare(key, w.after) < 0) {
-		return nil, false, nil // the link from w.last proves that key is absent
+		return nil, false, nil // the preceding entry links past this key, which proves that it is absent
 	}
 	if !bytes.Equal(key, w.after) {
 		if err := w.Settle(); err != nil {
@@ -215,7 +216,7 @@ func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 		return w.found.Value, err == nil, err
 	}
 	if w.last.Key != nil {
-		return nil, false, ErrChain // w.last links to key, but key is missing
+		return nil, false, ErrChain // the preceding entry links to this key, but the key is missing
 	}
 	w.last, err = w.cursor.before(key, at)
 	w.after = at
@@ -241,7 +242,6 @@ func (w *ChainWriter) Put(key, value []byte) error {
 	return nil
 }
 
-// remove deletes the key that was just passed to Find, if it exists.
 func (w *ChainWriter) remove(key []byte) error {
 	if w.found.Key == nil {
 		return nil

@@ -70,7 +70,6 @@ func (tx *Tx) Page(b []byte) uintptr {
 	return (uintptr(unsafe.Pointer(unsafe.SliceData(b))) - tx.data) / tx.pageSize
 }
 
-// has reports whether the page lies within the file.
 func (tx *Tx) has(page uintptr) bool { return page < uintptr(tx.Size())/tx.pageSize }
 
 // Check returns an error if the page is free.

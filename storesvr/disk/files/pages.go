@@ -63,7 +63,8 @@ type pageReader struct {
 	last []byte
 }
 
-// newPageReader maps the pages that the header covers. The reader is valid until release is called.
+// newPageReader memory-maps the file's pages. The reader is valid until the returned function is
+// called.
 func newPageReader(f *os.File, h *boltMeta) (p *pageReader, release func(), err error) {
 	data, release, err := fileBytes(f, int(h.Pages)*int(h.pageSize))
 	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, seen: make([]uint64, h.Pages/64+1)}, release, err
@@ -154,7 +155,6 @@ func (p *pageReader) freeList(id uint64) error {
 	return nil
 }
 
-// tree visits the subtree rooted at a page. Its keys must lie in [lo, hi); a nil limit is open.
 func (p *pageReader) tree(id uint64, bucket string, lo, hi []byte) error {
 	g, err := p.page(id)
 	if err != nil {
