@@ -68,7 +68,7 @@ func TestAdvanceUnderLoadReportsGapsAndIssuesNoDuplicates(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1")
 		const rounds = 200
-		turn := make(chan struct{}, 1) // A channel, because blocking on a mutex would stop simulated time.
+		turn := make(chan struct{}, 1) // used as a lock, because blocking on a real mutex would stop simulated time
 		var last terms.Seq
 		var wg sync.WaitGroup
 		wg.Go(func() {

@@ -18,7 +18,6 @@ import (
 // backend implements dispatch.Local: it passes admitted keys to the issuer.
 type backend struct{ s *Server }
 
-// scratch is reusable memory for the pending items of a request.
 type scratch struct {
 	asks  []Ask
 	reads []Read
@@ -44,7 +43,8 @@ func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 // errNewSpace rejects a key whose space is in the route table but not yet known to the session.
 var errNewSpace = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node does not serve the key's space yet")
 
-// runnable reports whether an item is pending, after failing it if its space is unknown.
+// runnable reports whether an item still has to be executed. It fails an item whose space is
+// unknown, and then returns false.
 func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	if it.Pending() && !spaces.Have(it.Key) {
 		it.Finish(errNewSpace)
@@ -56,8 +56,9 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 // already has an error.
 var errSkipped = errors.New("skipped")
 
-// toAwait returns the cold keys that this node should wait for, and skips the others. A key that
-// can be forwarded to another owner does not queue here, where an outage could delay or refuse it.
+// toAwait filters the keys that could not be answered from memory, and returns those that this node
+// should wait for. It leaves out keys that can be forwarded to their owner, so that an outage on
+// this node cannot delay them.
 func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(int) terms.Key, skip func(int)) []int {
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
@@ -128,7 +129,6 @@ func (b backend) leaderAllocAddr(sv *serving) string {
 	return ""
 }
 
-// finishAlloc copies the answer of an ask, if it has one, to its item.
 func finishAlloc(it *dispatch.Item, a *Ask) {
 	switch {
 	case a.Err == nil && a.First != 0:

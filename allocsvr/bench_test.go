@@ -17,8 +17,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// warmServer starts a server with the production clock and a shared-memory arena, and warms the
-// keys 0 to uids-1.
+// warmServer starts a server with the production clock and a shared-memory arena, and loads the
+// first uids into memory.
 func warmServer(b testing.TB, uids int, change ...func(*Config)) *Server {
 	b.Helper()
 	store := storetest.New(storetest.Config{Sections: 1024, Auto: true})
@@ -97,8 +97,8 @@ func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) erro
 	}
 }
 
-// Once the steps have grown, a warm call should cost the same under the adaptive and the fixed
-// policy.
+// Once the reservation sizes have stabilized, an allocation from memory should cost the same under
+// the adaptive and the fixed step policy.
 func BenchmarkAllocOneByPolicy(b *testing.B) {
 	for _, c := range []struct {
 		name  string

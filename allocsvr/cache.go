@@ -18,7 +18,6 @@ import (
 // Config.DataDir caches the routes and the user list, so that a node can start while no store is
 // reachable.
 
-// routesFile is the route cache in Config.DataDir.
 const routesFile = "routes"
 
 // cachedRoutes loads the cached route table. It returns nil if the file is missing or unreadable.
@@ -48,8 +47,8 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 // may also hold a StoreSvr's log. A slightly stale cache only slows down the next start.
 const saveRoutesEvery = 500 * time.Millisecond
 
-// saveRoutes writes the latest route table to the cache file whenever it changes. The saved version
-// never decreases, because the hub's version never does.
+// saveRoutes writes the latest route table to the cache file whenever it changes. It never replaces
+// a table with an older version.
 func saveRoutes(ctx context.Context, path string, hub *router.Hub, saved *router.Table, log *zap.Logger) {
 	if saved == nil {
 		saved = hub.Load()
@@ -100,8 +99,8 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	return g
 }
 
-// updateUsers applies an encoded user list and caches it on disk. A list from a Welcome is
-// authoritative and replaces the known one regardless of version.
+// updateUsers applies an encoded user list and caches it on disk. The list in the leader's Welcome
+// message replaces the known one, even if its version is lower.
 func (l *leader) updateUsers(encoded []byte, welcome bool) error {
 	u, err := access.DecodeUsers(encoded)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// When the arena is full, most keys of a request wait on an earlier key's reservation. If that key
-// is exhausted, the others must still succeed.
+// When the arena is full, most keys of a request queue behind an earlier key. If that key's counter
+// has reached its maximum, the queued keys must still succeed.
 func TestExhaustedKeyDoesNotFailKeysWaitingBehindIt(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {

@@ -60,9 +60,9 @@ type Config struct {
 	Region         region.Region
 	BootID         string
 	// Restart schedules an in-place restart, which replaces this process soon after the call
-	// returns. It returns an error if the new binary fails its check. handsBack reports that the
-	// new binary cannot resume from the arena, so the keys must be released first. Restart is nil
-	// if the node does not have the process to itself.
+	// returns. It returns an error if the new binary fails its check. Its boolean result is true if
+	// the new binary cannot resume from the arena, so that the keys must be released first. Restart
+	// is nil if the node shares its process with other components.
 	Restart func(context.Context) (handsBack bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
@@ -214,7 +214,6 @@ func (c *Config) stepsOf(space terms.Space) sections.Steps {
 	return c.Steps
 }
 
-// windowsOf returns the per-space overrides for the deduplication cache.
 func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.SpaceOptions {
 	windows := map[terms.SpaceID]requestid.SpaceOptions{}
 	for _, sp := range spaces {

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// allocWithID allocates one number with a request ID. since is the time from which the node's
-// deduplication cache is complete.
+// allocWithID allocates one number with a request ID. Its last result is the time from which the
+// node remembers all request IDs.
 func (n *node) allocWithID(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
 	t.Helper()
 	rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{k.Hi}, RequestIds: [][]byte{rid(id)[:]}})
@@ -22,7 +22,8 @@ func (n *node) allocWithID(t *testing.T, k terms.Key, id byte) (first uint64, re
 	return rep.First[0], len(rep.Replayed) > 0, rep.WindowSinceMs
 }
 
-// bootWithRequestIDs starts two nodes and has a1 answer request ID 1 for one key in each section.
+// bootWithRequestIDs starts two nodes. On the first, it allocates with request ID 1 for one key in
+// each section.
 func bootWithRequestIDs(t *testing.T, r *rig) (a, b *node, since []uint64) {
 	t.Helper()
 	a, b = bootPair(r)
@@ -189,7 +190,7 @@ func TestUnresponsiveNextOwnerDelaysHandoverOnlyBriefly(t *testing.T) {
 		// The unresponsive node is skipped for a while, so this handover does not wait.
 		r.store.Move("b1", 1)
 		time.Sleep(20 * time.Millisecond)
-		// After that pause, the node is tried again with a shorter timeout.
+		// After the cooldown, the unresponsive node is tried again with a shorter timeout.
 		time.Sleep(time.Second)
 		r.store.Move("b1", 2)
 		time.Sleep(220 * time.Millisecond)
@@ -277,8 +278,8 @@ func TestCanceledHandoverDoesNotWaitForUnresponsivePeer(t *testing.T) {
 	})
 }
 
-// The cache that an owner keeps in case a section returns immediately is stale once another node
-// has owned the section.
+// After a handover, the old owner keeps a copy of the section's request IDs. It must not use that
+// copy once another node has served the section.
 func TestKeptRequestIDsAreDiscardedAfterAnotherOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := bootWithRequestIDs(t, r)
@@ -307,7 +308,7 @@ func TestHandoverCompletesAfterSeveralUnresponsiveNextOwners(t *testing.T) {
 		time.Sleep(2400 * time.Millisecond)
 		r.store.Move("c1", 0)
 		time.Sleep(500 * time.Millisecond)
-		r.store.Move("b1", 0) // This exceeds the limit on target changes.
+		r.store.Move("b1", 0) // the next owner has changed too often, so the transfer is abandoned
 		time.Sleep(520 * time.Millisecond)
 		if node, _ := r.store.Owner(0); node != "b1" {
 			t.Fatalf("the section is %q's", node)
@@ -383,7 +384,7 @@ func TestTakeWindowRejectsWrongClusterOrSession(t *testing.T) {
 	})
 }
 
-// halve drops the second half of the request's parts.
+// halve drops the second half of the request's chunks.
 func halve(q *seqpb.TakeWindowRequest) bool {
 	q.Parts = slices.Clone(q.Parts[:len(q.Parts)/2])
 	return true

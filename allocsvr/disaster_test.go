@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// restartWithArena kills the node's process and restarts it with the given stale copy of its arena.
 func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 	n.Kill()
 	n.memory = old
@@ -60,8 +59,8 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 	return c.StoreConn.Session(ctx)
 }
 
-// The process that learns that its arena is stale dies before it gets a new session, and the leader
-// that detected this is replaced.
+// The leader tells a process that its arena is stale. That process dies before it gets a new
+// session, and the leader changes. The next process must still not use the arena.
 func TestStaleArenaIsNotResumedAfterLeaderChange(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
@@ -106,8 +105,8 @@ func TestCurrentArenaIsResumedAfterRepeatedCrashes(t *testing.T) {
 	})
 }
 
-// wantSetClosed checks that the Set is closed because of a stale replica, and that the nodes reject
-// calls with that reason.
+// wantSetClosed checks that the Set has stopped serving because of a stale replica, and that the
+// nodes reject calls with that reason.
 func (r *rig) wantSetClosed(nodes ...*node) {
 	r.t.Helper()
 	if !strings.Contains(r.store.Closed(), "old copy") {

@@ -17,7 +17,8 @@ import (
 
 // These tests combine eviction with freezes, watchers and multi-key requests.
 
-// releasedValues returns the counter value of every release sent for a key, including retries.
+// releasedValues returns the counter value in each release operation sent for a key, including
+// retries.
 func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	for _, b := range r.store.Executed() {
 		for _, op := range b.Ops {
@@ -29,8 +30,8 @@ func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	return curs
 }
 
-// A key that is being evicted when its range freezes is not released twice, and the range release
-// waits for the key's release.
+// A range is frozen for migration while one of its keys is being evicted. The key must be released
+// only once, and before the range is released.
 func TestFreezeWaitsForInFlightEviction(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -195,8 +196,8 @@ func TestFrozenKeyDoesNotBlockOtherKeysInFullArena(t *testing.T) {
 	})
 }
 
-// Between the sweep's scan and its close of a key, the key may be freed and reserved again in
-// another cell. The sweep must ignore the stale cell.
+// Eviction first scans keys and later closes them. In between, a key may be freed and loaded again
+// at another address, so eviction must not use the address from the scan.
 func TestEvictionSweepIgnoresStaleCellOfReacquiredKey(t *testing.T) {
 	conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 	for _, k := range []terms.Key{uid(1), conv} {

@@ -85,7 +85,8 @@ func TestKeyIsNotEvictedBeforeIdleTimeout(t *testing.T) {
 	})
 }
 
-// touchAll allocates one number for each key and checks that it equals want, with no gap.
+// touchAll allocates one number for each key, and checks that each gets the expected number and no
+// gap.
 func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, want terms.Seq) {
 	t.Helper()
 	const batch = 5000
@@ -187,8 +188,8 @@ func TestAllocWaitsForInFlightEviction(t *testing.T) {
 	})
 }
 
-// The process is killed with closed keys, only some of which were released. The next process
-// continues every key without a gap.
+// The process is killed while it evicts keys, before the stores have acknowledged all of them. The
+// next process must continue every key without a gap.
 func TestCrashDuringEvictionLeavesNoGap(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.LoseRequest, storetest.LoseReply} {
 		inRig(t, auto, func(r *rig) {
@@ -318,8 +319,8 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 	})
 }
 
-// If the store's record contradicts a release, that key stays closed and other keys are still
-// served.
+// If the stores reject a key's eviction because their record contradicts the arena, the node stops
+// serving that key but keeps serving the others.
 func TestKeyStaysClosedIfStoreRecordContradictsRelease(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))

@@ -134,8 +134,8 @@ func TestFrozenKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 	})
 }
 
-// The node's copy of the directory can be stale in either direction. The store's ranges are
-// authoritative.
+// The node's copy of the directory may be out of date, so the stores decide whether a migrated
+// range may be served yet.
 func TestIncomingRangeIsNotServedBeforeActivation(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -254,8 +254,8 @@ func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
 	}
 }
 
-// The process dies with closed keys, and the range is unfrozen before the restart, so the new
-// process never learns of the freeze.
+// The process dies after a migration freeze has closed its keys. The freeze ends before the
+// restart, so the new process finds closed keys without knowing why.
 func TestKeysClosedByEndedFreezeAreReleasedOnNextCall(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -278,9 +278,9 @@ func TestKeysClosedByEndedFreezeAreReleasedOnNextCall(t *testing.T) {
 	})
 }
 
-// The process dies after the store applied its key releases and range release, but before the
-// reply. The next process finds closed keys that belong to another Set and must not treat them as a
-// conflict. When the range returns, the other Set's counters apply.
+// The process dies after the stores have applied its release of a range, but before it gets the
+// reply. The next process finds keys that now belong to another Set, and must free them without an
+// error. When the range migrates back, the keys continue from the other Set's values.
 func TestClosedKeysOfMigratedRangeAreFreed(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -355,8 +355,8 @@ func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
 	}
 }
 
-// A section is released while the key releases of a freeze are still queued, and takes those keys
-// over. The range release must not be sent before the keys are released.
+// A section is handed over while a migration freeze is still releasing its keys. The node must not
+// report the frozen range as released until those keys are released.
 func TestRangeReleaseWaitsForKeysOfReleasedSection(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
@@ -382,8 +382,8 @@ func TestRangeReleaseWaitsForKeysOfReleasedSection(t *testing.T) {
 	})
 }
 
-// After the owner's machine is lost, the freeze stops waiting for it, and the numbers that it may
-// have issued become a gap.
+// If the owner's machine is lost during a migration freeze, the migration proceeds without it. The
+// numbers that the owner may have issued are recorded as a gap.
 func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
@@ -471,8 +471,8 @@ func TestDeduplicationWindowRestartsWhenKeysMigrateIn(t *testing.T) {
 	}
 }
 
-// migrateOutAndBack migrates keys to another Set and back. If missed is true, their owner learns of
-// both migrations at once.
+// migrateOutAndBack migrates keys to another Set and back. The missed parameter makes the keys'
+// owner learn of both migrations at once.
 func migrateOutAndBack(t *testing.T, missed bool) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -70,8 +70,8 @@ func (c overflowLoad) touch(t *testing.T, a *node, want uint64) time.Duration {
 	return time.Duration(longest.Load())
 }
 
-// livelockWatchdog panics when the node has made more per-key checks than most. In a livelock no
-// simulated time passes, so no timeout would end the test.
+// livelockWatchdog panics when the node has polled waiting keys more than the given number of
+// times. In a livelock no simulated time passes, so no timeout would end the test.
 func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 	var looks atomic.Pointer[atomic.Uint64]
 	done, gone := make(chan struct{}), make(chan struct{})

@@ -414,8 +414,8 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 	})
 }
 
-// An epoch must not end cleanly if a store record contradicts the arena. The node retries the
-// release and then abandons the session, so that the section does not stay closed.
+// If a record in the stores contradicts the arena, the section cannot be released. The node retries
+// and then abandons its session, so that the section can be served again.
 func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -456,7 +456,8 @@ func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	})
 }
 
-// A rejection from one store is fatal only after the node's lease has expired.
+// When a store rejects the node, the node keeps serving and reports a fatal error only after its
+// lease has expired.
 func TestRejectionIsFatalOnlyAfterLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")

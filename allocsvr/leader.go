@@ -26,7 +26,8 @@ type leader struct {
 	// previous identifies the session that the previous process left in the arena. It is cleared
 	// once that session is resumed or discarded.
 	previous arena.Identity
-	// outdated is true if the arena is a stale copy that has not been set aside yet.
+	// outdated is true if the arena is a stale copy that has not been replaced by an empty arena
+	// yet.
 	outdated bool
 }
 
@@ -46,8 +47,8 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		l.fail(err)
 		return err
 	}
-	// Store the cluster ID before serving starts, because the listeners check it after the guard
-	// has admitted a call.
+	// Store the cluster ID before the users, because the listeners check the ID as soon as a user's
+	// call is authorized.
 	l.clusterID.Store(&w.ClusterId)
 	if err := l.updateUsers(w.Users, true); err != nil {
 		return err
@@ -179,7 +180,8 @@ func (l *leader) Outdated(reason string) {
 // operator may discard it.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// After a recovery, the restore margin covers the numbers issued from this arena.
+	// If the new bootstrap is a recovery of the old one, its restore margin already exceeds the
+	// numbers issued from this arena.
 	successor, _, _ := strings.Cut(foundings, " ")
 	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil

@@ -43,7 +43,7 @@ func TestSmallFileSystemCausesEviction(t *testing.T) {
 		}
 		wantLimit(8 << 20)
 
-		// Request IDs must leave arena space for keys.
+		// The deduplication cache must not fill the whole arena.
 		time.Sleep(5 * time.Minute) // Wait until all keys are idle.
 		for err := error(nil); err == nil; {
 			_, err = a.arena.Records.Take(0)

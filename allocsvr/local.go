@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// These types describe in-process calls. Each Ask and Read also receives its result.
+// These types describe in-process calls. An Ask or a Read holds both a request and its result.
 type (
 	Ask    = issue.Ask
 	Result = issue.Result
@@ -46,17 +46,17 @@ func (l Local) AllocOne(ctx context.Context, key terms.Key, n uint32, requestID 
 }
 
 // AllocEach sets the result or error of every Ask. A key that appears twice gets its numbers in
-// slice order. Cold keys wait concurrently, for no longer than wait. Warm keys cause no heap
-// allocation.
+// slice order. Keys that need a range reservation wait concurrently, up to the given timeout. The
+// other keys cause no heap allocation.
 func (l Local) AllocEach(ctx context.Context, asks []Ask, wait time.Duration) {
 	if sv := l.admit(asks); sv != nil {
 		sv.issuer.Alloc(ctx, asks, min(wait, l.s.cfg.MaxWait))
 	}
 }
 
-// AllocReady is the non-blocking form of AllocEach. It answers the asks that it can, sets
-// ErrWouldWait on the others and returns their count. No number was issued for those; the caller
-// can pass them to AllocEach in their original order.
+// AllocReady is the non-blocking form of AllocEach. It sets ErrWouldWait on each Ask that would
+// block, and returns how many there are. No number was issued for those; the caller can pass them
+// to AllocEach in their original order.
 func (l Local) AllocReady(asks []Ask) (waiting int) {
 	sv := l.admit(asks)
 	if sv == nil {
@@ -93,7 +93,8 @@ func (v *serving) check(a *Ask) error {
 	return nil
 }
 
-// servingFor is Server.currentServing with a check of the request's key count against MaxBatchKeys.
+// servingFor is like Server.currentServing, but also rejects a request with more than MaxBatchKeys
+// keys.
 func (l Local) servingFor(keys int) (*serving, error) {
 	sv, err := l.s.currentServing()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A node releases a range but misses the reply. The range migrates to another Set, and then its
-// section moves to another node. The migrated keys must not make the section's release fail.
+// A node releases a range for migration, but the reply is lost, so the node keeps the range's keys.
+// A later handover of their section must succeed, although those keys now belong to another Set.
 func TestSectionReleaseToleratesMigratedKeys(t *testing.T) {
-	for _, others := range []int{10, 5000} { // The release takes one batch or several.
+	for _, others := range []int{10, 5000} { // so that the handover needs one batch, or several
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {

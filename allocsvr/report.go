@@ -15,8 +15,8 @@ const reportEvery = time.Second
 // ArenaDeleted reports whether the arena's file was deleted or replaced.
 func (s *Server) ArenaDeleted() bool { return s.arena.Deleted() }
 
-// ReportCutoverFailure records, for the health checks, why the keys of a cutover are being
-// rejected. An empty reason clears it.
+// ReportCutoverFailure records why this node rejects keys that are being migrated from Redis, so
+// that health checks can show the reason. An empty reason clears it.
 func (s *Server) ReportCutoverFailure(reason string) { s.cutoverFailure.Store(reason) }
 
 // updateReports periodically refreshes the health report, so that heartbeats never block on the
@@ -32,8 +32,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
-		// Reaching the limit is normal as long as eviction makes progress. Recently used keys are
-		// evicted only while a request waits for arena space.
+		// The arena is reported as full only if it is at its limit and eviction makes no progress.
+		// Eviction is expected to progress only while a request waits for arena space.
 		_, used, limit := s.arena.Usage()
 		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.sectionCounters.Evicted.Load()
 		r.ArenaFull = atLimit && wasStuck && evicted == evictedBefore
@@ -50,8 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport returns the periodic report with an up-to-date Growth field, which the leader needs
-// in order to reopen a closed Set.
+// currentReport returns the periodic health report with the latest total counter growth, which the
+// leader needs in order to reopen a closed Set.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

@@ -121,7 +121,6 @@ func (n *node) wantFailure(t *testing.T, k terms.Key, code seqpb.Code) *Failure 
 	return f
 }
 
-// failureOf returns the Failure in err, or an empty Failure if there is none.
 func failureOf(err error) *Failure {
 	var f *Failure
 	if errors.As(err, &f) {
@@ -137,7 +136,7 @@ func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 	}
 }
 
-// AdvanceEach advances every key, waiting no longer than wait.
+// AdvanceEach advances every key, with the given timeout.
 func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Duration) {
 	sv, err := s.Local().servingFor(len(asks))
 	for i := range asks {

@@ -38,11 +38,12 @@ type Server struct {
 	guard   *access.Guard
 	// clusterID is the cluster ID from the latest Welcome, or nil before the first one.
 	clusterID atomic.Pointer[string]
-	// serving is nil before the first Welcome and after shutdown. In between, only the session
-	// goroutine replaces it.
+	// serving is nil until the leader first accepts this node, and after shutdown. In between, only
+	// the session goroutine replaces it.
 	serving atomic.Pointer[serving]
 
-	// starting is closed when the node first becomes ready, or when startupWait has elapsed.
+	// The starting channel is closed when the node first becomes ready, or when startupWait has
+	// elapsed.
 	starting        <-chan struct{}
 	started         context.CancelFunc
 	changes         *notify.Signal    // signals a change of sections, routes or the lease
@@ -259,7 +260,7 @@ func (s *Server) Ready() error {
 	return nil
 }
 
-// changed wakes all waiters after a change of sections, routes or the lease.
+// notifyChange wakes all waiters after a change of sections, routes or the lease.
 func (s *Server) changed() {
 	s.changes.Give()
 	if !isClosed(s.starting) && s.Ready() == nil {

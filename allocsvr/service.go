@@ -21,8 +21,8 @@ func invalid(format string, args ...any) error {
 const startupWait = time.Second
 
 // awaitServing is like currentServing, but during startup it blocks until the node is ready. It
-// calls waits for a context before blocking. It does not block past startupWait, or if MaxInFlight
-// requests are already waiting.
+// does not block past startupWait, or if MaxInFlight requests are already waiting. The callback
+// supplies the context, and is called only before blocking.
 //
 // After a crash, clients reconnect before the new process has resumed the session. If they were
 // rejected, their own backoff would make up most of the outage.
@@ -82,8 +82,9 @@ func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.All
 	return s.seq.Alloc(ctx, req)
 }
 
-// AllocInline is like Alloc, but fills an empty reply and reuses its memory. It calls waits to get
-// a context before any slow operation, so a request for a few warm keys never calls it.
+// AllocInline is like Alloc, but fills an empty reply and reuses its memory. The callback supplies
+// a context. It is called only before a slow operation, so never for a small request that is served
+// from memory.
 func (s *Server) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, waits func() context.Context) error {
 	return s.seq.AllocInline(nil, req, rep, waits)
 }

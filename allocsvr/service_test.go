@@ -115,7 +115,8 @@ func TestCallerWithStaleRoutesGetsDelta(t *testing.T) {
 	})
 }
 
-// Two Sets must never serve the same key, whichever sections their nodes own.
+// A node must reject a key that belongs to another Set, even if it owns the section that the key
+// maps to.
 func TestKeyOfAnotherSetIsRejectedInOwnedSection(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")

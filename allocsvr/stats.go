@@ -33,9 +33,9 @@ type Stats struct {
 	Raises, Prefetches uint64
 	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
-	// ColdWaits counts the requests that had to wait, and ColdLooks the per-key checks made for
-	// them. Waiting is the number of requests waiting now, and Crowded how many of those wait for
-	// arena space.
+	// ColdWaits counts the requests that had to wait, and ColdLooks counts how often their keys
+	// were polled. Waiting is the number of requests waiting now, and Crowded is how many of those
+	// wait for arena space.
 	ColdWaits, ColdLooks uint64
 	Waiting, Crowded     int64
 	// Watched is the total number of keys across all subscriptions.
@@ -59,7 +59,8 @@ type Stats struct {
 	RequestIDs, RequestIDsMax int
 	RequestIDBytes            int64
 	RequestIDsForgotten       uint64
-	// RequestWindowEffective is below RequestWindow while request IDs are evicted early.
+	// RequestWindow is the configured retention period of request IDs. RequestWindowEffective is
+	// the actual period, which is shorter while a full cache evicts IDs early.
 	RequestWindowEffective, RequestWindow time.Duration
 	// Batches and BatchRetries count the batches sent and retried. Queued is the number of
 	// operations in the queue.
@@ -106,7 +107,6 @@ func (s *Server) Stats() Stats {
 // trigger rebalancing, and short enough to follow a lasting change in load.
 const rateMemory = 10 * time.Second
 
-// load holds the load figures that a heartbeat reports.
 type load struct {
 	keys        int64
 	rate        float64
@@ -124,7 +124,8 @@ type loadTracker struct {
 	// sections holds each section's smoothed rate and issued count at the last sample, indexed by
 	// section number.
 	sections []sectionRate
-	// exact tracks allocations in exact spaces, which belong to no section.
+	// The exact field holds the allocation rate of exact spaces, which is not attributed to any
+	// section.
 	exact sectionRate
 }
 
@@ -171,14 +172,12 @@ func (b *loadTracker) sample(a *arena.Arena, sv *serving) load {
 	return l
 }
 
-// lastRate returns the total rate as of the last heartbeat.
 func (b *loadTracker) lastRate() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.rate
 }
 
-// stepsPB converts step statistics to their heartbeat representation.
 func stepsPB(all []sections.SpaceSteps) []*seqpb.SpaceSteps {
 	var pbs []*seqpb.SpaceSteps
 	for _, l := range all {

@@ -17,8 +17,8 @@ func adaptiveSteps(c *Config) {
 	c.Steps = sections.Steps{Adaptive: true, Min: 10, Max: 100, Target: time.Second, Keys: 64}
 }
 
-// Small calls run concurrently with calls for much more than a step. The numbers at risk are those
-// reserved but not yet issued.
+// Small allocations run concurrently with allocations much larger than a step. A machine loss would
+// skip the numbers that are reserved but not yet issued.
 func TestMachineLossSkipsAtMostOneStep(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"fixed":    func(*Config) {}, // The rig's default step is 100.
@@ -98,8 +98,8 @@ func TestAdaptiveStepsTrackAllocationRate(t *testing.T) {
 				a.take(t, cold, 1)
 			}
 		}
-		// The hot key's step should cover about 10 s at 1,000 numbers per second. The cold key used
-		// only ten numbers.
+		// The busy key's step should cover about 10 s at 1,000 numbers per second. The other key
+		// used only ten numbers.
 		atRisk := func(k terms.Key) terms.Seq {
 			rec := r.store.Record(k)
 			cur, err := a.CurrentOne(context.Background(), k)

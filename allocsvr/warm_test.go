@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// many is enough keys to cover all sections.
+// This many consecutive uids cover all sections.
 const many = 2500
 
 func largeSteps(c *Config) { c.Steps = sections.Fixed(10_000) }
@@ -85,7 +85,8 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 	})
 }
 
-// The key list is only a hint. Without it, keys start cold but their numbers are still correct.
+// The old owner sends its key list only so that the new owner can prefetch. If the list is lost,
+// nothing is prefetched, but the numbers are still correct.
 func TestKeysStayColdIfKeyListIsLost(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
@@ -121,7 +122,8 @@ func TestCallerHasPriorityOverHandoverPrefetches(t *testing.T) {
 	})
 }
 
-// Without pacing, cold keys would pile up at the next owner until nearly every caller had to wait.
+// A handover pauses between groups of sections. Otherwise the next owner would receive keys faster
+// than it can prefetch them, and nearly every caller would have to wait.
 func TestHandoverPacingLimitsColdKeys(t *testing.T) {
 	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {

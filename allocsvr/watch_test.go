@@ -83,7 +83,6 @@ func (w *keyWatcher) take() *seqpb.KeyValues {
 	}
 }
 
-// until receives messages until ok returns true.
 func (w *keyWatcher) until(what string, ok func() bool) {
 	w.t.Helper()
 	for n := 0; !ok(); n++ {
@@ -111,7 +110,7 @@ func TestWatchSendsInitialValuesAndThenChanges(t *testing.T) {
 		if m := w.take(); len(m.Index) != 1 || w.values[0] != 12 {
 			t.Errorf("news %+v", m)
 		}
-		a.take(t, uid(300), 2) // This key was cold until now.
+		a.take(t, uid(300), 2) // this key was not in memory before
 		if m := w.take(); len(m.Index) != 1 || w.values[1] != 2 {
 			t.Errorf("news %+v", m)
 		}
@@ -259,8 +258,8 @@ func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
 	})
 }
 
-// Subscriptions read cold keys from the stores one subscription at a time. Keys that wait to be
-// read stay subscribed and delay no other caller.
+// Only one subscription at a time may read keys from the stores. The other subscriptions keep their
+// keys while they wait, and delay no other caller.
 func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -269,7 +268,7 @@ func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 			cold[i] = uid(uint64(i))
 		}
 		a.take(t, uid(7), 3)
-		a.serving.Load().issuer.WatchReads <- struct{}{} // Occupy the read slot, as another subscription would.
+		a.serving.Load().issuer.WatchReads <- struct{}{} // hold the read semaphore, as another subscription would
 		ws := make([]*keyWatcher, 3)
 		for i := range ws {
 			ws[i] = a.watch(t, cold...)
@@ -277,7 +276,7 @@ func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 		}
 		for range 5 {
 			a.take(t, uid(7), 1)
-			a.wantCurrent(t, uid(9), 0) // A direct read does not need the read slot.
+			a.wantCurrent(t, uid(9), 0) // a direct read does not need the semaphore
 			for _, w := range ws {
 				w.take()
 			}
@@ -288,7 +287,8 @@ func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 				t.Errorf("%d keys were read out of turn, %d left: %v", len(w.values)-1, len(w.failed), w.failed)
 			}
 		}
-		// While keys are still unread, one gets new numbers and others move to another node.
+		// Before the subscriptions can read their keys, one key gets new numbers and others move to
+		// another node.
 		a.take(t, uid(8), 2)
 		r.store.Move("b1", uid(256).Section(8))
 		settle()

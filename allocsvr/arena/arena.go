@@ -43,8 +43,8 @@ const DefaultMaxBytes = 1 << 30
 type Bugs struct {
 	// TrustAnyArena adopts any readable arena, even one that fails verification.
 	TrustAnyArena bool
-	// CloseWithoutBit closes a key only by setting max to cur, so that a late reservation response
-	// reopens the key.
+	// CloseWithoutBit closes a key only by lowering its bound to its last number, so that a late
+	// reservation response reopens the key.
 	CloseWithoutBit bool
 	// KeepSectionOpenable lets a closed section and its keys reopen at the same epoch.
 	KeepSectionOpenable bool
@@ -69,7 +69,8 @@ type Arena struct {
 	guard  *Guard
 	owner  *cellOwner
 	log    *zap.Logger
-	// wantedBytes is the limit before the cgroup and the file system reduce it.
+	// wantedBytes is the configured size limit. The cgroup and the file system may impose a lower
+	// one.
 	wantedBytes int64
 
 	mem atomic.Pointer[memory]
@@ -149,8 +150,8 @@ func (m *memory) identity() Identity {
 // Name returns the arena's file name, for use in messages.
 func (a *Arena) Name() string { return a.region.Name() }
 
-// Keys returns the number of keys in the active arena or, before Adopt, in the arena that Previous
-// verified.
+// Keys returns the number of keys in the arena. Between the calls to Previous and Adopt, it counts
+// the keys that the previous process left.
 func (a *Arena) Keys() (n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -164,9 +165,9 @@ func (a *Arena) Keys() (n int64) {
 	return n
 }
 
-// Matches checks that the arena that Previous verified has the given section count and a subset of
-// the given spaces, and adds the missing spaces. If Matches returns an error, the arena must be
-// reset.
+// Matches checks that the verified arena fits the cluster: it must have the given section count,
+// and no spaces other than the given ones. Matches adds the spaces that the arena lacks. After an
+// error, the arena must be reset.
 func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -186,7 +187,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		}
 		i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == sp.ID })
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
-			sp.Space = spaces[i] // verify found this space only through its keys; it has no readers yet
+			sp.Space = spaces[i] // the header did not name this space; it has no readers yet
 		}
 		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
@@ -196,7 +197,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// Know registers spaces that were added to the cluster.
+// Know registers spaces that were added to the cluster after the arena was created.
 func (a *Arena) Know(spaces []terms.Space) {
 	if m := a.mem.Load(); m != nil {
 		m.addSpaces(spaces)
@@ -263,7 +264,8 @@ func checkShape(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// retire closes the current content, makes it unreachable and waits for its readers to exit.
+// retire closes all sections and keys, makes them unreachable, and waits for their readers to
+// finish.
 func (a *Arena) retire() {
 	m := a.mem.Swap(nil)
 	if m == nil {
@@ -280,9 +282,9 @@ func (a *Arena) retire() {
 	_ = a.guard.Wait(context.Background())
 }
 
-// Adopt activates the arena that Previous verified. Call it after StoreSvr has confirmed that the
-// session resumed with the given incarnation. If the arena is already in use, Adopt only records
-// the incarnation.
+// Adopt activates the arena that the previous process left. Call it after a successful call to
+// Previous, once StoreSvr has confirmed that the session resumed with the given incarnation. If the
+// arena is already in use, Adopt only records the incarnation.
 func (a *Arena) Adopt(inc terms.Incarnation) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

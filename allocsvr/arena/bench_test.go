@@ -134,8 +134,8 @@ func TestSeekFindsExistingKeysWithoutAddingAny(t *testing.T) {
 	}
 }
 
-// A batch calls Seek before it checks that the section is open, so a cell from an earlier epoch
-// must not issue numbers.
+// A batch looks up its cells before it checks that the section is open. If the section reopens in
+// between, the cells from the earlier epoch must not issue numbers.
 func TestCellFromSeekIsClosedAfterSectionReopens(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")

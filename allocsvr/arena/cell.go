@@ -83,9 +83,9 @@ func (c Cell) lock() *sync.Mutex {
 	return mu
 }
 
-// Take issues the n consecutive numbers first … first+n−1 and returns in left how many remain
-// below the bound. left is also set with TakeEmpty. The previously issued number is first−1. If n
-// is 0, Take returns TakeEmpty.
+// Take issues n consecutive numbers, which directly follow the key's last number. It returns the
+// first of them and how many numbers remain below the bound. If too few remain, or n is 0, Take
+// returns TakeEmpty, still with the remaining count.
 func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	for {
 		w := c.w[0].Load()
@@ -112,8 +112,8 @@ func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	}
 }
 
-// awaitNote yields while another goroutine commits a Note on this cell. The commit takes only a few
-// writes and no further lock.
+// awaitNote yields while another goroutine stores a request's record for this cell (see Note). The
+// wait is short, because that takes only a few writes and no further lock.
 func (c Cell) awaitNote(w uint64) {
 	if !isPending(w, c.salt) {
 		c.corrupt(w)
@@ -157,8 +157,9 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 	return terms.Seq(bound - rest), terms.Seq(bound), closed
 }
 
-// Extend applies a range reservation from StoreSvr: it increases cur to at least floor, and then
-// max to at least bound. If the cell is closed, Extend changes nothing and returns false.
+// Extend applies a range reservation from StoreSvr. It increases the key's last number to at least
+// floor, and then the key's bound to at least the given bound. If the cell is closed, Extend
+// changes nothing and returns false.
 func (c Cell) Extend(floor, bound terms.Seq) bool {
 	defer c.lock().Unlock()
 	_, ok := c.extend(floor, bound, 0, nil)
@@ -172,8 +173,9 @@ func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
 	return c.ExtendTakeNoted(floor, bound, n, nil)
 }
 
-// extend applies a range reservation. It also issues the n numbers above floor if the cell was
-// uninitialized, which rules out a concurrent Take. Otherwise first is 0.
+// extend applies a range reservation. If the cell was uninitialized, no concurrent Take is
+// possible, so extend also issues the n numbers above floor and returns the first. Otherwise it
+// returns 0.
 func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)
@@ -264,7 +266,6 @@ func (c Cell) clear() {
 	c.setMax(0)
 }
 
-// use marks an unused cell as used and uninitialized.
 func (c Cell) use() {
 	defer c.lock().Unlock()
 	c.setMax(maxUnknown)
@@ -362,7 +363,8 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp returns the current turn, for a later call to passed.
+// stamp returns the number of phase switches so far. Pass it to Guard.passed to learn whether the
+// current readers have exited.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

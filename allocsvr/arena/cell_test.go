@@ -156,7 +156,8 @@ func TestCrashBetweenCellWritesNeverRepeatsNumber(t *testing.T) {
 		// issued is the last number issued before act runs.
 		issued terms.Seq
 		stores int
-		// known is set if only the arena has the counter, so every intermediate state must keep it.
+		// The known flag means that the stores do not have the counter, so the arena must keep it
+		// after a crash at any point.
 		known bool
 	}{
 		"first extend": {func(Cell) {}, func(c Cell) { c.Extend(5, 10) }, 5, 2, false},

@@ -6,14 +6,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The checksums of an open cell and a pending cell differ by a fixed amount. No single flipped bit
-// in cur, the closed flag or the checksum itself may produce that difference.
+// A cell is marked as pending by changing its checksum by a fixed amount. No single flipped bit in
+// the counter, the closed flag or the checksum may produce the same change.
 func TestSingleBitFlipNeverMakesCellPending(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
 	for _, pending := range []uint64{distance, -distance & ones} {
-		near := func(v uint64) bool { // carries and mapping 0 to 1 can shift the checksum by up to two
+		near := func(v uint64) bool { // allow for arithmetic carries, and for checksum 0 being stored as 1
 			d := (v - pending) & ones
 			return d <= 2 || d >= ones-1
 		}
@@ -32,8 +32,8 @@ func TestSingleBitFlipNeverMakesCellPending(t *testing.T) {
 	}
 }
 
-// A flipped input bit must change the checksum by at least two, whatever the other inputs are, so
-// that mapping checksum 0 to 1 cannot hide the flip.
+// Flipping any input bit must change the checksum by at least two. A change of one could go
+// unnoticed, because checksum 0 is stored as 1.
 func TestChecksumDetectsEverySingleBitFlip(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mul        uint64

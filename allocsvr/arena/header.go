@@ -32,7 +32,7 @@ const magic uint64 = 0x314152455145_53 // "SEQERA1" in memory order
 const (
 	wordMagic       = 0
 	wordVersion     = 1 // [header bytes:32][version:32]
-	wordCRC         = 2 // covers the version word and everything from the body on
+	wordCRC         = 2 // checksum of the version word and the header's body
 	wordIncarnation = 3 // encoded by sealCount
 	wordExtents     = 4 // number of extents in use, encoded by sealCount
 	wordBatchSent   = 5 // this word and the next two hold Progress, encoded by seal
@@ -116,13 +116,12 @@ func decodeBody(p []byte) (b body, err error) {
 			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
 		})
 	}
-	if r.Len() > 0 { // older headers have no pass and end here or with zeros
+	if r.Len() > 0 { // older headers have no session secret, and end here or with zeros
 		b.pass = str()
 	}
 	return b, err
 }
 
-// headerBytesFor returns the size in the file of a header with the given encoded body.
 func headerBytesFor(encoded []byte) int64 { return roundUpPage(int64(fixedBytes + len(encoded))) }
 
 // headerText returns the bytes that the checksum covers: the version word and everything from the
@@ -163,7 +162,6 @@ func writeHeader(r region.Region, bytes int64, encoded []byte, inc terms.Incarna
 	words[wordMagic].Store(magic)
 }
 
-// header is a verified header.
 type header struct {
 	body
 	incarnation terms.Incarnation
@@ -229,7 +227,8 @@ func readHeader(r region.Region) (h header, err error) {
 	if word, err := checkProgress(words); err != nil {
 		return bad(ReasonHeader, int64(word)*8, 8, "%v", err)
 	}
-	// A process may die between growing the file and counting the extent.
+	// The file may be one extent larger than the header states, if the process died just after
+	// growing it.
 	want := h.frontBytes() + int64(h.extents)*extentBytes
 	if size != want && size != want+extentBytes {
 		return bad(ReasonSize, 0, 0, "%d bytes, the header says %d", size, want)
@@ -237,7 +236,8 @@ func readHeader(r region.Region) (h header, err error) {
 	return h, nil
 }
 
-// checkProgress returns the first progress word that fails its checksum.
+// checkProgress verifies the checksums of the header's Progress counters, and returns the index of
+// the first corrupt word.
 func checkProgress(words []atomic.Uint64) (word int, err error) {
 	for _, word := range progressWords {
 		if _, flag, ok := unseal(words[word].Load(), progressSalt(word)); !ok || flag {

@@ -58,7 +58,6 @@ func (m *memory) find(k terms.Key) (Cell, bool) {
 	return m.cell(nameCell(e), k), true
 }
 
-// space returns the space with the given ID, or nil if there is none.
 func (m *memory) space(id terms.SpaceID) *space {
 	all := *m.spaces.Load()
 	if int(id) >= len(all) {
@@ -110,7 +109,6 @@ func (a *Arena) Ensure(k terms.Key) (Cell, error) {
 	return m.ensure(s, sp, k)
 }
 
-// errNotOpen returns the error for adding a key or a page to a section that is not open.
 func errNotOpen(s terms.Section) error { return fmt.Errorf("section %d is not open in the arena", s) }
 
 func (m *memory) sectionOf(k terms.Key) *section {
@@ -195,8 +193,8 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 type section struct {
 	no   terms.Section
 	word *atomic.Uint64 // sealed word with the closed flag and the epoch; 0 if never opened
-	// since is a sealed word with the time, in Unix ms, from which the section's records are
-	// complete. It is 0 if unset.
+	// The since field holds the time, in Unix ms and with a checksum, from which the section's
+	// request IDs are all recorded. It is 0 if unset.
 	since *atomic.Uint64
 	keys  atomic.Int64
 	// generation is a unique number that changes whenever the section's content is discarded.
@@ -204,7 +202,8 @@ type section struct {
 
 	mu    sync.Mutex
 	pages map[pageID]*pageMeta
-	// unsettled is set while freed name entries of this section may still have readers.
+	// unsettled is true while the section has freed name entries that cannot be reused yet, because
+	// readers may still access them.
 	unsettled bool
 
 	records []*Page
@@ -219,7 +218,7 @@ type pageMeta struct {
 	mem  *page
 	slot uint32
 	used int // cells in use
-	// marks holds each cell's idle state from the last scan, or nil before the first scan. See
+	// marks holds the idle-detection state of each key, or nil before the first eviction scan. See
 	// Shelf.
 	marks *[cellsPerPage / 2]uint8
 }

@@ -64,7 +64,6 @@ const (
 	kindSparseUIDs terms.Kind = 4 // uids that are stored in the name tables
 )
 
-// nameSlotKind returns the slot kind for the name-table entries of a space of the given kind.
 func nameSlotKind(space terms.Kind) terms.Kind {
 	if space == terms.KindUID {
 		return kindSparseUIDs
@@ -79,7 +78,6 @@ type dirEntry struct {
 	no    uint64
 }
 
-// spaceKind returns the kind of the space that the slot's keys belong to.
 func (d dirEntry) spaceKind() terms.Kind {
 	if d.kind == kindSparseUIDs {
 		return terms.KindUID
@@ -120,7 +118,7 @@ type slotPool struct {
 	counter  *atomic.Uint64
 
 	mu      sync.Mutex
-	limit   int64 // bytesMax, or less if the file system is short of space
+	limit   int64 // the configured maximum size, or less if the file system is short of space
 	extents []extent
 	fresh   uint32 // index of the first slot that was never used; later slots are zeroed
 	free    []uint32
@@ -176,7 +174,6 @@ func (p *slotPool) count(d dirEntry, n int) {
 	}
 }
 
-// write sets the directory entry of a zeroed slot.
 func (p *slotPool) write(slot uint32, d dirEntry) {
 	e := p.entry(slot)
 	e[0].Store(d.no)
@@ -249,8 +246,8 @@ type Progress struct {
 	Heartbeat uint64
 }
 
-// progressWords lists the header words that hold Progress. Each is sealed with its offset as the
-// salt.
+// progressWords lists the header words that hold Progress. Each word's checksum is salted with its
+// offset.
 var progressWords = [...]int{wordBatchSent, wordBatchAcked, wordHeartbeat}
 
 func progressSalt(word int) uint64 { return uint64(word) * mulHi }
@@ -270,15 +267,15 @@ func (a *Arena) Note(session terms.SessionID, p Progress) {
 	}
 }
 
-// Progress returns the progress stored in the active arena or, before Adopt, in the arena that
-// Previous verified.
+// Progress returns the session's stored progress. Between the calls to Previous and Adopt, it
+// returns the progress that the previous process left.
 func (a *Arena) Progress() Progress {
 	in := a.guard.Enter()
 	if m := a.mem.Load(); m != nil {
 		defer in.Exit()
 		return m.progressNow()
 	}
-	in.Exit() // Reset and Close wait for the Guard while they hold a.mu
+	in.Exit() // avoid deadlock: Reset and Close wait for the Guard while they hold a.mu
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.verified == nil {
@@ -349,10 +346,10 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// pendingBit marks a cell whose Note is being committed (see records.go). The bit is included in
-// the checksum but not stored, so Take detects a pending cell through its normal checksum test at
-// no extra cost. No single flipped bit can turn an open cell into a pending one (see
-// TestChecksumDetectsEverySingleBitFlip).
+// pendingBit marks a cell while a request's record is being stored (see Note). The bit is part of
+// the checksum's input but is not stored, so Take detects such a cell through its normal checksum
+// test at no extra cost. No single flipped bit can make an open cell look pending (see
+// TestSingleBitFlipNeverMakesCellPending).
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {

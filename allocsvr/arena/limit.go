@@ -41,9 +41,9 @@ func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*ext
 
 func (p *slotPool) limitPages() int64 { return (p.limit - p.front) / extentBytes * extentSlots }
 
-// checkRecordShare reserves a quarter of the arena for keys when the arena is smaller than
-// configured. The deduplication cache is sized for the configured limit, and eviction cannot free
-// its pages.
+// checkRecordShare limits the deduplication cache to three quarters of an arena that is smaller
+// than configured. The cache is sized for the configured limit, so it could otherwise leave no
+// space for keys.
 func (p *slotPool) checkRecordShare(wantedBytes int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,10 +23,9 @@ type memory struct {
 	indexMu sync.Mutex // guards changes to spaces and to their page indexes
 
 	unsettledMu sync.Mutex
-	unsettled   []*section // sections whose unsettled flag is set, without duplicates
+	unsettled   []*section // sections with freed name entries still to reclaim; no duplicates
 }
 
-// space is the in-process index of one space's keys.
 type space struct {
 	terms.Space
 	pages pageIndex

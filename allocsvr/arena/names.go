@@ -42,7 +42,7 @@ type nameTable struct {
 	live    int            // entries in the index
 	dropped int            // tombstones in the index
 	limbo   []limboName    // freed entries in their grace period, oldest first
-	// marks holds each cell's idle state from the last scan, or nil before the first scan. See
+	// marks holds the idle-detection state of each key, or nil before the first eviction scan. See
 	// Shelf.
 	marks *[nameTableSlots]*[namesPerSlot / 2]uint8
 }
@@ -111,8 +111,8 @@ func (s *nameSet) at(i int) *nameTable {
 	return next[i]
 }
 
-// tableForInsert returns the first of a fingerprint's candidate tables that has a free entry, and
-// the table's index. The caller must hold the section's lock.
+// tableForInsert returns the lowest-level table that may hold the fingerprint and has a free entry,
+// and that table's index. The caller must hold the section's lock.
 func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
 		i = l.index(lo)
@@ -236,7 +236,7 @@ func (t *nameTable) indexDrop(lo uint64, local int) {
 		}
 		if at >= 0 {
 			next := w &^ (0xFFFF << at)
-			if !end { // leave a tombstone, because probes continue past a full word
+			if !end { // leave a tombstone, because later entries may have overflowed past this word
 				next |= laneDropped << at
 				t.dropped++
 			}
@@ -269,7 +269,6 @@ func (t *nameTable) reindex() []atomic.Uint64 {
 	return words
 }
 
-// full reports whether the table has no free entry.
 func (t *nameTable) full() bool { return t.taken >= nameTableMax }
 
 // takeEntry allocates a free entry, adding a slot if necessary. The table must not be full. A slot

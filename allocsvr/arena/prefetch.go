@@ -45,8 +45,9 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged returns the entry in the first lane of word that has the tag of lo, or -1.
-// It has no branches, whose misprediction would discard the loads in flight.
+// firstTagged searches the four 16-bit lanes of an index word for the fingerprint's tag, and
+// returns the first matching entry number, or -1. It avoids branches, because a misprediction would
+// discard the memory loads in flight.
 func firstTagged(word, lo uint64) int {
 	const eachLane = 0x0001_0001_0001_0001
 	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)

@@ -99,7 +99,7 @@ func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
 	if got := availablePages(a); got != before-2 {
 		t.Fatalf("room for %d pages, want %d", got, before-2)
 	}
-	shelfOf(t, a, ks[0]) // this scan finds an open key and cancels Leave
+	shelfOf(t, a, ks[0]) // this scan finds a key in use, so the page accepts new names again
 	a.Free(ks[1])
 	a.Settle()
 	ensure(t, a, ks[2])
@@ -108,7 +108,7 @@ func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
 	}
 }
 
-// A table that has all of its slots stores new names in pages that are being emptied.
+// When a name table cannot add another page, it stores new names in pages that are being evicted.
 func TestFullTableReusesPageBeingEvicted(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)

@@ -31,7 +31,8 @@ type Note struct {
 	Commit func(first terms.Seq)
 }
 
-// Intent is a Note that a crash interrupted, together with the numbers reserved for it.
+// Intent describes an allocation that a crash interrupted while its record was being stored. See
+// Note.
 type Intent struct {
 	Key   terms.Key
 	First terms.Seq
@@ -103,7 +104,8 @@ func readIntent(w *intent) (in Intent, ok bool) {
 	return in, low&0xFFFF == 1 && in.N != 0 && checkIntent(w, low)<<32|low == head
 }
 
-// TakeNoted is like Take, but also commits note atomically. The caller must hold the Guard.
+// TakeNoted is like Take, but also stores the Note's record atomically. The caller must hold the
+// Guard.
 func (c Cell) TakeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResult) {
 	defer c.lock().Unlock()
 	return c.takeNoted(n, note)
@@ -132,7 +134,8 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 	}
 }
 
-// ExtendTakeNoted is like ExtendTake, but also commits note atomically. note may be nil.
+// ExtendTakeNoted is like ExtendTake, but also stores the Note's record atomically. The Note may be
+// nil.
 func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq) {
 	defer c.lock().Unlock()
 	first, ok := c.extend(floor, bound, n, note)
@@ -146,8 +149,8 @@ func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (fir
 	return first
 }
 
-// settle completes a crashed process's intent if the cell is pending and commit succeeds. If commit
-// fails or is nil, the numbers remain unissued.
+// settle finishes an allocation that a crash interrupted, by storing its record through the
+// callback and advancing the counter. If the callback fails or is nil, the numbers remain unissued.
 func (c Cell) settle(in Intent, commit func(Intent) error) error {
 	defer c.lock().Unlock()
 	w := c.w[0].Load()
@@ -171,7 +174,7 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 // must hold the Guard for all methods except OnAdopt.
 type Records struct {
 	arena *Arena
-	// resumed and commit are the callbacks set by OnAdopt. Arena.mu guards them.
+	// These callbacks are set by OnAdopt and guarded by Arena.mu.
 	resumed func(sections uint32)
 	commit  func(Intent) error
 }
@@ -187,15 +190,16 @@ type Page struct {
 // PageWords is the number of words in a Page.
 const PageWords = pageWords
 
-// OnAdopt registers callbacks and must be called before Adopt. Adopt calls resumed, and then commit
-// for each Note that the previous process left incomplete.
+// OnAdopt registers two callbacks and must be called before Adopt. Adopt calls the first once, and
+// then the second for each allocation that the previous process left incomplete.
 func (r *Records) OnAdopt(resumed func(sections uint32), commit func(Intent) error) {
 	r.arena.mu.Lock()
 	defer r.arena.mu.Unlock()
 	r.resumed, r.commit = resumed, commit
 }
 
-// settle completes or discards the intents that the previous process left.
+// settle completes or discards the allocations that were interrupted when the previous process
+// crashed.
 func (r *Records) settle(m *memory) {
 	defer m.guard.Enter().Exit()
 	if r.resumed != nil {

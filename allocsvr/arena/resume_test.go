@@ -308,7 +308,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 	}
 	a.CloseSection(3)
 	a.Records.NoteSince(5, 1234567890123)
-	interrupted := ensure(t, a, uid(100)) // will have a pending intent; uid 3 gets a void one
+	interrupted := ensure(t, a, uid(100)) // this key gets an interrupted allocation
 	interrupted.Extend(0, 10)
 	crashAtWrite(a, 4, func() {
 		interrupted.TakeNoted(2, &Note{Key: uid(100), Data: [3]uint64{1, 2, 3}, Commit: func(terms.Seq) {}})

@@ -54,7 +54,7 @@ func (c Cell) unclose() {
 	}
 }
 
-// section returns section s. It accepts a nil m, which means that the arena is not ready.
+// section looks up a section by number. It returns ErrNotReady if the receiver is nil.
 func (m *memory) section(s terms.Section) (*section, error) {
 	if m == nil {
 		return nil, ErrNotReady
@@ -119,7 +119,6 @@ type listedPage struct {
 	mem *page
 }
 
-// listedNames is one slot of a name table.
 type listedNames struct {
 	space       terms.SpaceID
 	table, slot int
@@ -145,7 +144,6 @@ func (m *memory) list(s *section) slotList {
 	return l
 }
 
-// tableAt identifies a name table within a section.
 type tableAt struct {
 	space terms.SpaceID
 	table int

@@ -44,14 +44,14 @@ func (m marks) set(i int, v uint8) {
 	m[i/2] = m[i/2]&^((1<<laneMark-1)<<shift) | v<<shift
 }
 
-// Held is one key found by Shelf.Look. Its Cell is valid only while the caller of Look holds the
-// Guard.
+// Held is a key found by a page scan (Shelf.Look). Its Cell is valid only while the scanning
+// goroutine holds the Guard.
 type Held struct {
 	Key    terms.Key
 	Cell   Cell
 	Closed bool
-	// Age is the number of consecutive aging scans in which the key's number did not change, up to
-	// AgeMax.
+	// Age is the number of consecutive scans that found the key's number unchanged, up to AgeMax.
+	// Only scans that update ages count.
 	Age int
 }
 
@@ -78,9 +78,9 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 // Section returns the section that the page belongs to.
 func (sh Shelf) Section() terms.Section { return sh.sec.no }
 
-// Look scans the page and calls f for each key, including uninitialized keys. If age is set, Look
-// also updates each key's Age. Only one goroutine may call Look at a time. It must hold the Guard,
-// which prevents the page from being reused.
+// Look scans the page and calls f for each key, including uninitialized keys. If the age parameter
+// is true, it also updates each key's Age. Only one goroutine may scan at a time. It must hold the
+// Guard, which prevents the page from being reused.
 func (sh Shelf) Look(age bool, f func(h Held)) {
 	marks := sh.marks()
 	if marks == nil {
@@ -121,7 +121,6 @@ func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 	})
 }
 
-// each calls f for each used cell of the page.
 func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	if sh.uids != nil {
 		k := terms.Key{Space: sh.id.space}
@@ -154,9 +153,9 @@ func (sh Shelf) present() bool {
 	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
-// Leave directs new names to other pages, if possible, until this page is freed or Look finds an
-// open key in it. Call it before evicting all of the page's keys, so that the whole page becomes
-// free for keys of any kind.
+// Leave marks the page as being evicted, so that new names go to other pages if possible and the
+// whole page can be freed. Call it before evicting all of the page's keys. The mark is cleared when
+// a later scan finds an open key in the page.
 func (sh Shelf) Leave() {
 	if sh.uids == nil {
 		sh.leave(true)

@@ -109,7 +109,7 @@ func (v *verifier) intents() error {
 func (v *verifier) slots() error {
 	p := v.m.pool
 	n := uint32(len(p.extents) * extentSlots)
-	p.fresh = n // a free slot may have old content, so none counts as never used
+	p.fresh = n // treat all slots as previously used, because free ones may not be zeroed
 	for slot := range n {
 		d, ok := readDirEntry(p.entry(slot), slot)
 		off := v.offset(slot)
@@ -134,7 +134,8 @@ func (v *verifier) slots() error {
 		}
 		sp := v.m.space(d.space)
 		if sp == nil {
-			// The space was created after the header was written. Matches fills in its name later.
+			// The space was created after the header was written, so its name is unknown until
+			// Arena.Matches sets it.
 			v.m.addSpaces([]terms.Space{{ID: d.space, Kind: d.spaceKind(), MaxUID: math.MaxUint64}})
 			sp = v.m.space(d.space)
 		}
@@ -170,7 +171,8 @@ func (v *verifier) dirBase(slot uint32) int64 {
 	return v.m.pool.front + int64(slot/extentSlots)*extentBytes
 }
 
-// opened returns the section that a slot belongs to. It fails if the section was never opened.
+// openedSection returns the section that a slot belongs to. It fails if the section was never
+// opened.
 func (v *verifier) opened(no terms.Section, slot uint32) (*section, error) {
 	s := v.m.sections[no]
 	if epoch, _ := s.state(); epoch == 0 {
@@ -209,7 +211,8 @@ func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error 
 	return nil
 }
 
-// records adds a record page to its section. The deduplication cache verifies the page's content.
+// addRecordPage adds a page of the deduplication cache to its section. The cache itself verifies
+// the page's content.
 func (v *verifier) records(slot uint32, d dirEntry) error {
 	if d.no >= uint64(len(v.m.sections)) || d.space != 0 {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has records of section %d of %d", slot, d.no, len(v.m.sections))

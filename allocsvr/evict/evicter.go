@@ -17,7 +17,8 @@ type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
-	// Window, if set, is trimmed before any key is evicted.
+	// Window is the deduplication cache, or nil. Its excess pages are freed before any key is
+	// evicted.
 	Window *requestid.Window
 	// IdleAfter and HighWater are IdleAfter and ArenaHighWater of allocsvr.Config.
 	IdleAfter time.Duration
@@ -44,12 +45,12 @@ type Evicter struct {
 	aging   bool // whether the current pass increases key ages
 	pressed bool
 	crowded bool
-	// closed counts the keys closed so far. leaving holds, for each page whose eviction is in
-	// flight, the value of closed after that page's keys were closed.
+	// The closed field counts the keys whose eviction has started. For each page still being
+	// evicted, the leaving field holds that count as of the page's last key.
 	closed  int64
 	leaving []int64
-	// sec is the next section to scan, and left is the number of sections remaining in this pass. A
-	// pass that only frees space stops once enough is free, and the next pass continues from there,
+	// These fields hold the next section to scan and the number of sections remaining in this pass.
+	// A pass that only frees space stops once enough is free. The next pass continues from there,
 	// so that all pages are considered in turn.
 	sec, left int
 	shelves   []arena.Shelf
@@ -58,7 +59,7 @@ type Evicter struct {
 }
 
 const (
-	// stepShelves and stepKeys limit the shelves scanned and the keys closed in one step.
+	// stepShelves and stepKeys limit the pages scanned and the keys evicted in one step.
 	stepShelves = 256
 	stepKeys    = 4096
 	// returningMax limits unacknowledged key releases to two batches.
@@ -122,7 +123,7 @@ func (v *Evicter) run(ctx context.Context) {
 	}
 }
 
-// step scans some shelves, if a pass is due, and releases the keys selected for eviction.
+// step scans some pages, if a pass is due, and releases the keys selected for eviction.
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
 	if v.cfg.Window != nil {
@@ -132,7 +133,8 @@ func (v *Evicter) step(ctx context.Context) {
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()
 	g := waterMarkOf(limit, v.cfg.HighWater)
-	// Keys are released in the order in which they were closed.
+	// Forget the pages whose keys have all been released. Releases are acknowledged in the order in
+	// which they started.
 	for back := v.closed - v.cfg.Returning.Load(); len(v.leaving) > 0 && v.leaving[0] <= back; {
 		v.leaving = v.leaving[1:]
 	}
@@ -169,7 +171,7 @@ func (v *Evicter) step(ctx context.Context) {
 	_ = v.cfg.Queue.Submit(storelink.HandBack, items...)
 }
 
-// next returns the next shelf to scan, or false at the end of a pass.
+// next returns the next page to scan, or false at the end of a pass.
 func (v *Evicter) next() (arena.Shelf, bool) {
 	for len(v.shelves) == 0 {
 		if v.left == 0 {
@@ -186,8 +188,8 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 	return sh, true
 }
 
-// scanShelf ages the keys of a shelf and closes those to be evicted. If room is true, it evicts the
-// whole page provided that the page is old enough.
+// scanShelf scans one page and starts evicting its idle keys. If the room parameter is true, it
+// evicts the whole page, provided that none of its keys was used too recently.
 func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]

@@ -15,13 +15,13 @@ import (
 // are evicted only while a caller waits for arena space.
 type pace struct {
 	idleAfter time.Duration // zero or negative disables idle eviction
-	// ends holds the end times of the most recent aging laps, newest first.
+	// ends holds the end times of the most recent passes that increased key ages, newest first.
 	ends [arena.AgeMax]time.Duration
 	laps int
 	// evictAge is the minimum age at which a page is evicted under memory pressure.
 	evictAge int
-	// kept counts the pages not evicted in this lap, indexed by the age of their most recently used
-	// key.
+	// kept counts the pages not evicted in this pass, indexed by the age of their most recently
+	// used key.
 	kept [arena.AgeMax + 1]int
 	// noCandidates is true if no page can be evicted until keys have aged further.
 	noCandidates bool
@@ -30,14 +30,14 @@ type pace struct {
 func newPace(idleAfter time.Duration) pace { return pace{idleAfter: idleAfter, evictAge: arena.AgeMax} }
 
 const (
-	// pressedLapEvery is the interval between aging laps under memory pressure.
+	// pressedLapEvery is how often key ages increase under memory pressure.
 	pressedLapEvery = time.Second
-	// agelessLapEvery is the interval between aging laps when idle eviction is disabled.
+	// agelessLapEvery is how often key ages increase when idle eviction is disabled.
 	agelessLapEvery = 30 * time.Minute
 )
 
-// lapEvery returns the interval between aging laps. Without memory pressure, AgeMax laps span more
-// than idleAfter.
+// lapEvery returns the interval between the passes that increase key ages. Without memory pressure,
+// AgeMax such passes span more than idleAfter.
 func (p *pace) lapEvery(pressed bool) time.Duration {
 	if pressed {
 		return min(pressedLapEvery, p.lapEvery(false))
@@ -48,8 +48,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// beginLap records the start of a lap. An aging lap increases the eviction age by one, because
-// pages unused since the last lap become one lap older.
+// beginLap records the start of a pass. If the pass increases key ages, the eviction threshold
+// increases too, so that it still selects the same pages.
 func (p *pace) beginLap(aging bool) {
 	p.kept = [arena.AgeMax + 1]int{}
 	if aging {
@@ -57,8 +57,8 @@ func (p *pace) beginLap(aging bool) {
 	}
 }
 
-// endLap records the end of a lap. aged is true for an aging lap, and crowded is true if a request
-// is waiting for arena space.
+// endLap records the end of a pass. Its flags state whether the pass increased key ages, and
+// whether a request is waiting for arena space.
 func (p *pace) endLap(now time.Duration, aged, crowded bool) {
 	if aged {
 		copy(p.ends[1:], p.ends[:])
@@ -83,7 +83,6 @@ func (p *pace) evictable(youngest int, crowded bool) bool {
 	return youngest >= p.evictAge && (youngest > 0 || crowded)
 }
 
-// keep counts a page that is not evicted in this lap.
 func (p *pace) keep(youngest int) { p.kept[youngest]++ }
 
 // Hysteresis is how far below the high-water mark eviction stops, in percent of the arena.
@@ -99,8 +98,8 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
 }
 
-// pressed reports whether keys must be evicted. Usage that consists mostly of request IDs does not
-// count, because the deduplication cache has its own limit.
+// pressed reports whether the arena is under memory pressure, so that keys must be evicted. It is
+// false if the arena holds mostly request IDs, because the deduplication cache has its own limit.
 func (g waterMark) pressed(before bool, keys, used, limit int64) bool {
 	return keys > limit/4 && (used > g.high || before && used > g.low)
 }

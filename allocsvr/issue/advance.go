@@ -17,7 +17,8 @@ type Advance struct {
 	// IfNone makes the advance apply only if the key has no number yet. The check and the advance
 	// are atomic.
 	IfNone bool
-	// Issued is as in seqpb.AdvanceRequest.
+	// Issued means that another system issued the skipped numbers, so they are not a gap. See
+	// seqpb.AdvanceRequest.
 	Issued bool
 	// Before and Now are the counter's values before and after the call. They are equal if it was
 	// not advanced.
@@ -27,8 +28,8 @@ type Advance struct {
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// viaOwner is set after an attempt without ownership. If that attempt has no result, the next
-	// one goes through the owner.
+	// viaOwner is true after an attempt that bypassed the key's owner, which only exact spaces
+	// allow. If that attempt gave no result, the next one goes through the owner.
 	viaOwner bool
 }
 
@@ -74,8 +75,8 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 	})
 }
 
-// beginAdvance answers an advance immediately if it can. Otherwise it starts the operation, or sets
-// wait to when it should try again.
+// beginAdvance answers an advance immediately if it can. Otherwise it starts the operation if
+// possible, and stores in *wait what the caller must wait for.
 func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
 	if a.viaOwner = !a.viaOwner && s.cfg.Table.ServesExact(a.Key); a.viaOwner {
 		a.begun = s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone)

@@ -12,11 +12,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Alloc sets the result or error of every Ask. A key that appears twice gets its numbers in slice
-// order. The most parameter is the timeout.
+// Alloc sets the result or error of every Ask, within the given timeout. A key that appears twice
+// gets its numbers in slice order.
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
-		waiting := slices.Clone(asks) // Another goroutine fills the copy, so asks does not escape to the heap.
+		waiting := slices.Clone(asks) // copy, so that the caller's slice does not escape to the heap
 		s.AllocCold(ctx, waiting, cold, most)
 		copy(asks, waiting)
 	}
@@ -37,7 +37,7 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
 	}
 	alive, ours, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
-	var behind map[terms.Key]bool // keys already in cold, whose later asks must wait to preserve order
+	var behind map[terms.Key]bool // keys that must wait; later requests for them wait too, to preserve order
 	for i := range asks {
 		at := &ahead[i%seekAhead]
 		key := *at
@@ -129,8 +129,8 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	return first, left, r, tokenFailure(err)
 }
 
-// follow makes an Ask wait for the same event as other. It does not share other's reservation, so
-// that one key's failure does not fail other keys.
+// follow makes this key wait for the same event as another key. The other key's reservation is not
+// copied, so that its failure does not fail this key.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil
@@ -176,15 +176,15 @@ func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
 }
 
 const (
-	// crowdedShare limits the reservations in flight for one request while requests wait for arena
-	// space, so that a large request leaves space for others.
+	// While the arena is short of space, one request may have at most crowdedShare reservations in
+	// flight, so that a large request leaves space for others.
 	crowdedShare = 256
 	// roomPause is the interval at which a request polls for free arena space.
 	roomPause = 5 * time.Millisecond
 )
 
-// takeCold is take for a key that the hot path could not serve. After a gap, it issues the first
-// numbers and reports the gap with them.
+// takeCold tries again to issue numbers for a key that the fast path could not serve. If the
+// numbers are the first after a gap, it also reports the gap.
 func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -226,8 +226,8 @@ func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (firs
 	return first, tokenFailure(err)
 }
 
-// mayTake reports whether the Ask may take numbers: it either has no request ID or holds the ID's
-// token.
+// mayTake reports whether numbers may be issued for the Ask: it either has no request ID, or has
+// the exclusive right to execute that ID.
 func (a *Ask) mayTake() bool { return a.ID == nil || a.token != nil }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }

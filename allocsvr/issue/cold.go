@@ -16,8 +16,9 @@ import (
 // pollPause is the polling interval for events that have no signal.
 const pollPause = 2 * time.Millisecond
 
-// Cold is a request whose keys wait for the stores. It has no goroutine or timer of its own. After
-// Park, the goroutine in waiters.go owns it until the request is reported as done.
+// Cold is an allocation request whose keys wait for the stores. It has no goroutine or timer of its
+// own. From the call to Park until the request is done, only the goroutine in waiters.go may use
+// it.
 type Cold struct {
 	s    *Issuer
 	asks []Ask
@@ -27,28 +28,31 @@ type Cold struct {
 	answered []int
 	report   func(answered []int, done bool)
 
-	// commits and releases are collected during a poll and sent together after it.
+	// These operations are collected during a poll and sent together after it.
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// After deadline, the request waits only for operations already sent, and only until giveUp.
-	// handOver ends the wait for a section handover.
+	// After the deadline, the request waits only for operations already sent, and only until
+	// giveUp. The handOver time limits the wait for a section handover.
 	deadline, giveUp, handOver time.Time
-	// news and settled are the Issuer's signal channels as of the last poll.
+	// These channels, obtained at the last poll, signal a change of ownership and the completion of
+	// queued operations.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
-	// partial is set by AllocSome. crowded is true while the request waits for arena space.
+	// partial is true if the request may return before all keys are answered. crowded is true while
+	// the request waits for arena space.
 	partial, crowded bool
 }
 
-// AllocCold answers the asks whose indexes are in cold, with most as the timeout. Asks for the same
-// key are answered in order.
+// AllocCold answers the asks at the given indexes, waiting for the stores up to the given timeout.
+// Asks for the same key are answered in order.
 func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
 	s.start(asks, cold, most, false).await(ctx)
 }
 
-// AllocSome is AllocCold for asks of independent callers. It returns after the first commit
-// that answers any of them, so that none waits for a later commit that only others need.
+// AllocSome is like AllocCold, but for a batch that combines independent callers. It returns as
+// soon as a commit answers any Ask, so that no caller waits for a later commit that only others
+// need.
 func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
 	s.start(asks, cold, most, true).await(ctx)
 }
@@ -134,7 +138,6 @@ func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 	return done
 }
 
-// due reports whether any key is ready to be polled again.
 func (c *Cold) due(now time.Time) bool {
 	for i := range c.todo {
 		p := &c.todo[i]
@@ -187,7 +190,7 @@ func (c *Cold) poll(now time.Time) {
 	if s.cfg.Count.Crowded.Load() > 0 {
 		share = crowdedShare
 	}
-	var last pending // the key that used up the share; later keys wait with it
+	var last pending // the last key to start waiting; keys over the limit wait for the same event
 	full := false
 	rest := c.todo[:0]
 	for i := range c.todo {
@@ -241,7 +244,8 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-// failWaiting fails all asks except those with an exact-space allocation queued or in flight.
+// failWaiting fails every waiting Ask, unless its allocation in an exact space is already queued or
+// in flight.
 func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
 		if p.commit == nil {

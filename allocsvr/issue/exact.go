@@ -30,7 +30,7 @@ var (
 	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
 )
 
-// atOnce is the Wait for a key that can be polled again immediately.
+// atOnce is a wait that has already ended, so that the key is polled again immediately.
 var atOnce = func() sections.Wait {
 	done := make(chan struct{})
 	close(done)
@@ -72,7 +72,8 @@ func (c *commit) Done(res state.OpResult, err error) {
 	close(c.done)
 }
 
-// withdraw stops the operation if it was never sent. With force it also stops further attempts.
+// withdraw cancels the operation if it was never sent, and reports whether that was the case. If
+// force is true, it also prevents retries of an operation that was sent.
 func (c *commit) withdraw(force bool) (neverSent bool) {
 	if force {
 		return c.sent.Swap(math.MinInt32) == 0
@@ -90,13 +91,14 @@ func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
 }
 
-// needsStores is ViaStores for a waiting Ask, taking into account the checks already made.
+// needsStores is like ViaStores, but takes into account whether the Ask was already sent to the
+// stores.
 func (s *Issuer) needsStores(a *Ask, p *pending) bool {
 	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
 }
 
-// pollExact is Issuer.poll for an Ask that goes through the stores. It collects the operations to
-// send in c.
+// pollExact answers an Ask that must be committed by the stores, or prepares its next operation,
+// which Cold.send submits later.
 func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	s, t := c.s, c.s.cfg.Table
 	if p.commit != nil {
@@ -108,7 +110,8 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	}
 	p.original = nil
 	sp := t.Spaces().EverExact(a.Key)
-	// Also if the space is ordinary as far as this node knows: it may have become exact again.
+	// Shortly after a switch, check the cache even if the space seems ordinary, because it may have
+	// become exact again without this node knowing.
 	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
 	var fail *status.Failure
 	switch {
@@ -155,7 +158,7 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 		p.replay = s.startReplay(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
 	case was.Kind == requestid.Miss && a.token != nil:
-		p.wait = atOnce // pollExact releases the token.
+		p.wait = atOnce // the next poll gives up the claim on the request ID
 	default:
 		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
 	}
@@ -169,7 +172,7 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	var fail *status.Failure
 	switch res, sent := c.res, c.sent.Load(); {
 	case c.err != nil && sent > 0, res.Refusal == state.RefusedClosed && sent > 1:
-		fail = errInDoubt // A closed Set may have applied and then lost the first attempt.
+		fail = errInDoubt // the first attempt may have been applied before the Set lost data and closed
 	case c.err != nil:
 		if !errors.As(c.err, &fail) {
 			fail = sections.ErrStopping
@@ -177,7 +180,8 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			// a.Since is the deduplication cache's, if that was checked after a switch.
+			// If the local deduplication cache was checked too, a.Since already holds its start
+			// time. Report the latest start time.
 			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)
@@ -212,7 +216,6 @@ func (s *Issuer) requestsSince() uint64 {
 	return 0
 }
 
-// send submits the operations that pollExact collected.
 func (c *Cold) send() {
 	t := c.s.cfg.Table
 	t.SendAdvances(c.releases)

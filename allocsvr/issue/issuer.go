@@ -64,16 +64,16 @@ type Store interface {
 	Alive() bool
 	// Leader returns the store leader's address, or "" if none is known.
 	Leader() string
-	// Read returns the keys' last numbers. away lists the indexes of the keys whose range does not
-	// belong to the Set.
+	// Read returns the keys' last numbers, and the indexes of the keys that do not belong to this
+	// Set.
 	Read(ctx context.Context, keys []terms.Key) (last []terms.Seq, away []int, err error)
 	ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error)
 }
 
 // Counters are cumulative across sessions. Calls on warm keys do not update them.
 type Counters struct {
-	// ColdWaits counts the requests that had to wait, ColdLooks the per-key checks made for them,
-	// and Busy the requests rejected because too many were waiting.
+	// ColdWaits counts the requests that had to wait, and ColdLooks counts how often their keys
+	// were polled. Busy counts the requests rejected because too many were waiting.
 	ColdWaits, ColdLooks, Busy atomic.Uint64
 	// Waiting is the number of waiting requests, and Crowded how many of them wait for arena space.
 	// Watched is the total number of keys across all subscriptions.
@@ -137,8 +137,8 @@ type Result struct {
 // Prev is the number before First.
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
-// timeoutFailure returns the failure for a key that timed out. late, if not nil, describes what the
-// key was waiting for.
+// timeoutFailure returns the failure for a key that timed out. It prefers the given failure, if
+// any, which describes what the key was waiting for.
 func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
@@ -162,7 +162,8 @@ var (
 // issued for that key.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key cannot be served without blocking"}
 
-// errReserving answers a cold key whose caller does not wait.
+// errReserving is the error for a key that needs a range reservation when the caller cannot wait
+// for it.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
 // expired is an already expired context, used for callers that do not wait.

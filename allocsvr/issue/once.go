@@ -20,8 +20,9 @@ import (
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin checks the deduplication cache for the Ask's request ID. It answers a cache hit, unless the
-// cached result followed a gap, which the caller must then read and report again.
+// begin looks up the Ask's request ID in the deduplication cache, and answers the Ask on a hit. If
+// the cached numbers followed a gap, it leaves the Ask unanswered, because the caller must first
+// read that gap from the stores.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
@@ -47,7 +48,6 @@ type replay struct {
 	err   error
 }
 
-// startReplay starts reading the key's gaps from the stores in the background.
 func (s *Issuer) startReplay(key terms.Key, first terms.Seq) *replay {
 	r := &replay{first: first, done: make(chan struct{})}
 	go func() {

@@ -22,7 +22,8 @@ type Read struct {
 	Presence terms.Presence
 
 	epoch terms.Epoch // the section's epoch when the store read started
-	// least is the last number of a key that was being released, which the stores may not know yet.
+	// least is a lower bound on the result: the last number found in the arena while the key was
+	// being released. The stores may not know that number yet.
 	least terms.Seq
 }
 
@@ -61,8 +62,8 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	return cold
 }
 
-// readHeld answers the read if the key is in the arena. ours reports whether this node serves the
-// key's section and range. The caller must hold the guard.
+// readHeld answers the read if the key is in the arena. Its second result reports whether this node
+// serves the key. The caller must hold the guard.
 func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answered, ours bool) {
 	if !s.cfg.Table.Of(r.Key).Open() || !ranges.Has(r.Key) {
 		return false, false
@@ -74,7 +75,8 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
 		switch cur, bound, closed := cell.Load(); {
 		case bound != 0 && closed:
-			// Once the release is applied, another node may allocate if the space has become exact.
+			// The key is being released, so its value is only a lower bound: if its space has
+			// become exact, another node may already have allocated more.
 			r.least = max(r.least, cur)
 		case bound != 0:
 			r.Value, r.Presence = cur, terms.PresenceOf(true, cur)
@@ -89,8 +91,9 @@ func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most ti
 	s.readCold(ctx, reads, cold, most, s.lookup)
 }
 
-// lookup is Store.Read plus the keys' presence, if the Store reports it. If exact is true, the read
-// needs no ownership, and away also lists the keys that their owner has reserved.
+// lookup is like Store.Read, but also reports whether each key exists, if the Store supports that.
+// For exact spaces, the read needs no ownership, and keys that still have a range reservation are
+// listed as unanswered.
 func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	switch session, ok := s.cfg.Store.(*storelink.Session); {
 	case ok && exact:
@@ -178,15 +181,15 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 	return rest
 }
 
-// readIfHeld checks the arena before the stores are read. A held key could be released during
-// that read, and the stores would then have returned the floor from before the release.
+// readIfHeld answers the read from the arena if it can. Call it before reading the stores: a key in
+// the arena could be released during that read, and the stores would then return an outdated value.
 func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())
 	return answered
 }
 
-// readStore reads the keys from the stores. away holds the request indexes of the keys that the
+// readStore reads the keys from the stores, and returns the request indexes of those that the
 // stores cannot answer now.
 func readStore(ctx context.Context, reads []Read, asked []pending, exact bool, read readFunc) (away map[int]bool, err error) {
 	away = map[int]bool{}

@@ -23,7 +23,6 @@ type pending struct {
 	exactState
 }
 
-// pendings returns a pending entry for each request index in list.
 func pendings(list []int, key func(i int) terms.Key) []pending {
 	todo := make([]pending, len(list))
 	for j, i := range list {
@@ -36,10 +35,9 @@ func pendings(list []int, key func(i int) terms.Key) []pending {
 // new owner.
 const handOverWait = 250 * time.Millisecond
 
-// pollUntilDone drives a read or an advance to completion, with most as the timeout. It repeatedly
-// calls look, which answers the keys that it can, starts operations for the others and returns
-// them. It calls fail for each key that it gives up on. It returns false if too many requests are
-// already waiting.
+// pollUntilDone runs a read or an advance until it completes or times out. It repeatedly calls the
+// first callback, which answers some keys and returns the rest. It calls the second callback for
+// each key that fails. It returns false if too many requests are already waiting.
 func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration, todo []pending,
 	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
 ) bool {
@@ -82,8 +80,8 @@ func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration
 	}
 }
 
-// await blocks until the keys should be polled again. Operations in flight take priority, so that
-// one key in a frozen range does not delay the others.
+// await blocks until the keys should be polled again. If any key has an operation in flight, it
+// waits only for those operations, so that a key in a frozen range does not delay the others.
 func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
 	ended := false
 	var until time.Time
@@ -106,8 +104,8 @@ func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, 
 	}
 }
 
-// awaitAny blocks until event fires, until is reached, ctx ends or the node stops. A zero until
-// means no time limit.
+// awaitAny blocks until the event fires, the given time is reached, ctx ends or the node stops. A
+// zero time means no limit.
 func (s *Issuer) awaitAny(ctx context.Context, until time.Time, event <-chan struct{}) {
 	var due <-chan time.Time
 	if !until.IsZero() {

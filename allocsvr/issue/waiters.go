@@ -11,8 +11,8 @@ import (
 const (
 	// waitersLinger is how long the waiters goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// passPerRequest sets the minimum sleep per waiting request. With many requests this merges
-	// their timers, so that each pass serves several.
+	// Between passes, the goroutine's timer is at least passPerRequest times the number of waiting
+	// requests. Under load, one pass therefore handles many deadlines.
 	passPerRequest = 2 * time.Microsecond
 )
 

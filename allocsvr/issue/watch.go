@@ -33,10 +33,11 @@ const (
 	watchInterval    = 10 * time.Millisecond
 	watchIntervalMin = time.Millisecond
 	watchIntervalMax = 10 * time.Second
-	// watchKeyCost lengthens the interval when many keys are watched. Reading one cell takes about
-	// a tenth of this time, so polling uses at most a tenth of one core.
+	// watchKeyCost is the minimum polling interval per watched key. Reading one key takes about a
+	// tenth of this time, so polling uses at most a tenth of one core.
 	watchKeyCost = 1500 * time.Nanosecond
-	// exactWatchInterval is the shortest time between two reads of keys in exact spaces, which have no cells.
+	// exactWatchInterval is the minimum polling interval for keys in exact spaces, which must be
+	// read from the stores.
 	exactWatchInterval = 50 * time.Millisecond
 	// watchAlive is the keepalive interval of an idle stream.
 	watchAlive = time.Second
@@ -78,7 +79,6 @@ func (s *Issuer) Watch(keys []terms.Key, intervalMS uint32, to KeyStream) error 
 	return p.run(to.Context(), newKeyWatch(s, keys))
 }
 
-// pusher sends the updates of one subscription.
 type pusher struct {
 	s        *Issuer
 	stream   KeyStream
@@ -148,17 +148,17 @@ type keyWatch struct {
 	left     int   // number of keys still watched
 	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// polls is true if the last poll found keys of an exact space. pollAll is true if the current
-	// poll should read those keys, which it does only when no other key is unread.
+	// The polls flag is true if the last poll found keys of an exact space. pollAll is true if the
+	// current poll should read those keys from the stores, which it does only when no other key is
+	// waiting to be read.
 	polls, pollAll bool
 }
 
-// watchedSection is a section with keys that are watched.
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// epoch and taken are the section's values at the last poll. While both are unchanged, no
-	// counter in the section has changed.
+	// These fields hold the section's epoch and its count of issued numbers at the last poll. While
+	// both are unchanged, no counter in the section has changed.
 	epoch terms.Epoch
 	taken uint64
 }
@@ -166,13 +166,14 @@ type watchedSection struct {
 type watchedKey struct {
 	key   terms.Key
 	value terms.Seq
-	// known is true if value is valid, told if it has been sent, and held if it came from the
-	// arena.
+	// These flags state whether the value is valid, whether it has been sent, and whether it came
+	// from the arena.
 	known, told, held bool
 	gone              bool
 	// unread is true while the key is in keyWatch.unread.
 	unread bool
-	// left is the value of Section.Left when the key was last missing from the arena.
+	// left is the section's change counter (Section.Left) as of the last poll that did not find the
+	// key in the arena.
 	left uint32
 }
 
@@ -250,9 +251,9 @@ func (kw *keyWatch) pollAt(ws *watchedSection, moved bool, doubtful []int) []int
 		ws.keys = nil
 		return doubtful
 	}
-	// Read Taken before the cells. An allocation increments it after changing the cell, so the next
-	// poll detects any number that this one misses. The increment happens inside the guard, and so
-	// before the key can be released and freed.
+	// Read the section's issued count before its counters. An allocation increments that count
+	// after changing a counter, so the next poll detects any number that this one misses. The
+	// increment happens inside the guard, and so before the key can be released and freed.
 	taken := ws.sec.Taken()
 	fresh := epoch != ws.epoch
 	if !fresh && !moved && taken == ws.taken {
@@ -271,9 +272,10 @@ func (kw *keyWatch) pollAt(ws *watchedSection, moved bool, doubtful []int) []int
 				continue
 			}
 		}
-		// A cold key cannot have changed since it was read, unless it was warm or belonged to
-		// another Set in between. Left is incremented in both cases, before the key disappears from
-		// the arena and before the ranges include it again.
+		// A key that is not in the arena can have changed only if it was loaded and evicted again,
+		// or belonged to another Set, since it was last read. The counter that Section.Left returns
+		// is incremented in both cases, before the key leaves the arena or is served by this Set
+		// again.
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)
@@ -288,8 +290,8 @@ func (k *watchedKey) set(v terms.Seq, held bool) {
 	k.value, k.known, k.held = max(k.value, v), true, held
 }
 
-// readKeys reads up to watchReadKeys of the keys as Current does. Keys that this node does not
-// serve are dropped from the subscription, and keys that time out stay unread.
+// readKeys reads up to watchReadKeys keys, in the same way as Issuer.Current. Keys that this node
+// does not serve are dropped from the subscription, and keys that time out are retried later.
 func (kw *keyWatch) readKeys(ctx context.Context, doubtful []int) {
 	n := min(len(doubtful), watchReadKeys)
 	rs := make([]Read, n)

@@ -98,8 +98,8 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 // Advance leaves all items pending, so that the pipeline sends them to Forward.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
-// runPending runs the request's pending items, with the blocking function each if the request may
-// wait, and with the non-blocking function ready otherwise.
+// runPending runs the request's pending items. It uses the blocking function if the request may
+// wait, and the non-blocking one otherwise.
 func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
 	convert func(*dispatch.Item) T, result func(*T) allocsvr.Read,
 ) {
@@ -153,8 +153,8 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
-// Advance reads the counters before advancing them, because Forward does not report the previous
-// value and cannot seed a counter with 0.
+// Advance reads the counters before advancing them, because the Forward interface does not report
+// previous values and cannot create a counter at 0.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
 	forwardCalls(ctx, a.forward.Current, items)
 	for _, it := range items {

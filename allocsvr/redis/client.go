@@ -19,7 +19,7 @@ type client struct {
 	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
-	// who is the client's login. Its permissions can change at any time.
+	// The who field is the client's login, whose permissions can change at any time.
 	who          *access.Login
 	resp         int // RESP protocol version, 2 or 3
 	space        int // the database number
@@ -28,7 +28,7 @@ type client struct {
 	tx           transaction
 	parser       parser
 	t            *workspace // set while commands are running
-	chargedBytes int        // bytes that chargeBuffers has added to Server.bufferedBytes
+	chargedBytes int        // this client's share of Server.bufferedBytes
 
 	subscriptions []subscription
 }
@@ -77,10 +77,11 @@ type commandStatus uint8
 const (
 	// done means that the next command may run.
 	done commandStatus = iota
-	// waiting means that the caller must run workspace.waits, which writes the pending replies.
+	// waiting means that a command blocks. The handler must call the workspace.waits function,
+	// which writes the pending replies.
 	waiting
-	// redo means that earlier commands must wait first, and that this command must be retried after
-	// them.
+	// redo means that the command did not run because earlier commands are blocked. It must be
+	// retried once they finish.
 	redo
 	// quit means that the connection closes after its replies are sent.
 	quit
@@ -127,7 +128,7 @@ func (c *client) commands(in []byte) (used int, v commandStatus) {
 		}
 		switch {
 		case err != nil && !c.flushBatch():
-			return used, waiting // the bad command is parsed again after the wait
+			return used, waiting // the malformed command is parsed again after the earlier ones finish
 		case err != nil:
 			var pe *protocolError
 			if errors.As(err, &pe) {

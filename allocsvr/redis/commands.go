@@ -44,8 +44,8 @@ const (
 	// writes and reads mark commands that modify or read counters.
 	writes
 	reads
-	// keyed marks a command whose first argument is a key, and keys a command whose arguments are
-	// all keys.
+	// The keyed flag marks a command whose first argument is a key. The keys flag marks a command
+	// whose arguments are all keys.
 	keyed
 	keys
 	// paired marks a command that ends with any number of key-value or field-value pairs.
@@ -133,8 +133,8 @@ func init() {
 		"INFO":    {run: nonBlocking(info), maxArgs: -1, kind: notInTransaction},
 		"ROLE":    {run: nonBlocking(role), kind: notInTransaction},
 		"QUIT":    {run: quitCommand, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
-		// A web page can make a browser send an HTTP request to this port. These words identify
-		// such a request, and close the connection without a reply.
+		// A web page can make a browser send an HTTP request to this port. POST and HOST: identify
+		// such a request, so the server closes the connection without a reply.
 		"POST":  {run: hangUp, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
 		"HOST:": {run: hangUp, maxArgs: -1, kind: allowedBeforeAuth | notQueued},
 

@@ -25,7 +25,7 @@ func read(answer func(*client, []dispatch.Item)) handler {
 		r.Record(nil)
 	}
 	await := func(c *client) {
-		_ = c.t.req.Run() // finish reports the error
+		_ = c.t.req.Run() // any error is reported below
 		finish(c)
 	}
 	return func(c *client, in scope, texts [][]byte) commandStatus {
@@ -131,8 +131,8 @@ func (c *client) null() {
 	c.t.w.null()
 }
 
-// fail writes an error reply. Redis clients retry TRYAGAIN automatically, so fail uses that prefix
-// only for errors that allocated nothing.
+// fail writes an error reply. Redis clients automatically retry errors with the TRYAGAIN prefix, so
+// that prefix is used only if no number was allocated.
 func (c *client) fail(err error) {
 	prefix := "ERR "
 	if dispatch.Retryable(err) {

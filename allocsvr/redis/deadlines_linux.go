@@ -27,7 +27,6 @@ func (l *loop) startDeadline(c *conn) {
 	}
 }
 
-// clearDeadline cancels the connection's timeout.
 func (l *loop) clearDeadline(c *conn) {
 	if !c.deadline.IsZero() {
 		c.deadline = time.Time{}

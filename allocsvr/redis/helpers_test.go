@@ -50,7 +50,7 @@ func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
 	return waiting
 }
 
-// waits reports whether k always takes the blocking path, which uids 600 to 699 do.
+// waits reports whether requests for the key always block. This is true for uids 600 to 699.
 func (l *counters) waits(k terms.Key) bool { return k.Space == 1 && k.Hi/100 == 6 }
 
 func (l *counters) AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration) {

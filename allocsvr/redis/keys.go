@@ -41,7 +41,7 @@ func (c *client) useDatabase(n int) error {
 
 // counter resolves a key or a hash field to its counter.
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
-	if c.db.Names == nil { // a name space may have been created since the last lookup
+	if c.db.Names == nil { // a space for names may have been created since the last lookup
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}
@@ -52,7 +52,6 @@ func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
 	return c.db.Key(text)
 }
 
-// addCounter appends a counter to the current request.
 func (c *client) addCounter(in scope, text []byte, counter *rediskey.Counter) *dispatch.Item {
 	it := c.t.req.Add(counter.Space, counter.Key, counter.Text)
 	if in.inHash {
@@ -63,7 +62,6 @@ func (c *client) addCounter(in scope, text []byte, counter *rediskey.Counter) *d
 	return it
 }
 
-// add appends a key or a field to the current request.
 func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	counter, err := c.counter(in, text)
 	if err != nil {
@@ -72,8 +70,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// later admits the current request and schedules run on a goroutine that may block. run writes the
-// reply.
+// later admits the current request and schedules the callback on a goroutine that may block. The
+// callback writes the reply.
 func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

@@ -21,7 +21,8 @@ type loop struct {
 	poll *poller
 	buf  []byte
 	t    *workspace
-	// spare holds workspaces to replace those that waiting connections keep.
+	// spare holds unused workspaces. The loop takes one when a blocked connection keeps the current
+	// workspace.
 	spare []*workspace
 
 	// calls counts the epoll_wait, read and write system calls, for tests.
@@ -31,7 +32,7 @@ type loop struct {
 	slots []*conn
 	free  []int32
 	open  int
-	// again lists the connections that have more to read. They are served again after all other
+	// The again list holds the connections that have more to read. They are served after all other
 	// ready connections.
 	again, turns []*conn
 	// withDeadline holds the connections that have a deadline, and timer fires when the earliest is
@@ -42,7 +43,8 @@ type loop struct {
 	stopped      bool // set when the loop accepts no more commands
 	// now is the time at which the latest events arrived.
 	now time.Time
-	// evictPending is set when some connection has its evicted flag set.
+	// evictPending is true if the connection limiter has chosen one of this loop's connections to
+	// be closed.
 	evictPending atomic.Bool
 
 	mu sync.Mutex
@@ -140,7 +142,7 @@ func (l *loop) broken(err error) {
 // checkNotifications handles requests from other goroutines: posted connections, expired deadlines,
 // evictions and shutdown.
 func (l *loop) checkNotifications() {
-	stopping := l.s.serving.Err() != nil // read before the inbox, so that no new connection is missed at shutdown
+	stopping := l.s.serving.Err() != nil // check before taking new connections, so that none is missed at shutdown
 	l.mu.Lock()
 	l.taken, l.inbox, l.wakePending = l.inbox, l.taken[:0], false
 	l.mu.Unlock()
@@ -200,7 +202,6 @@ func (l *loop) end() {
 	l.poll.close()
 }
 
-// join adds a new connection to the loop.
 func (l *loop) join(c *conn) {
 	if n := len(l.free); n > 0 {
 		c.slot, l.free = l.free[n-1], l.free[:n-1]
@@ -220,7 +221,6 @@ func (l *loop) join(c *conn) {
 	}
 }
 
-// drop closes a connection.
 func (l *loop) drop(c *conn) {
 	if c.fd < 0 {
 		return
@@ -232,7 +232,6 @@ func (l *loop) drop(c *conn) {
 	delete(l.withDeadline, c)
 }
 
-// handleEvents handles the epoll events of one connection.
 func (l *loop) handleEvents(c *conn, events uint32) {
 	const hangUp = unix.EPOLLRDHUP | unix.EPOLLHUP | unix.EPOLLERR
 	if events&(unix.EPOLLIN|hangUp) != 0 {
@@ -248,7 +247,6 @@ func (l *loop) handleEvents(c *conn, events uint32) {
 	l.readAndServe(c)
 }
 
-// readAndServe reads once from the connection and runs the commands that arrived.
 func (l *loop) readAndServe(c *conn) {
 	if c.fd < 0 || !c.readable || c.waits || len(c.unsent) > 0 {
 		return // c.readable stays set, so the read happens later
@@ -282,7 +280,7 @@ func (l *loop) readAndServe(c *conn) {
 	l.answer(c, in)
 }
 
-// later queues a connection that has more to read for the loop's next step.
+// later schedules another read from the connection in the loop's next step, if it has more input.
 func (l *loop) later(c *conn) {
 	if c.fd >= 0 && c.readable && !c.waits && len(c.unsent) == 0 && !c.queued {
 		c.queued = true

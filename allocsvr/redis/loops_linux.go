@@ -99,8 +99,9 @@ type conn struct {
 	// readable is set while the socket may have input. hungUp is set once the peer has closed, so
 	// that the loop keeps reading after a short read until it sees EOF.
 	readable, hungUp bool
-	// waits is set while a goroutine runs a blocking command. closeAfterSend closes the connection
-	// once unsent is sent, and closeAfterWait closes it once the blocking command ends.
+	// The waits flag is set while a goroutine runs a blocking command. closeAfterSend closes the
+	// connection once its buffered replies are sent, and closeAfterWait closes it once the blocking
+	// command ends.
 	waits, closeAfterSend, closeAfterWait bool
 	queued                                bool // set while the connection is in loop.again
 	// halfClosed is set after the last reply was sent. discarded counts the bytes received since
@@ -200,10 +201,10 @@ func (p *poller) wake() {
 
 // wait returns the ready events. If block is false, it may return none.
 //
-// Unlike package net, wait blocks in the system call. The runtime reassigns the processor after 20
-// µs if it has other work. Yielding before the call costs a seventh of the total time at one
-// command per packet. Waiting through the runtime's poller, which was not measured, would pass each
-// event to another thread.
+// Unlike package net, it blocks in the system call. This does not stall other goroutines, because
+// the runtime reassigns the processor after 20 µs. Yielding before the call would add a seventh of
+// the total time at one command per packet. Using the runtime's poller, which was not measured,
+// would pass each event to another thread.
 func (p *poller) wait(block bool) ([]unix.EpollEvent, error) {
 	timeout := 0
 	if block {

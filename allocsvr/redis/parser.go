@@ -33,8 +33,8 @@ func protocolErrorf(format string, a ...any) error {
 // parser parses commands incrementally. It remembers its position in an incomplete command, so that
 // a command that arrives in small pieces is not parsed again from the start.
 type parser struct {
-	// multi is set while an array command is incomplete. Then left is the number of missing
-	// arguments, at is the number of bytes parsed, and size is the total length of the parsed
+	// multi is true while an array command is incomplete. The next three fields then hold the
+	// number of missing arguments, the number of bytes parsed, and the total length of the parsed
 	// arguments.
 	multi          bool
 	left, at, size int
@@ -46,7 +46,7 @@ type span struct{ from, to int32 }
 
 const spanBytes = 8
 
-// reset makes the next call of next parse from the start of its input.
+// reset discards the progress on an incomplete command.
 func (p *parser) reset() {
 	p.multi = false
 	if cap(p.spans) > 64 {

@@ -51,8 +51,9 @@ func eval(c *client, a [][]byte) commandStatus {
 	return waiting
 }
 
-// scriptFailed is a prefix that redis-py treats as a connection error. After an ordinary
-// error, django-redis would increment with GET and SET, and return duplicates.
+// scriptFailed is the prefix of a failed script's error reply. redis-py treats it as a connection
+// error. After any ordinary error, django-redis would fall back to GET and SET, which can return
+// duplicates.
 const scriptFailed = "LOADING "
 
 func (s script) run(c *client, increment *dispatch.Operation) error {

@@ -40,7 +40,7 @@ type Config struct {
 	// over. If Nodes is nil, only this node is listed.
 	Node  string
 	Nodes func() []Node
-	// Cluster is a master name for Sentinel clients.
+	// Cluster is the cluster's name, which Sentinel clients may use as the master name.
 	Cluster string
 	// Ready returns an error while this node cannot serve, so that Sentinel clients fail over. If
 	// Ready is nil, the node is always ready.
@@ -94,8 +94,8 @@ type Server struct {
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 
-	// serving is canceled when the server stops accepting commands. ctx is canceled when it also
-	// abandons the commands in flight.
+	// The serving context is canceled when the server stops accepting commands. ctx is canceled
+	// when it also abandons the commands in flight.
 	serving, ctx context.Context
 	refuse, kill context.CancelFunc
 	accepting    chan struct{} // closed when the accept loop has exited
@@ -155,8 +155,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// At most 1/unauthenticatedShare of MaxConns may be connections that have not yet sent anything as
-// an authorized client.
+// Connections that have not yet sent anything as an authorized client are limited to
+// MaxConns/unauthenticatedShare.
 const unauthenticatedShare = 16
 
 const acceptBackoff = 50 * time.Millisecond

@@ -82,8 +82,8 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 		}
 		values[i] = terms.Seq(to)
 	}
-	// If the user may only seed new counters, SET runs as a seed and is denied if the counter
-	// exists.
+	// If the user may create counters but not advance them, SET is denied for a counter that
+	// already exists.
 	seedOnly := c.who.May(access.RaiseRule)
 	c.begin(dispatch.Advance)
 	last := lastPairs(a)
@@ -106,7 +106,8 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	})
 }
 
-// lastPairs maps each key to the index of its last pair, which wins. It is nil for a single pair.
+// lastPairs maps each key to the index of its last key-value pair, because only the last value of a
+// repeated key applies. It returns nil for a single pair.
 func lastPairs(a [][]byte) map[string]int {
 	if len(a) <= 2 {
 		return nil

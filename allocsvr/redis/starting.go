@@ -16,7 +16,8 @@ func (c *client) refuseEarly(name []byte, why error) commandStatus {
 	}
 	c.fail(why)
 	if c.t.op == nil {
-		// Commands that follow a refused AUTH, SELECT or MULTI must not run once the node is ready.
+		// Close the connection. Otherwise the commands that follow a rejected AUTH, SELECT or MULTI
+		// could run without it once the node is ready.
 		return quit
 	}
 	return done

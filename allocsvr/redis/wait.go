@@ -8,14 +8,15 @@ import (
 // A number is issued only after its reservation is on the disks of a majority of the stores,
 // so WAIT and WAITAOF have nothing to wait for. They report that majority.
 
-// wait answers WAIT replicas timeout.
+// wait handles the command "WAIT replicas timeout".
 func wait(c *client, a [][]byte) {
 	if replicas, ok := c.durableReplicas(a); ok {
 		c.t.w.int(replicas)
 	}
 }
 
-// waitAOF answers WAITAOF local replicas timeout. The Raft leader is the local copy.
+// waitAOF handles the command "WAITAOF local replicas timeout". It counts the Raft leader as the
+// local copy.
 func waitAOF(c *client, a [][]byte) {
 	if replicas, ok := c.durableReplicas(a); ok {
 		c.t.w.array(2)
@@ -24,9 +25,9 @@ func waitAOF(c *client, a [][]byte) {
 	}
 }
 
-// durableReplicas returns the number of followers that persist a reservation. args end with the
-// requested replica count and the timeout. If they are invalid or can never be satisfied, it writes
-// an error reply instead.
+// durableReplicas returns the number of followers that persist a reservation. The last two
+// arguments are the requested replica count and the timeout. If they are invalid or can never be
+// satisfied, it writes an error reply instead.
 func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	var wanted, timeout int64
 	for _, arg := range args {
@@ -40,8 +41,8 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	if c.s.cfg.Replicas != nil {
 		replicas = int64(c.s.cfg.Replicas())
 	}
-	// With timeout 0, Redis blocks until enough replicas confirm, so the client may treat any count
-	// as success.
+	// With timeout 0, Redis replies only once enough replicas confirm. A client may therefore not
+	// check the count, so a lower count must be an error.
 	if wanted > replicas && timeout == 0 {
 		noun := "replicas"
 		if replicas == 1 {

@@ -27,7 +27,8 @@ type workspace struct {
 // batchMax is the maximum number of commands in a batch.
 const batchMax = 128
 
-// begin starts a request. The previous one must have been recorded.
+// begin starts a request. The caller must already have recorded the outcome of the previous
+// request.
 func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 	t := c.t
 	if t.req == nil {
@@ -59,7 +60,6 @@ func (t *workspace) clear() {
 	}
 }
 
-// replies is a buffer of RESP-encoded replies.
 type replies struct{ b []byte }
 
 func (r *replies) simple(s string) { r.b = redcon.AppendString(r.b, s) }

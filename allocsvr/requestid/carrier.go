@@ -16,8 +16,9 @@ import (
 
 const (
 	// transferTimeout is how long a handover waits for its caches to be delivered. A shorter
-	// timeout would not help, because a stalled new owner could not serve the sections either. With
-	// the default TTL, its lease expires within this time and the leader plans another owner.
+	// timeout would not restore service sooner, because an unresponsive new owner could not serve
+	// the sections anyway. With the default lease duration, that node's lease expires within this
+	// time and the leader chooses another owner.
 	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.
@@ -62,9 +63,10 @@ type Target struct {
 type Item struct {
 	Section terms.Section
 	Target
-	// Held lists the section's keys, as a prefetch hint. See Export.
+	// Held lists the section's keys, so that the new owner can prefetch their ranges. See Export.
 	Held []terms.Key
-	// Then is called when the cache was delivered or its transfer was abandoned. It must not block.
+	// Then is a callback that runs when the cache was delivered or its transfer was abandoned. It
+	// must not block.
 	Then func()
 }
 
@@ -172,8 +174,9 @@ func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	}
 }
 
-// finishTransfer ends a transfer that did not deliver the items in left. Each is resent if its
-// planned owner has changed and time remains, and is otherwise released without its cache.
+// finishTransfer ends a transfer and handles its undelivered sections. A section's cache is sent
+// again if its planned owner has changed and time remains. Otherwise the section is released
+// without its cache.
 func (c *Carrier) finishTransfer(t *transfer, left []Item, err error, by time.Time) {
 	var turned, lost []Item
 	c.mu.Lock()
@@ -206,7 +209,7 @@ func (c *Carrier) finishTransfer(t *transfer, left []Item, err error, by time.Ti
 	c.startTransfers(turned, by)
 }
 
-// releaseItems calls each item's Then, which releases its section, unless the Carrier is closed.
+// releaseItems runs each item's callback, which releases its section, unless the Carrier is closed.
 func (c *Carrier) releaseItems(items []Item) {
 	for i := range items {
 		if c.ctx.Err() == nil {
@@ -242,7 +245,7 @@ func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error
 		return left, err
 	}
 	var parts []*seqpb.WindowPart
-	whole, bytes := 0, 0 // whole counts the leading items of left whose last chunk is in parts
+	whole, bytes := 0, 0 // whole counts the sections that the next message completes
 	send := func() error {
 		if len(parts) > 0 {
 			req := c.request(t.peer)

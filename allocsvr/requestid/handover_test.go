@@ -46,7 +46,7 @@ func seal(q *seqpb.TakeWindowRequest) *seqpb.TakeWindowRequest {
 	return q
 }
 
-// only removes all chunks from q except those with the given indexes.
+// keepChunks removes all chunks from q except those with the given indexes.
 func only(q *seqpb.TakeWindowRequest, parts ...int) *seqpb.TakeWindowRequest {
 	all := q.Parts
 	q.Parts = nil

@@ -90,7 +90,7 @@ func (t *Window) excessPages(space terms.SpaceID) int {
 }
 
 // stealOldest evicts the oldest available page, optionally of one space, and reassigns it to the
-// locked section to. It returns nil if no page is available.
+// given section, which must be locked. It returns nil if no page is available.
 func (t *Window) stealOldest(to *section, of ...terms.SpaceID) *arena.Page {
 	for {
 		mem := t.dropOldest(to, of...)
@@ -114,7 +114,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // the candidate's section stays locked
+	var oldest *page // the section of this page stays locked
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
@@ -162,13 +162,13 @@ func (s *section) oldest(of ...terms.SpaceID) *page {
 	return oldest
 }
 
-// byAge orders pages by their newest records: a page that fills slowly may have been
-// created long ago and still hold recent ones.
+// byAge orders pages by the time of their newest record. Creation time would not do, because a page
+// that fills slowly can be old and still hold recent records.
 func byAge(a, b *page) int {
 	return cmp.Or(cmp.Compare(a.newest, b.newest), cmp.Compare(a.serial, b.serial))
 }
 
-// filled moves a page that has just become full to the end of the section's list.
+// moveToEnd moves a page that has just become full to the end of the section's list.
 func (s *section) filled(p *page) {
 	for i, q := range slices.Backward(s.pages) {
 		if q == p {
@@ -178,7 +178,8 @@ func (s *section) filled(p *page) {
 	}
 }
 
-// drop advances Since past a page's records and then removes the page from the section.
+// drop removes a page from the section. It first moves the start of the section's retention period
+// past the page's records.
 func (s *section) drop(p *page) *arena.Page {
 	switch since := p.newest + 1; {
 	case p.space == 0:
@@ -186,8 +187,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
-	// The arena stores one Since for all spaces. During an import, do not lower the stored value,
-	// because the imported records are not complete yet.
+	// The arena stores one retention start time for all spaces. Do not lower it during an import,
+	// because some of the older records are still missing.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}
@@ -208,7 +209,7 @@ func (s *section) drop(p *page) *arena.Page {
 	return p.mem
 }
 
-// list adds a page to the cache's page counts, and unlist removes it.
+// list adds a page to the cache's page counts.
 func (t *Window) list(p *page) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

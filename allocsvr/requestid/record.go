@@ -158,11 +158,12 @@ type location uint32
 
 const (
 	locationShift = 7
-	// A slot's tag is the low bits of the digest. It saves most probes a cache miss on the record.
+	// Each index slot has a tag, the low bits of the digest. Comparing tags first lets most probes
+	// skip reading the record, which would be a cache miss.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
-	// indexPagesMax is less than the number of pages that a slot can address, because concurrent
-	// writers can exceed the capacity.
+	// indexPagesMax is the maximum capacity in pages. It is below what the index can address,
+	// because concurrent writers can exceed the capacity.
 	indexPagesMax = 1 << (32 - tagBits - locationShift) * 3 / 4
 )
 

@@ -30,14 +30,13 @@ type section struct {
 	freeOrds  []int
 	// writing holds the page that receives each space's new records.
 	writing map[terms.SpaceID]*page
-	// sinceBySpace overrides since for the spaces whose records are complete only from a later
-	// time.
+	// sinceBySpace holds a later retention start time for each space that has evicted records of
+	// its own.
 	sinceBySpace map[terms.SpaceID]uint64
 	index        index
 	pending      map[Digest]*pending
 }
 
-// reserved is an entry that is reserved for a record.
 type reserved struct {
 	p     *page
 	entry int
@@ -90,14 +89,14 @@ func (s *section) find(d Digest) (location, bool) {
 	})
 }
 
-// forget drops one record.
 func (s *section) forget(at location, d Digest) {
 	s.index.remove(d.A, at, s.digestA)
 	ord, i := at.split()
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
 }
 
-// refresh reloads the section if its generation has changed, and sets since to now if it is unset.
+// refresh reloads the section if the arena has discarded its content. If the section's retention
+// period has not started, it starts now.
 func (s *section) refresh(now uint64) {
 	if s.t.records.Life(s.no) != s.generation {
 		s.load()
@@ -115,7 +114,7 @@ func (s *section) load() {
 	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
 	s.writing, s.sinceBySpace = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
-	s.pending = make(map[Digest]*pending) // requests of the previous generation end on their own
+	s.pending = make(map[Digest]*pending) // requests still in flight from before the reload need no cleanup here
 	var found []*arena.Page
 	found, s.generation = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
@@ -171,7 +170,6 @@ func (s *section) read(found []*arena.Page) error {
 	return nil
 }
 
-// add registers p as the section's newest page.
 func (s *section) add(p *page) {
 	if n := len(s.freeOrds); n > 0 {
 		p.ord, s.freeOrds = s.freeOrds[n-1], s.freeOrds[:n-1]
@@ -247,11 +245,12 @@ func (s *section) abandon(d Digest, pending *pending) {
 	}
 }
 
-// resumeEntries bounds the records that are indexed during a resume, while the lease is
-// running out. The other sections are indexed on first use or by Trim.
+// resumeEntries limits the records that a restarted process indexes before it serves, because its
+// lease is running out meanwhile. The remaining sections are indexed on first use or by Trim.
 const resumeEntries = 100_000
 
-// resumed indexes the records that the previous process left, up to resumeEntries.
+// resumed is called after a restart. It indexes up to resumeEntries of the records that the
+// previous process left.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
 	budget := resumeEntries

@@ -8,8 +8,8 @@ import (
 
 func limitedSpaceKey(u uint64) terms.Key { return terms.Key{Space: 4, Hi: u} }
 
-// A space at its own limit evicts its oldest records and advances its Since. Other spaces keep
-// their records.
+// A space at its own limit evicts its oldest records, which shortens its retention period. Other
+// spaces keep their records.
 func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	f.want(uid(0), reqID(1), 1, start, 1, false)
@@ -33,7 +33,8 @@ func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f.want(limitedSpaceKey(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
 	f.want(limitedSpaceKey(0), reqID(0), 1, now, n+1, false)
 
-	// After a restart, the records are still present and Since has not moved backward.
+	// After a restart, the records are still present, and the retention period does not start any
+	// earlier.
 	f.restart()
 	f.want(uid(0), reqID(1), 1, now, 1, true)
 	f.want(limitedSpaceKey(0), reqID(n-1), 1, now, n, true)

@@ -138,9 +138,9 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 	s.bytes += e.bytes()
 }
 
-// Keep stages the cache of a section that this session is handing over. If the plan changes and the
-// section reopens here at the given epoch, which is the next one, no other node has served it and
-// the cache is still complete.
+// Keep saves a copy of the cache of a section that this session is handing over. The copy is used
+// only if the section returns to this node in the very next epoch, which the caller passes. In that
+// case no other node has served the section, so the copy is still complete.
 func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,7 +166,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		return Export{}, false
 	}
 	if w.epoch > e {
-		return Export{}, false // keep the cache for its later epoch
+		return Export{}, false // the cache is for a later epoch, so keep it
 	}
 	s.dropLocked(no)
 	if w.epoch != e || w.received != len(w.parts) {

@@ -18,7 +18,8 @@ type Export struct {
 	// has no cache.
 	Since   uint64
 	Entries []Entry
-	// Held lists keys that the old owner held. It is a prefetch hint and may be incomplete.
+	// Held lists the keys that the old owner had in memory, so that the new owner can prefetch
+	// their ranges. It may be incomplete.
 	Held []terms.Key
 }
 
@@ -29,12 +30,12 @@ func (t *Window) Used(no terms.Section) bool {
 	return t.records.Since(no) != 0
 }
 
-// NotBefore advances the section's Since to ms, in Unix milliseconds. Call it before serving keys
-// that arrived without their request history.
+// NotBefore makes the section's retention period start no earlier than the given Unix time in
+// milliseconds. Call it before serving keys that arrived without their request IDs.
 func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	defer t.arena.Guard().Enter().Exit()
 	if t.records.Since(no) == 0 {
-		return // the first request ID will set Since
+		return // the retention period will start with the first request ID
 	}
 	s, err := t.lock(no, ms)
 	if err != nil {
@@ -53,7 +54,8 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
 
-// export copies at most limit records, the newest ones, and moves Since past the rest.
+// export copies the newest records, up to the limit. The export's retention period starts after any
+// records that were left out.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -93,9 +95,9 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 	return e, err
 }
 
-// Import adds the records that the old owner exported, and keeps existing records unchanged. It
-// adopts the export's Since only if no request has begun in the section, so call Import before
-// serving.
+// Import adds the records that the old owner exported, and keeps existing records unchanged. Call
+// it before serving the section: once a request has begun, the retention period is no longer
+// extended back to cover the imported records.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -255,7 +257,6 @@ func split(e Export) (parts [][]byte) {
 	return parts
 }
 
-// read validates and decodes one chunk.
 func read(req *seqpb.TakeWindowRequest, p *seqpb.WindowPart) (Export, error) {
 	switch {
 	case p == nil:

@@ -16,7 +16,8 @@ import (
 // DefaultWindow is the default retention period of request IDs. A space can override it.
 const DefaultWindow = 20 * time.Minute
 
-// DefaultEntriesMax is the minimum default capacity, about 40 MB, if the arena is large enough.
+// DefaultEntriesMax is the default capacity in records, about 40 MB. The default is higher in a
+// large arena, and lower if the arena lacks space.
 const DefaultEntriesMax = 1 << 20
 
 // Options configures a Window.
@@ -99,7 +100,6 @@ func NewWindow(o Options) *Window {
 	return t
 }
 
-// pagesFor returns the number of pages needed for the given number of records.
 func pagesFor(entries int) int { return (entries + pageEntries - 1) / pageEntries }
 
 // SetSpaces sets the per-space overrides. Call it before each Reset or Adopt of the arena.
@@ -230,7 +230,6 @@ func (t *Window) Since(no terms.Section, space terms.SpaceID, now uint64) uint64
 	return s.sinceFor(space, now)
 }
 
-// pending is a request in flight.
 type pending struct {
 	n    uint32
 	done chan struct{}
@@ -275,10 +274,10 @@ type Token struct {
 	ended      bool
 }
 
-// Take is like arena.Cell.Take, but also records the numbers atomically. TakeOK ends the token, and
-// after any other result Take may be retried. The caller must hold the arena's Guard. Take returns
-// ErrMoved if the section was freed, and an *arena.FullError if no record can be stored even after
-// eviction.
+// Take is like arena.Cell.Take, but also records the numbers atomically. After success the token is
+// spent; after any other result the call may be retried. The caller must hold the arena's Guard.
+// Take returns ErrMoved if the section was freed, and an *arena.FullError if no record can be
+// stored even after eviction.
 func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.TakeResult, err error) {
 	err = k.noted(now, false, func(n *arena.Note) terms.Seq {
 		first, left, r = c.TakeNoted(uint64(k.n), n)
@@ -287,8 +286,8 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake is like arena.Cell.ExtendTake, but also records the numbers as the first after a gap.
-// first is 0 if no numbers were issued. See Take for the other rules.
+// ExtendTake is like arena.Cell.ExtendTake, but also records the numbers, marked as following a
+// gap. It returns 0 if no numbers were issued. The rules of Token.Take apply.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
 		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)

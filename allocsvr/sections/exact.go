@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// EverExact returns the key's space if that is exact or has been, and otherwise nil.
+// EverExact returns the key's space if it is or ever was an exact space, and nil otherwise.
 func (s *Spaces) EverExact(k terms.Key) *terms.Space {
 	if int(k.Space) < len(s.special) {
 		return s.special[k.Space]
@@ -25,13 +25,13 @@ func (s *Spaces) Exact(k terms.Key) bool {
 // ServesExact reports whether the key is in an exact space and in a range that the Set serves now.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
 
-// Release starts to release a key's reservation, also one that only the stores know of. Its
-// results are those of Advance.
+// Release starts releasing a key's reserved range, even if only the stores know of the reservation.
+// It returns the same results as Table.Advance.
 func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact releases those of the keys that are in exact spaces, and returns the others.
+// releaseExact releases the keys that belong to exact spaces, and returns the other keys.
 func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	var releases []*Advance
 	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
@@ -47,8 +47,9 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	return keys
 }
 
-// AdvanceExact is Advance for a key of an exact space, and works on any node. If the result is not
-// Settled, the key is reserved, migrating, or no longer in an exact space.
+// AdvanceExact is like Table.Advance for a key of an exact space, and works on any node. The
+// operation ends with Settled false if the key still has a reservation, is migrating, or is no
+// longer in an exact space.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }
@@ -61,7 +62,8 @@ func (t *Table) Submit(items []storelink.Item) *status.Failure {
 	return nil
 }
 
-// Committed counts numbers that the stores have issued through this node.
+// Committed updates the statistics after the stores have issued n numbers of an exact space through
+// this node.
 func (t *Table) Committed(n uint32, afterGap bool) {
 	t.cfg.Count.Exact.Add(uint64(n))
 	if afterGap {

@@ -11,17 +11,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The gap after a machine loss starts at the key's floor in the stores. Serving from a reservation
-// does not move that floor, so a background recorder does. It sweeps the arena and sends the last
-// number of each key that has been unchanged for quietSweeps sweeps. The key stays warm. A missed
-// record only widens a reported gap.
+// After a machine loss, a key's reported gap starts at its floor, the last number that the stores
+// know. Serving from memory does not update the floor, so a background goroutine does. It sweeps
+// the arena and sends the last number of each key that has been unchanged for quietSweeps sweeps.
+// The key stays in memory. A missed update only widens a reported gap.
 const (
-	// With these values, a key's floor is recorded 6 to 9 s after its last use.
+	// With these values, a key's last number is persisted 6 to 9 s after its last use.
 	sweepEvery  = 3 * time.Second
 	quietSweeps = 2
 	// The pause after a slow sweep is sweepRest times the sweep's duration.
 	sweepRest = 30
-	// At most recordsMax floor records are queued at a time, to leave queue capacity for
+	// At most recordsMax updates of idle keys are queued at a time, to leave queue capacity for
 	// prefetches.
 	recordsMax  = storelink.DefaultBatchOps
 	recordPause = 20 * time.Millisecond
@@ -41,17 +41,16 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 	return mark((k.Hi*0x9e3779b97f4a7c15)>>32+uint64(cur)) << 2
 }
 
-// sweptSection is the floor recorder's state for one section.
 type sweptSection struct {
 	epoch terms.Epoch
-	// taken is the value of Section.Taken before the last sweep. unrecorded is true if that sweep
-	// found keys whose floors are still to be recorded.
+	// taken is the section's count of issued numbers before the last sweep. unrecorded is true if
+	// that sweep found keys whose last number has yet to be persisted.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
 }
 
-// recordFloors runs the recorder until ctx ends.
+// recordFloors persists the last numbers of idle keys until ctx ends.
 func (t *Table) recordFloors(ctx context.Context) {
 	swept := make([]sweptSection, len(t.sections))
 	for pause := sweepEvery; notify.Pause(ctx, pause) && !t.lost.Load(); {
@@ -70,7 +69,7 @@ func (t *Table) recordFloors(ctx context.Context) {
 	}
 }
 
-// sendRecords queues floor records, pausing while the queue has a backlog.
+// sendRecords queues the updates of idle keys, pausing while the queue has a backlog.
 func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 	for len(records) > 0 {
 		n := min(len(records), recordsMax)
@@ -82,7 +81,8 @@ func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 	}
 }
 
-// sweep appends the records that are due in a section.
+// sweep scans a section and appends an update for each idle key whose last number has yet to be
+// persisted.
 func (t *Table) sweep(sec *Section, was *sweptSection, records []storelink.Item) []storelink.Item {
 	epoch, taken := sec.Serving(), sec.Taken()
 	if epoch != was.epoch {
@@ -115,8 +115,8 @@ func (t *Table) sweep(sec *Section, was *sweptSection, records []storelink.Item)
 	return records
 }
 
-// floorRecord moves a key's floor up to its last number. It is the smallest possible
-// reservation, which every cluster version understands.
+// floorRecord is the operation that persists an idle key's last number. It is sent as the smallest
+// possible range reservation, so that stores of every version understand it.
 type floorRecord struct {
 	sec   *Section
 	epoch terms.Epoch

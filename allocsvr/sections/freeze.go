@@ -112,8 +112,9 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// The key has no reservation on this node. If one was applied and its reply
-						// lost, the store's floor is still the key's last number.
+						// The key has no reserved range in the arena, so it issued no numbers and
+						// needs no release. This holds even if the stores applied a reservation
+						// whose reply was lost.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -147,9 +148,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. A rejection normally means that the chunk's freeze has already
-// ended. If the store found an inconsistent key, or the operation was not sent, the range is
-// scanned again.
+// Done implements storelink.Item. A rejection normally means that the freeze has already ended, and
+// is treated as success. If the stores found an inconsistent key, or the operation was not sent,
+// the range is scanned again.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -235,7 +236,7 @@ func (b *freezes) prune() bool {
 	return len(b.list) != n
 }
 
-// shut returns the blocked ranges, in normal form.
+// shut returns the ranges that must not be served, sorted and merged.
 func (b *freezes) shut() []sets.Range {
 	all := make([]sets.Range, 0, len(b.list))
 	for _, f := range b.list {
@@ -244,9 +245,9 @@ func (b *freezes) shut() []sets.Range {
 	return sets.Normal(all)
 }
 
-// rangeScan is the result of scanning a frozen range. closed lists the key releases in flight,
-// including those started earlier. elsewhere counts the keys in sections being released, and
-// doubted the keys that a store record contradicts.
+// rangeScan is the result of scanning a frozen range. Its fields are the key releases in flight,
+// the number of keys in sections that are being released, and the number of keys whose record in
+// the stores contradicts the arena.
 type rangeScan struct {
 	closed             []*keyRelease
 	elsewhere, doubted int
@@ -263,8 +264,8 @@ func (f *freeze) applyScan() {
 }
 
 // returned reports whether all key releases from the last scan have finished. If they all succeeded
-// and covered every key, it moves on to the range release, because no key of a blocked range can
-// have been reserved since.
+// and covered every key, it advances the freeze to releasing the range. No second scan is needed,
+// because a blocked range gets no new keys.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
@@ -281,7 +282,6 @@ func (f *freeze) returned() bool {
 	return true
 }
 
-// markReleased records the stores' reply to the range release.
 func (f *freeze) markReleased() {
 	if f.phase == freezeReleasing {
 		f.phase = freezeReleased

@@ -40,15 +40,15 @@ type keyRelease struct {
 	sent  bool // used only by Bugs.ForgetBeforeAck
 	// forAdvance is true if the release is part of an Advance rather than an eviction.
 	forAdvance bool
-	// done is closed when the key may be reserved again. freed is set before that if the release
-	// succeeded.
+	// The done channel is closed when the key may be reserved again. If the release succeeded, the
+	// freed flag is set first.
 	done  chan struct{}
 	freed bool
 }
 
-// HandBackIdle closes those of the given keys that can be released now, and returns their release
-// operations. The caller must hold the guard, and must leave it and call Guard.Wait before
-// submitting them.
+// HandBackIdle starts evicting the given keys, skipping any that cannot be released now, and
+// returns the release operations. The caller must hold the guard. Before submitting the operations,
+// it must exit the guard and call Guard.Wait.
 func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -88,7 +88,8 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 		ev.cur = c.Close()
 	}
 	if h, ok := sec.holes[k]; ok {
-		// The key's gap is unreported, so nothing was issued above its floor.
+		// The key has issued nothing since its gap, so its last number is the one that the stores
+		// reported.
 		ev.cur = h.floor
 		delete(sec.holes, k)
 	}
@@ -142,7 +143,8 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 		delete(sec.returning, ev.key)
 	}
 	if err != nil || !sec.servingAt(ev.epoch) {
-		// Either the queue has closed, or the section has and its release includes this key.
+		// Nothing is left to do: either the queue has shut down, or the whole section is being
+		// released, including this key.
 		return
 	}
 	switch res.Refusal {
@@ -171,12 +173,13 @@ type Advance struct {
 	back   *keyRelease
 	to     terms.Seq
 	ifNone bool
-	// exact is true for a key of an exact space. The advance then needs no ownership, and back only
-	// holds the key and the done channel.
+	// exact is true for a key of an exact space. Such an advance needs no ownership and releases
+	// nothing, so the back field holds only the key and the completion channel.
 	exact bool
 	// sent counts the attempts. If it is above 1, an earlier attempt may have been applied.
 	sent int
-	// Issued is as in seqpb.AdvanceRequest. It may be set until SendAdvances.
+	// Issued means that another system issued the skipped numbers, so they are not a gap. The
+	// caller may set it before calling SendAdvances.
 	Issued bool
 
 	// Before and Now are the counter's old and new values. They are valid once End is closed.
@@ -194,8 +197,8 @@ type Advance struct {
 func (a *Advance) End() <-chan struct{} { return a.back.done }
 
 // Advance starts advancing a key, and the caller must pass the result to SendAdvances. If the
-// counter needs no change, the result is already Settled. If the advance cannot start yet, Advance
-// returns what to wait for. As in Acquire, the order of the checks matters.
+// counter needs no change, the result is already Settled. If the operation cannot start yet,
+// Advance returns what to wait for.
 func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, to, ifNone, false)
 }
@@ -307,7 +310,8 @@ func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 		a.Fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses to advance the key to %d", a.to)
 		return res, storelink.ErrMoot
 	case state.RefusedFrozen:
-		// The key stays closed, and the freeze releases it.
+		// The range is frozen for a migration, which will release the key. Until then the key is
+		// not served.
 		return res, storelink.ErrMoot
 	case state.RefusedCur:
 		a.Fail = ErrUntrusted

@@ -36,18 +36,19 @@ type manager struct {
 	// endedEpoch holds each section's last released or dropped epoch, so that an older directive
 	// cannot reopen the section.
 	endedEpoch map[terms.Section]terms.Epoch
-	// doubts counts each section's consecutive releases that the stores rejected as inconsistent.
-	// Such a section stays in releases until retry fires.
+	// The doubts map counts, per section, the consecutive releases that the stores rejected as
+	// inconsistent. Such a release is not attempted again until the retry timer fires.
 	doubts map[terms.Section]int
 	retry  *time.Timer
-	// outstanding counts the unacknowledged operations of the group being released, and closed is
-	// when that group was closed.
+	// These fields describe the group of sections being released: the number of its unacknowledged
+	// operations, and when it stopped serving.
 	outstanding int
 	closed      time.Time
-	// No group may close while resting is true. The rest timer ends that pause.
+	// resting is true during the pause between releasing two groups of sections. The timer ends the
+	// pause.
 	rest    *time.Timer
 	resting bool
-	// left is the number of sections to release after the current group.
+	// The left field counts the sections still to release after the current group.
 	left    int
 	freezes freezes
 
@@ -62,7 +63,7 @@ type event struct {
 	epoch terms.Epoch
 	// rel is the release that finished. If it is nil, the section must be dropped.
 	rel *release
-	// then, if set, is called instead of the default handling.
+	// The then callback, if set, runs instead of the default handling.
 	then func()
 }
 
@@ -162,7 +163,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 		if _, ok := owned[sec.no]; ok {
 			continue
 		}
-		// A section that is being released is not dropped; the stores' reply ends it.
+		// Do not drop a section that is being released. It is removed when the stores reply.
 		if ph, _ := sec.State(); ph == Serving || ph == Absent && k.t.cfg.Arena.SectionKeys(sec.no) > 0 {
 			dropped = append(dropped, sec.no)
 		}
@@ -250,7 +251,6 @@ func (sec *Section) shut() {
 	sec.holes = nil
 }
 
-// markAbsent records that this node no longer owns the section.
 func (sec *Section) markAbsent() {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -357,7 +357,8 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
-		// The previous owner may not have known that keys migrated into this section.
+		// Keys migrated into this section without their request IDs, so the imported cache is
+		// complete only from that time.
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)

@@ -61,7 +61,8 @@ type release struct {
 	held []terms.Key
 	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
-	// hurried is true if the section's request IDs are discarded; see tooLateFor.
+	// hurried is true if the section is released without its request IDs, to meet the shutdown
+	// deadline.
 	hurried bool
 	// inconsistent is set if the stores rejected a key's release as inconsistent.
 	inconsistent atomic.Bool
@@ -131,8 +132,9 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	}
 }
 
-// tooLateFor reports whether a stopping node is behind schedule and must leave a section's
-// large deduplication cache behind. Missing the timeout would lose it too, and leave gaps.
+// tooLateFor reports whether a stopping node is so far behind schedule that it must hand a section
+// over without its large deduplication cache. Missing the shutdown timeout would be worse: it would
+// lose the cache too, and also leave gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
 	by := k.t.releaseDeadline.Load()
 	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
@@ -150,8 +152,8 @@ func (k *manager) closeSection(rel *release) []storelink.Item {
 	k.t.cfg.Arena.Each(rel.sec, func(key terms.Key, c arena.Cell) bool {
 		cur, bound, _ := c.Load()
 		if bound == 0 {
-			// No number was issued from this cell. If a reservation was applied and its reply lost,
-			// the section's clean release covers it.
+			// This key issued no numbers, so it needs no release of its own. Releasing the section
+			// also cancels any reservation whose reply was lost.
 			return true
 		}
 		if !sloppy {
@@ -286,8 +288,8 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	switch res.Refusal {
 	case state.OK:
 	case state.RefusedRange:
-		// The key's range was released and has migrated, but the reply was lost. The other Set
-		// continues from the value released then.
+		// This node already released the key for a migration, but missed the reply. The other Set
+		// continues from the value in that release.
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		// Either the section was already released and the reply lost, or this session never owned
 		// it.
@@ -298,7 +300,6 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	}
 }
 
-// releaseItem is the final operation of a section release.
 type releaseItem release
 
 // Fill implements storelink.Item.
@@ -319,7 +320,8 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedNotOwner, state.RefusedEpoch:
-		// The two rejections are harmless; see returnItem.Done.
+		// These rejections are harmless: the section was already released, or this session never
+		// owned it.
 	default:
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
 		rel.inconsistent.Store(true)
@@ -359,7 +361,6 @@ func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
 		(rel.ops > 1 || k.t.cfg.Window.Used(rel.sec))
 }
 
-// heldOf returns the keys that the items release.
 func heldOf(items []storelink.Item) []terms.Key {
 	keys := make([]terms.Key, 0, len(items))
 	for _, it := range items {

@@ -31,23 +31,25 @@ type Raise struct {
 	key   terms.Key
 	epoch terms.Epoch
 
-	// need is the largest count that a waiting caller requires. step is the key's step, computed
-	// from the counter value cur at time at. asked is the size requested, the larger of step and
-	// need.
+	// The need field is the largest count that a waiting caller requires. The step field is the
+	// key's step, computed from the counter value (cur) and the time (at). The asked field is the
+	// size requested, the larger of the two.
 	need, asked, step, cur terms.Seq
 	at                     time.Time
-	// spare is the part of need that covers competing callers; see Acquire.
+	// spare is the extra count reserved in case other callers take numbers first; see Acquire.
 	spare terms.Seq
-	// most limits the step while no caller is waiting.
+	// most is the maximum size of the reservation while it is only a prefetch.
 	most terms.Seq
-	// queued is true once the reservation is in any lane, and urgent once it is in the Urgent lane.
+	// queued is true once the reservation is in the queue, and urgent is true once it has the
+	// priority of a waiting caller.
 	queued, urgent bool
-	// carrier is the ticket that was sent in a batch.
+	// carrier is the queue entry through which the reservation was sent, or nil if it was not sent
+	// yet.
 	carrier *ticket
 	settled bool
 
-	// fail and moving are set before done is closed. fail is the reservation's error; moving means
-	// that the key is temporarily unavailable and should be retried.
+	// These fields are set before the done channel is closed. They hold the reservation's error,
+	// and whether the key is temporarily unavailable and should be retried.
 	fail   *status.Failure
 	moving bool
 	done   chan struct{}
@@ -67,7 +69,7 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 		case err == nil:
 			e.urgent, e.queued = true, true
 			sec.t.cfg.Count.Raises.Add(1)
-		case !e.queued: // If it is already queued as a prefetch, wait for that instead of failing.
+		case !e.queued: // a reservation already queued as a prefetch still completes, so keep it
 			sec.removeReservation(e)
 			return Wait{}, submitFailure(err)
 		}
@@ -76,22 +78,23 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 }
 
 // prefetch reserves the next range for a key that still has numbers. No caller is waiting, so the
-// request is delayed for batching, unless the key's remaining numbers halve again first.
+// request is delayed for batching. If the key triggers another prefetch in the meantime, the
+// request is sent immediately.
 func (sec *Section) prefetch(k terms.Key) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	switch r := sec.raises[k]; {
 	case !sec.serving():
 	case r == nil:
-		sec.startPrefetch(k, terms.MaxSeq) // If the queue is full, the next halving retries.
+		sec.startPrefetch(k, terms.MaxSeq) // if the queue is full, a later allocation retries
 	case r.carrier == nil:
 		sec.t.cfg.Queue.Hurry()
 	}
 }
 
-// startPrefetch queues a reservation that no caller is waiting for, of the key's step but no more
-// than most. It returns nil if none can be started now. The caller must hold sec.mu, and the
-// section must be serving.
+// startPrefetch queues a reservation that no caller is waiting for. Its size is the key's step, up
+// to the given limit. It returns nil if no reservation can start now. The caller must hold sec.mu,
+// and the section must be serving.
 func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Raise {
 	if sec.raises[k] != nil || sec.returning[k] != nil {
 		return nil
@@ -172,9 +175,9 @@ func (t *ticket) Done(res state.OpResult, err error) {
 		// The reservation was dropped because this node no longer serves the key. The callers check
 		// again.
 	case !e.wanted():
-		// The section or range closed while the reservation was in flight, so its numbers must not
-		// be issued. A key that was cold gets no release of its own; the clean release of the
-		// section or range covers it.
+		// The node stopped serving the key while the reservation was in flight, so its numbers must
+		// not be issued. If the key was not in memory before, releasing its section or range also
+		// cancels this reservation.
 	default:
 		e.apply(res)
 	}
@@ -219,7 +222,7 @@ func (e *Raise) apply(res state.OpResult) {
 		// The key is migrating or its space has become exact. This node will be notified shortly.
 		e.moving = true
 	case state.RefusedClosed:
-		// The directive that gives the reason may not have arrived yet.
+		// The leader may not have told this node yet why the Set is closed.
 		e.fail = cmp.Or(e.sec.t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
 	case state.RefusedExhausted:
 		e.fail = ErrExhausted
@@ -311,8 +314,8 @@ func (s *Spaces) Named(name string) (terms.Space, bool) {
 // loses its entry restarts at the minimum step, which costs more reservations but never widens a
 // gap.
 type spaceSteps struct {
-	// half is half of the largest step. A key with at least that many numbers left needs no
-	// prefetch.
+	// The half field is half of the maximum step. A key with at least that many numbers remaining
+	// needs no prefetch.
 	half terms.Seq
 	Steps
 	name  string
@@ -342,7 +345,7 @@ const (
 	adaptiveStale = 8
 )
 
-// newSpaceSteps requires s to have passed Check.
+// newSpaceSteps requires a policy that Steps.Check has accepted.
 func newSpaceSteps(name string, s Steps) *spaceSteps {
 	st := &spaceSteps{name: name, Steps: s, half: s.Largest() / 2, begun: time.Now()}
 	if !s.Adaptive {
@@ -359,8 +362,8 @@ func newSpaceSteps(name string, s Steps) *spaceSteps {
 	return st
 }
 
-// next returns the step for the key's next reservation, between Least and Largest. cur is the last
-// issued number, or 0 for a cold key. next does not modify any state.
+// next returns the step for the key's next reservation, within the policy's limits, without
+// modifying any state. cur is the last issued number, or 0 if the key is not in memory.
 func (st *spaceSteps) next(k terms.Key, cur terms.Seq, now time.Time) terms.Seq {
 	if !st.Adaptive {
 		return st.Step
@@ -405,11 +408,12 @@ func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	return st.Min
 }
 
-// runsLow reports whether an allocation of n numbers, after which left remain, should trigger a
-// prefetch. This happens when left falls below half of the key's step, and again at each further
-// halving in case the first prefetch failed. The table is consulted only when the bit length of
-// left changes, about twenty times per step, so an adaptive prefetch starts when between a quarter
-// and a half of the step remains.
+// runsLow reports whether an allocation of n numbers should trigger a prefetch, given how many
+// numbers remain. It does so when fewer than half of the key's step remain, and again at each
+// further halving, in case the first prefetch failed.
+//
+// To stay cheap, it looks up the key's step only when the remaining count crosses a power of two.
+// An adaptive prefetch therefore starts when between a quarter and a half of the step remains.
 func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	if left >= st.half {
 		return false
@@ -420,7 +424,6 @@ func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	return left < st.last(k)/2
 }
 
-// lock locks and returns the table bucket for a key.
 func (st *spaceSteps) lock(k terms.Key) (places *[adaptiveWays]keyStep, tag uint32, mu *sync.Mutex) {
 	h := (k.Hi*0x9e3779b97f4a7c15 ^ k.Lo) * 0xbf58476d1ce4e5b9
 	h ^= h >> 29
@@ -455,7 +458,6 @@ func (st *spaceSteps) victim(places *[adaptiveWays]keyStep, now uint32) *keyStep
 	return worst
 }
 
-// count adds a reservation to the histogram.
 func (st *spaceSteps) count(step terms.Seq) {
 	i := 0
 	for i < len(stepBuckets) && step > stepBuckets[i] {

@@ -49,10 +49,12 @@ type Section struct {
 	holes map[terms.Key]Hole
 	// returning holds the closed keys whose release is not yet acknowledged; see keyRelease.
 	returning map[terms.Key]*keyRelease
-	// doubted holds the keys that stay closed because a store record contradicts the arena.
+	// The doubted map holds the keys that are not served because their record in the stores
+	// contradicts the arena.
 	doubted map[terms.Key]bool
 
-	// left is incremented when a key is freed and when keys migrate into the Set; see Left.
+	// The left counter is incremented when a key is freed and when keys migrate into the Set; see
+	// Section.Left.
 	left atomic.Uint32
 }
 
@@ -92,8 +94,8 @@ func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.
 // servingAt reports whether the section is served in epoch e. The caller must hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
 
-// Left returns a counter that changes whenever an earlier read of a cold key may have become stale.
-// The key may since have been reserved, used and evicted, or have belonged to another Set.
+// Left returns a counter that changes whenever a value read earlier from the stores may have become
+// stale: when a key of the section is evicted, or when keys migrate in from another Set.
 func (sec *Section) Left() uint32 { return sec.left.Load() }
 
 // Of returns the section of a key.
@@ -128,8 +130,8 @@ type Ranges struct {
 	whole bool
 	// spaces holds the served ranges of each space, in a compact layout for searching.
 	spaces []spaceRanges
-	// version is the directory's version, and own the Set's ranges in it. The frozen ranges are, or
-	// very recently were, part of own.
+	// These fields hold the directory's version, the Set's ranges in that version, and the frozen
+	// ranges. The Set owns the frozen ranges, or did until very recently.
 	version     uint64
 	own, frozen []sets.Range
 }
@@ -198,7 +200,8 @@ func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return e, wait, fail
 }
 
-// here is like Here, but ignores whether the Set is closed. The caller must hold sec.mu.
+// here is like Table.Here, but does not check whether the Set is closed. The caller must hold
+// sec.mu.
 func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	switch ours := sec.t.ranges.Load(); {
 	case ours.Frozen(k):
@@ -214,8 +217,8 @@ func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 }
 
 // redirect returns the NOT_OWNER failure for a key that this node does not serve, naming the owner
-// if it is known. stay is true if the section is being handed over to or from this node and no
-// other owner is known, so that the caller should wait briefly. The caller must hold sec.mu.
+// if it is known. Its second result is true if the caller should wait briefly, because a handover
+// is in progress and no other owner is known yet. The caller must hold sec.mu.
 func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 	t := sec.t
 	// Load the route table once, so that the answer comes from a single version.
@@ -279,7 +282,8 @@ const movingPause = 10 * time.Millisecond
 var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // Acquire starts whatever operation the key needs to get n numbers, and returns what to wait for.
-// last is the reservation that the caller last waited for, if any. The order of the checks matters.
+// The last parameter is the reservation that the caller previously waited for, if any. The order of
+// the checks matters.
 func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -365,8 +369,8 @@ func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(fl
 	return first, h, nil
 }
 
-// Took counts n numbers issued for a key, and starts a prefetch if few are left. It takes the
-// section's lock only in that case. The caller must hold the guard.
+// Took records that n numbers were issued for a key, and starts a prefetch if few remain. It takes
+// the section's lock only in that case. The caller must hold the guard.
 func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Seq) {
 	t.taken.add(in, sec.no, uint64(n))
 	if st := t.Spaces().of(k); left < st.half && st.runsLow(k, left, n) {

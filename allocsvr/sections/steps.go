@@ -91,7 +91,8 @@ type SpaceSteps struct {
 	UpTo map[float64]uint64
 }
 
-// with returns a copy updated to the given spaces. Existing spaces keep their step state.
+// withSpaces returns a copy that holds the given spaces. Existing spaces keep their adaptive steps
+// and statistics.
 func (s *Spaces) with(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
 	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
 	for i, sp := range all {

@@ -85,20 +85,21 @@ type Table struct {
 	manager  *manager
 	// stage holds the request IDs of sections that are about to be handed over to this node.
 	stage *requestid.Stage
-	// lost is set permanently before any of the table's sections is dropped.
+	// The lost flag means that the session no longer owns its sections. It is set before any
+	// section is dropped, and never cleared.
 	lost atomic.Bool
 	// ranges holds the positions that may be served, based on the latest routes and the frozen
 	// ranges. While it is nil, no routes are known and nothing is served.
 	ranges atomic.Pointer[Ranges]
-	// rangesMu serializes updates of ranges and guards the next three fields. frozen holds the
-	// ranges frozen now, and left all ranges frozen since the known directory version. gained
-	// holds, per section, when keys last migrated into the Set, in Unix ms.
+	// rangesMu serializes updates of the served ranges and guards the next three fields: the ranges
+	// frozen now, all ranges frozen since the known directory version, and for each section the
+	// time (Unix ms) at which keys last migrated into it.
 	rangesMu sync.Mutex
 	frozen   []sets.Range
 	left     []sets.Range
 	gained   []uint64
-	// told is set once a directive has been applied, after which the node's list of sections is
-	// authoritative, even if empty.
+	// The told flag is set once the leader's first section assignment has been applied. From then
+	// on, an empty section list means that the node owns none.
 	told atomic.Bool
 	// releaseDeadline is when all sections must have been released, or nil if there is no deadline.
 	releaseDeadline atomic.Pointer[time.Time]
@@ -153,7 +154,6 @@ func (t *Table) updateSpaces(all []terms.Space) {
 	}
 }
 
-// newer reports whether all is a later version of the space list than old.
 func newer(all, old []terms.Space) bool {
 	if len(all) != len(old) {
 		return len(all) > len(old)
@@ -187,9 +187,9 @@ func (t *Table) Directed(d *seqpb.Directive) {
 // Hurry shortens the pauses between section releases so that all finish by the given time.
 func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
-// Held accepts keys that the leader found still reserved. Keys of exact spaces are released. The
-// others belonged to a failed owner, and are prefetched once the directive that assigns their
-// sections has been applied.
+// Held receives keys that still have a reservation, according to the leader. Keys of exact spaces
+// are released. The others belonged to a failed owner, and are prefetched once their sections are
+// assigned to this node.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -208,16 +208,18 @@ func (t *Table) Told() bool { return t.told.Load() }
 // Routed applies the latest routes and the spaces listed in them.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
-// RoutedWith is Routed with the spaces of the leader's message, which may have none. After a
-// rollback of the stores, the route table can hold spaces and switches that the leader has lost.
+// RoutedWith is like Routed, but takes the spaces from the leader's message, which may list none.
+// The route table's list is not used, because after a rollback of the stores it can contain changes
+// that the leader has lost.
 func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.updateSpaces(spaces)
 	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
-// applyRoutes recomputes the served ranges from the routes. Before keys that migrated into the Set
-// are served, it restarts the deduplication retention period of their sections. It skips this if
-// first is true, because the previous process already knew at least these routes.
+// applyRoutes recomputes the served ranges from the routes. Keys that migrate into the Set arrive
+// without their request IDs, so it restarts the deduplication retention period of their sections
+// before serving them. The first call of a session skips this, because the previous process already
+// knew at least these routes.
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -234,8 +236,8 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.ranges.Store(next)
 }
 
-// returned lists the ranges that may have migrated to another Set and back between two directory
-// versions seen by this node. The caller must hold rangesMu.
+// returned lists the ranges that may have migrated to another Set and back in directory versions
+// that this node missed. The caller must hold rangesMu.
 func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	was := t.ranges.Load()
 	if was == nil || next.version == was.version {
@@ -302,8 +304,9 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// gained returns the ranges that the Set owns in next but not in r, whose history this node does
-// not know. If r is nil, that is all of next's ranges, unless the directory has never changed.
+// gained returns the ranges that the Set newly owns in the given version, compared with the
+// receiver. If the receiver is nil, all ranges count as new, unless the directory has never
+// changed.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {

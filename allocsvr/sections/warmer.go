@@ -13,12 +13,12 @@ import (
 // after a machine loss. It is only a hint: numbers still come from ordinary reservations, and an
 // unlisted key just makes its first caller wait.
 const (
-	// warmStep limits the size of these prefetches, because a machine loss would skip that many
-	// numbers even for a key that is no longer used. Once half is used, the next prefetch requests
-	// a full step.
+	// warmStep limits the size of a prefetch after a change of owner. The key may no longer be in
+	// use, and a machine loss would skip all its reserved numbers. Once half of them are used, the
+	// next prefetch requests a full step.
 	warmStep terms.Seq = 100
-	// warmBatch is the number of keys prefetched at a time, which covers one group of sections with
-	// slack. A caller's reservation has priority, so it waits behind at most one such batch.
+	// warmBatch is the number of keys prefetched at a time, twice as many as a handover releases at
+	// once. A caller's reservation has priority, so it waits behind at most one such batch.
 	warmBatch = 2 * groupKeys
 	// warmKeysMax limits the keys waiting to be prefetched. Further keys are reserved on demand.
 	warmKeysMax = 1 << 20
@@ -55,7 +55,6 @@ func (w *warmer) close() {
 	<-w.done
 }
 
-// arrived queues the keys of a section that has just started serving.
 func (w *warmer) arrived(a arrival) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -125,7 +124,6 @@ func (w *warmer) batch() (raises []*Raise, more bool) {
 	return raises, true
 }
 
-// next dequeues up to n keys of the oldest arrival.
 func (w *warmer) next(n int) (arrival, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
