@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	// adminTimeout bounds a call whose context has no deadline.
 	adminTimeout = 30 * time.Second
-	// restartTimeout is longer than the leader waits for a restarting node.
+	// restartTimeout must exceed the time that the leader waits for a restarting node.
 	restartTimeout = 3 * time.Minute
 	// adminRetry is the pause before the stores are tried again. It is shorter than an election.
 	adminRetry = 100 * time.Millisecond
@@ -71,7 +70,6 @@ type (
 
 var adminMethods, setAdminMethods = admin.NewServiceInfo().Methods, setadmin.NewServiceInfo().Methods
 
-// remoteCall returns an attempt that sends a unary RPC by name and stores its reply in response.
 func remoteCall(method string, request, response any) adminrpc.Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		service := c.Admin
@@ -89,8 +87,8 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 	}
 }
 
-// callLeader makes a call at the leader, and waits for one while there is none.
-// A permanent refusal is not an error, because the caller receives it in the reply.
+// callStore sends a call to the stores' leader, waiting for an election if necessary. It returns
+// nil for a permanent rejection, because the caller receives that in the reply.
 func (f *adminForwarder) callLeader(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -128,8 +126,8 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
-// Restart forwards the request, unless this node is the one to restart. It then redirects the
-// caller to the leader, because it could not deliver the reply.
+// Restart forwards the request to the leader. If this node is the one to restart, it redirects the
+// caller instead, because it would stop before it could relay the reply.
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {
 	if q.Node == f.node {
 		return &seqpb.RestartReply{Refusal: &seqpb.Refusal{

@@ -2,7 +2,6 @@ package node
 
 import "net"
 
-// servesAdminOnRPC reports whether the client port also serves Admin and SetAdmin.
 func (c *AllocConfig) servesAdminOnRPC() bool {
 	if c.AdminOnRPC != nil {
 		return *c.AdminOnRPC

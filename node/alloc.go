@@ -37,8 +37,8 @@ type AllocConfig struct {
 	// AdminAddr is the advertised address of Admin. If it is empty, callers use the host of the RPC
 	// address.
 	AdminAddr string
-	// AdminOnRPC makes the client port serve Admin and SetAdmin too, under the same roles.
-	// If nil, it does so when all listeners are on loopback.
+	// AdminOnRPC makes the client port also serve the Admin and SetAdmin services, with the same
+	// access rules. If it is nil, this is enabled only when all listeners are on loopback.
 	AdminOnRPC    *bool
 	RedisPassword string
 	// RedisDatabases maps Redis database numbers to the names of their spaces.
@@ -65,7 +65,7 @@ type Alloc struct {
 	inner      *rpc.Server // serves administration and other nodes
 	http       *httpd.Server
 	redis      *redis.Server
-	cutover    *cutover // nil if the Redis port is disabled
+	cutover    *cutover
 	forward    *forward
 	ids        *idkinds.Service
 	admin      *adminForwarder
@@ -77,7 +77,6 @@ func StartAlloc(cfg AllocConfig) (*Alloc, error) {
 	return startAlloc(cfg, func() error { return nil }, nil)
 }
 
-// startAlloc also reports the readiness and metrics of the rest of the process. admission may be nil.
 func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission, collectors ...prometheus.Collector) (_ *Alloc, err error) {
 	a := &Alloc{}
 	ready := func() error { return errors.Join(othersReady(), a.Ready()) }
@@ -166,7 +165,6 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	return a, nil
 }
 
-// newPipeline builds the request pipeline that all client ports share.
 func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	p := a.PipelineConfig()
 	p.Remote, p.Metrics = remote.SDK(a.forward.client), dispatch.NewMetrics()
@@ -218,8 +216,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas returns the minimum number of followers that store each commit, over all Sets.
-// Rounding down allows for a store that has joined but does not vote yet.
+// durableReplicas returns the minimum number of followers that store each commit, over all Sets. It
+// rounds down, because the route table may list a store that does not vote yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -232,7 +230,6 @@ func (a *Alloc) durableReplicas() int {
 	return max(0, stores-1) / 2
 }
 
-// closeClient closes the components that call the cluster as a client.
 func (a *Alloc) closeClient() {
 	a.ids.Close()
 	a.forward.close()
@@ -244,7 +241,8 @@ func (a *Alloc) closeClient() {
 // ServeHTTP serves a request with the handler of the HTTP port, which must be enabled.
 func (a *Alloc) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.http.ServeHTTP(w, r) }
 
-// Stop releases all sections, redirects callers in the meantime, and then closes the ports.
+// Stop gives up all of the node's sections, redirecting callers in the meantime, and then closes
+// the ports.
 func (a *Alloc) Stop(ctx context.Context) error {
 	a.neighbours.remove(a.PipelineConfig().Local)
 	err := a.Server.Stop(ctx)
@@ -265,8 +263,9 @@ func (a *Alloc) Stop(ctx context.Context) error {
 // are waiting for a store get half of it.
 const yieldTimeout = 250 * time.Millisecond
 
-// Yield stops this process so that its successor can resume the same arena. It answers the requests
-// already read and closes the ports, so that clients reconnect and wait for the successor.
+// Yield stops this AllocSvr so that a new process can take over its shared memory. It answers the
+// requests already read and closes the ports, so that clients reconnect and wait for the new
+// process.
 func (a *Alloc) Yield() {
 	ctx, cancel := context.WithTimeout(context.Background(), yieldTimeout)
 	defer cancel()

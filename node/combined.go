@@ -29,8 +29,8 @@ type Combined struct {
 	alloc       *Alloc
 	admission   *admission
 	storeFailed atomic.Bool
-	// member is set once the store has caught up as a voter. It stays set, so that
-	// an election does not take all nodes out of a load balancer.
+	// member is set once the store has caught up as a voter. It is never cleared, so that an
+	// election does not make all nodes report to a load balancer that they are not ready.
 	member atomic.Bool
 	failed chan error
 	cancel context.CancelFunc
@@ -147,7 +147,8 @@ func (n *Combined) Stop(ctx context.Context) error {
 	n.wg.Wait()
 	release := ctx
 	if n.storeFailed.Load() {
-		// The cause, such as a full disk, may have stopped the other stores too.
+		// Whatever made this store fail, such as a full disk, may have stopped the other stores
+		// too. Stop waiting for them if no leader remains.
 		var cancel context.CancelFunc
 		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
 		defer cancel()

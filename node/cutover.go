@@ -29,7 +29,8 @@ type cutover struct {
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
-	// report receives the reason why matching keys are refused, or "".
+	// The report callback receives the reason why keys under cutover are being rejected, or "" if
+	// they are served.
 	report func(failure string)
 
 	open context.Context
@@ -39,7 +40,6 @@ type cutover struct {
 	mu    sync.Mutex
 	at    *access.Cutover
 	marks *rediscutover.Marks
-	// calls counts the calls in flight that use marks.
 	calls *sync.WaitGroup
 }
 
@@ -50,10 +50,8 @@ const (
 	// the client receives the actual cause.
 	oldServerTimeout = 4 * time.Second
 	// joinEvery is how often the node registers again, in case the old server has lost writes.
-	joinEvery = 500 * time.Millisecond
-	// startingPause is the retry interval while the cutover is starting.
-	startingPause = 20 * time.Millisecond
-	// deregisterTimeout limits the attempts to deregister from Redis after a cutover.
+	joinEvery         = 500 * time.Millisecond
+	startingPause     = 20 * time.Millisecond
 	deregisterTimeout = 20 * time.Second
 	deregisterRetry   = 100 * time.Millisecond
 )
@@ -92,12 +90,13 @@ func (c *cutover) follow() {
 	}
 }
 
-// probe registers this node in Redis, and returns why matching keys would be refused, if they would.
+// probe registers this node in the old Redis server. It returns the reason why keys under cutover
+// cannot be served, or "" if they can.
 func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
-	// Read the state before registering: a start counts as overdue only if it is still unfinished
-	// after this node has registered.
+	// Read the state before registering. A cutover that is still starting counts as a problem only
+	// if this node had already registered in an earlier probe.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -132,8 +131,8 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	return c.marks, c.calls.Done
 }
 
-// leave closes m once its calls in flight have finished. If the cutover has ended, leave first
-// deregisters this node from the old server.
+// leave closes the Redis client once its calls in flight have finished. If the cutover has ended,
+// it first deregisters this node from the old server.
 func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
@@ -174,7 +173,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// allocOld makes one attempt. It returns the items to retry because counting moved back to the old server.
+// allocOld makes one allocation attempt for keys under cutover. It returns the items that must be
+// retried because allocation switched back to the old Redis server in the meantime.
 func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
 	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
@@ -243,7 +243,6 @@ func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item
 	return turn
 }
 
-// remoteOp is an operation of a dispatch.Remote.
 type remoteOp func(context.Context, []*dispatch.Item) error
 
 // split returns the items that are under cutover, and runs op on the others.
@@ -266,7 +265,7 @@ func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, o
 			it.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "hash %q matches the pattern of a cutover, which moves only string keys", key)
 		case counter.Key == it.Key:
 			old = append(old, it)
-		default: // the same key in another database
+		default: // the key has the same name, but is in another Redis database
 			own = append(own, it)
 		}
 	}
@@ -274,7 +273,6 @@ func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, o
 	return old
 }
 
-// runAll runs op. If op fails, runAll stores the error in every item.
 func runAll(ctx context.Context, items []*dispatch.Item, op remoteOp) {
 	if len(items) == 0 {
 		return

@@ -138,7 +138,7 @@ func TestNumbersStayConsecutiveAcrossCutoverAndRollback(t *testing.T) {
 		wg.Go(func() {
 			for !over.Load() {
 				key := fmt.Sprint("seq:", rand.IntN(keys))
-				if i%3 == 2 { // a client that still uses the old server
+				if i%3 == 2 {
 					if n, err := direct.Incr(ctx, key).Result(); err == nil {
 						c.record(key, n, 1)
 					} else {

@@ -22,8 +22,7 @@ import (
 
 const (
 	// surveyEvery is how often a running node checks whether it was removed or replaced.
-	surveyEvery = 2 * time.Second
-	// surveyTimeout bounds the wait for a store that is down.
+	surveyEvery   = 2 * time.Second
 	surveyTimeout = 300 * time.Millisecond
 )
 
@@ -35,9 +34,9 @@ func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// admission checks a combined node against the membership that the stores of its Set report. It
-// keeps the node's AllocSvr from registering until the leader's member list shows that the node's
-// store is a member or may join.
+// admission verifies that a node running both a store and an AllocSvr belongs to its Set. It keeps
+// the AllocSvr from registering until the leader's member list shows that the store is a member or
+// may join.
 type admission struct {
 	cfg    *StoreConfig
 	store  *Store
@@ -47,7 +46,8 @@ type admission struct {
 	// surveyed is closed once all contacts have been asked.
 	surveyed chan struct{}
 	refused  *notify.Failure
-	// admitted stays set, so that a node that is removed later can still release its sections.
+	// admitted is never cleared, so that a node that is later removed from the Set can still reach
+	// the stores to hand over its sections.
 	admitted atomic.Bool
 	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
 	mustJoin atomic.Bool
@@ -63,15 +63,14 @@ func checkPeers(cfg *StoreConfig, own storesvr.Standing) error {
 		"let the other nodes join; to start a new cluster, move that directory and its backups aside", len(cfg.Peers), cfg.Dir)
 }
 
-// run polls the stores until ctx ends or the node is refused.
 func (a *admission) run(ctx context.Context, leader func() string) {
 	first := sync.OnceFunc(func() { close(a.surveyed) })
 	defer first()
 	for {
 		own := a.store.Standing()
 		replies := a.survey(ctx, leader())
-		// A reply from a recovered Set overrides all others, because stores from before the
-		// recovery may have elected their own leader.
+		// If a reply shows that the Set went through disaster recovery, ignore all other replies.
+		// Stores that missed the recovery may have elected their own leader.
 		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
 			replies = replies[i : i+1]
 		}
@@ -86,8 +85,8 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 	}
 }
 
-// survey queries the contacts and the store at also concurrently. The reply of a store that does
-// not answer is nil.
+// survey concurrently queries the configured stores and one optional extra address. The reply of a
+// store that does not answer is nil.
 func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingReply {
 	addrs := a.contacts
 	if also != "" && !slices.Contains(addrs, also) {
@@ -117,9 +116,9 @@ func (a *admission) callLeader(ctx context.Context, addr string) *seqpb.Founding
 	return reply
 }
 
-// checkReply records and returns the refusal that a store's reply implies, if any. own must have
-// been read before the request was sent, because this store may be added to the Set and receive its
-// data in the meantime.
+// checkReply records and returns an error if a store's reply shows that this node may not be a
+// member. The local store's state (the own parameter) must have been read before the request was
+// sent, because the store may join the Set and receive its data in the meantime.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
@@ -201,9 +200,9 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session opens a session stream unless the store's reply shows that this node must be refused. A
-// follower's reply has no member list, but a follower only redirects to the leader, whose reply is
-// then checked.
+// Session opens a session stream after checking with the store that this node may be a member. A
+// follower cannot confirm membership, but that is safe: it only redirects the node to the leader,
+// where the check is repeated.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {

@@ -39,11 +39,11 @@ func (c withHealth) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	rep, err := c.admin.Status(ctx, &seqpb.StatusRequest{})
 	if err != nil || len(rep.Sets) == 0 {
-		return // This store has failed; its peers report that.
+		return // This store has failed. The other stores report the failure in their metrics.
 	}
 	problems := answers.StatusOf(rep, c.moves(ctx)).Advice
 	ch <- prometheus.MustNewConstMetric(descProblems, prometheus.GaugeValue, float64(len(problems)), rep.Sets[0].Name)
-	series := map[[4]string]bool{} // Two problems can have the same labels.
+	series := map[[4]string]bool{} // Skip duplicates, because two problems can have the same labels.
 	for _, p := range problems {
 		severity := "warning"
 		if p.Bad {

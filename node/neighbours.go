@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// Neighbours are the AllocSvrs of one process. Each one's Redis port serves the warm keys of the
-// others without a network call. The key's owner still issues the numbers, under its own lease and
-// epoch.
+// Neighbours are the AllocSvrs of one process. The Redis port of each can serve keys that another
+// has in memory, without a network call. The key's owner still issues the numbers, under its own
+// lease and epoch.
 type Neighbours struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]dispatch.Local]

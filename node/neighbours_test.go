@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr"
 )
 
-// Warm keys of an AllocSvr in the same process are served without a network call. Cold keys are
-// still forwarded.
+// Keys that another AllocSvr in the same process has in memory are served without a network call.
+// Its other keys are still forwarded.
 func TestRedisPortServesWarmKeysOfSameProcessLocally(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
@@ -45,7 +45,7 @@ func TestRedisPortServesWarmKeysOfSameProcessLocally(t *testing.T) {
 	r := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, MaxRetries: -1, Protocol: 2})
 	defer r.Close()
 	const keys = 64
-	uid := func(i int) uint64 { return uint64(i*15) << 8 } // one section per key, spread over both nodes
+	uid := func(i int) uint64 { return uint64(i*15) << 8 }
 	var reqs []client.Request
 	for i := range keys {
 		reqs = append(reqs, client.Request{Key: client.UID(uid(i)), N: 1})

@@ -16,7 +16,8 @@ import (
 // prober lets the leader check that the nodes' advertised addresses are reachable.
 type prober struct{ rpc.Dialer }
 
-// probe opens a new connection, because a firewall or a DNS change may spare existing ones.
+// probe always opens a new connection, because existing connections may keep working after a
+// firewall or DNS change.
 func (p prober) probe(ctx context.Context, node, addr string) error {
 	raw, err := tcp.DialContext(ctx, "tcp", addr)
 	if err != nil {
@@ -29,7 +30,8 @@ func (p prober) probe(ctx context.Context, node, addr string) error {
 		if conn, err = certs.Secure(ctx, raw, p.TLS, addr); err != nil {
 			return err
 		}
-		// Nodes accept each other by name, but clients verify the host.
+		// Check the host name as a client would. Connections between nodes verify only the node
+		// name.
 		host, _, _ := net.SplitHostPort(addr)
 		if conn.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname(host) != nil {
 			return fmt.Errorf("its certificate does not name %s", host)

@@ -62,7 +62,8 @@ func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error)
 	return c, err
 }
 
-// allowsAdmin keeps a firewall around the internal ports effective against callers without a login.
+// allowsAdmin reports whether the caller may tunnel to an internal port. Anonymous callers may do
+// so only if the client port already serves the admin API, so that they cannot bypass a firewall.
 func (g relayGate) allowsAdmin(login *access.Login) bool {
 	user := login.Caller().User
 	return g.cfg.servesAdminOnRPC() || g.cfg.AdminOnRPC == nil && user != "" && user != access.Anonymous
@@ -98,7 +99,8 @@ func allocPort(nodes []router.Node, target string) portKind {
 	return unknownPort
 }
 
-// askStores looks for the target among the AllocSvrs of other Sets, which only their stores know.
+// askStores asks the stores of other Sets whether the target is one of their AllocSvrs, which this
+// node's route table does not list.
 func (g relayGate) askStores(target string) (kind portKind) {
 	ctx, cancel := context.WithTimeout(context.Background(), relayDialTimeout)
 	defer cancel()

@@ -8,10 +8,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// slogTo returns an SDK logger that writes to a server's zap logger.
 func slogTo(l *zap.Logger) *slog.Logger { return slog.New(zapHandler{l}) }
 
-// zapHandler is a slog.Handler that writes to zap, with one field per attribute.
 type zapHandler struct{ l *zap.Logger }
 
 func (h zapHandler) Enabled(_ context.Context, level slog.Level) bool {

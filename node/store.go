@@ -68,7 +68,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as := dialerOf(cfg.Certs)
 	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
-	toSets := as // The Sets service checks the cluster itself, and explains a mismatch.
+	toSets := as // Copied before the cluster ID is set: the Sets service checks that itself, with a clearer error.
 	as.Cluster = identity
 	cfg.Probe = prober{as}.probe
 	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
@@ -116,7 +116,8 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	return s, nil
 }
 
-// storeIdentity gives the cluster ID to dialers that are needed before the store has started.
+// storeIdentity supplies the store's cluster ID. It lets dialers be created before the store has
+// started and the ID is known.
 type storeIdentity struct{ node atomic.Pointer[storesvr.Node] }
 
 func (i *storeIdentity) ClusterID() string {
@@ -130,8 +131,8 @@ func (i *storeIdentity) ClusterID() string {
 // same process.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion returns the highest version, so that requests with any route version are accepted. A
-// store serves no numbers.
+// SetVersion returns the highest possible version, so that no request is rejected for having a
+// newer route table. That is safe because a store issues no numbers.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.

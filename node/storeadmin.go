@@ -19,11 +19,10 @@ import (
 // it for the RPCs of that release.
 type storeAdmin struct {
 	unaryCalls
-	Service *admin.Service
-	id      string
-	conns   adminrpc.Forwarder
-	node    *storesvr.Node
-	// stopping is set when a graceful shutdown begins.
+	Service  *admin.Service
+	id       string
+	conns    adminrpc.Forwarder
+	node     *storesvr.Node
 	stopping atomic.Bool
 }
 
@@ -74,7 +73,6 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 // drainRelay forwards progress messages but holds back a refusal, which may be a redirect.
 type drainRelay struct {
 	seqpb.Admin_DrainServer
-	// refused is the latest refusal; nil once the drain is complete.
 	refused *seqpb.DrainProgress
 }
 

@@ -14,10 +14,8 @@ type localStore struct {
 	leader commitstream.Executor
 }
 
-// storeConn adapts rpc.StoreConn to allocsvr.StoreConn.
 type storeConn struct {
 	*rpc.StoreConn
-	// local is set if the store is in this process.
 	local commitstream.Executor
 }
 

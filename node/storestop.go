@@ -17,21 +17,21 @@ const (
 	releasePoll     = 20 * time.Millisecond
 )
 
-// Shutdown is Stop for a machine that may not return soon. If the Set would lose its
-// quorum, all AllocSvrs release their sections first, because they cannot do so later.
+// Shutdown is like Stop, for a machine that may stay down. If the Set would lose its quorum, all
+// AllocSvrs first return their unused numbers to the stores, which is impossible without a quorum.
 func (s *Store) Shutdown(ctx context.Context) error {
 	release := ctx
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10) // Leave a tenth of the time for Stop.
+		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
 		defer cancel()
 	}
 	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
 }
 
-// releaseIfNeeded has all sections released if the Set needs this store for its quorum. It marks
-// the store as stopping before it polls the others. As a result, when several stores stop at once,
-// those that skip the release always leave a majority running.
+// releaseIfNeeded makes all AllocSvrs give up their sections if the Set would lose its quorum
+// without this store. It marks the store as stopping before it polls the others, so that stores
+// that stop together cannot each count on the other to remain.
 func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	s.admin.stopping.Store(true)
 	if !s.neededForQuorum(ctx) {
@@ -41,7 +41,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		// A leader of an older release never reports that it is releasing.
+		// An older leader does not set the Releasing field, so its reply counts as done.
 		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
 			return nil
 		}

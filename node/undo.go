@@ -26,7 +26,6 @@ func closeAll(lns ...net.Listener) {
 	}
 }
 
-// stopNow calls stop with a canceled context, so that it does not wait.
 func stopNow(stop func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

@@ -19,7 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// memory replaces the cluster, which the generators call only a few times a minute.
+// The memory type is an in-memory stand-in for the cluster. That barely affects the results,
+// because the generators call the cluster only a few times a minute.
 type memory struct {
 	mu       sync.Mutex
 	counters map[string]uint64
@@ -74,7 +75,7 @@ func Benchmark(b *testing.B) {
 		})
 		b.Run(c.name+"/callers=16", func(b *testing.B) {
 			defer processorTime(b)()
-			b.SetParallelism(8) // 16 goroutines on a two-core machine
+			b.SetParallelism(8)
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
 					c.next()

@@ -9,9 +9,9 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// Of returns a Counter that keeps its keys, which start with ids/, in the given space of names. A
-// dedicated space with a small step is best, because it keeps gaps small after a machine loss (see
-// docs/operate/steps.md).
+// Of returns a Counter that stores its keys, which start with ids/, in the given space. The space
+// must hold string keys. A dedicated space with a small step is best, because it keeps gaps small
+// after a machine loss (see docs/operate/steps.md).
 func Of(c *client.Client, space string) ids.Counter { return counter{c, space} }
 
 type counter struct {
@@ -32,8 +32,8 @@ func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
 	return c.alloc(ctx, key, 1, client.WithRequestID(sharedRequest))
 }
 
-// Advance implements ids.AdvancingCounter. It first tries to seed the counter, which needs only the
-// allocate role.
+// Advance implements ids.AdvancingCounter. It first tries to set the initial value of an unused
+// counter, which needs only the allocate role, unlike a regular advance.
 func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
 	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})

@@ -11,8 +11,9 @@ import (
 
 var _ ids.RestorableCounter = counter{}
 
-// Floor implements ids.RestorableCounter. It reads the key's first gap, which is fixed at the key's
-// first allocation and migrates with the key.
+// Floor implements ids.RestorableCounter. After a restore, a new key starts with a gap that begins
+// at 1, and Floor returns the end of that gap. The gap is fixed at the key's first allocation and
+// migrates with the key.
 func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
 	key := client.Name(c.space, name)
 	gaps, err := c.client.Gaps(ctx, key)
@@ -29,8 +30,8 @@ func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores
 			restores = append(restores, time.UnixMilli(ms))
 		}
 		if set.Name == route.Set && set.Restores.Floor < floor {
-			// The route table does not list the restore behind this floor yet, so assume that it
-			// just happened.
+			// The route table does not yet list the restore that caused this gap, so assume that
+			// the restore just happened.
 			restores = append(restores, time.Now())
 		}
 	}

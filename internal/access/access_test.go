@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// listOf builds a user list by calling Add for each user.
 func listOf(t *testing.T, users ...User) Users {
 	t.Helper()
 	var u Users
@@ -103,8 +102,8 @@ func TestGuardAllowsEverythingWithoutUsers(t *testing.T) {
 	}
 }
 
-// Requiring a certificate ensures that only its creators can use a new cluster that is exposed on a
-// network.
+// A new cluster has no users. With TLS it must still require a client certificate, so that
+// strangers on the network cannot use it.
 func TestTLSRequiresClientCertificateWithoutUsers(t *testing.T) {
 	g := NewGuard()
 	g.Replace(Users{})
@@ -210,7 +209,7 @@ func TestUserRateLimitAppliesAcrossConnections(t *testing.T) {
 		g.Learn(listOf(t, adminUser, User{Name: "app", Role: Read, Rate: 100, Token: HashToken("a")}))
 		one, two := g.Login(Caller{}, "a"), g.Login(Caller{}, "a")
 		had := 0
-		for range 2000 { // runs for 10 simulated seconds
+		for range 2000 {
 			for _, l := range []*Login{one, two} {
 				if l.Spend(3) == nil {
 					had += 3

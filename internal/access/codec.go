@@ -10,7 +10,8 @@ const formatVersion = 1
 // cutover uses formatVersion, so that older binaries can read it.
 const cutoverVersion = 2
 
-// cutoverCAVersion adds the CA after the cutover. It needs cluster version 4.
+// cutoverCAVersion is the format version that adds the Redis server's CA certificates after the
+// cutover. It needs cluster version 4.
 const cutoverCAVersion = 3
 
 // Encode appends the encoding of a list to dst.
@@ -73,7 +74,6 @@ func DecodeUsers(b []byte) (u Users, err error) {
 	return u, nil
 }
 
-// userBytesMin is the minimum size of an encoded user.
 const userBytesMin = 5 + len(TokenHash{})
 
 // ReadUser reads one user.

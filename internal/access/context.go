@@ -4,7 +4,7 @@ import "context"
 
 type loginKey struct{}
 
-// WithLogin returns a context that carries a login. From returns the caller of that login.
+// WithLogin returns a context that carries a login and the identity of its caller.
 func WithLogin(ctx context.Context, l *Login) context.Context {
 	if l == nil {
 		return ctx

@@ -31,10 +31,10 @@ type Cutover struct {
 	CA string `since:"4"`
 }
 
-// caMax limits Cutover.CA, which every node receives with each change of the users.
+// caMax limits the size of Cutover.CA, because it is sent to every node whenever the user list
+// changes.
 const caMax = 64 << 10
 
-// cutoverPrefix is the prefix of the bookkeeping keys that a cutover stores in the Redis server.
 const cutoverPrefix = "seqsvr:cutover"
 
 // CutoverKey returns the name of a bookkeeping key that a cutover stores in the Redis server.
@@ -101,8 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin returns a copy of the list with the cutover c. If the list has no node key yet, key becomes
-// the node key.
+// Begin returns a copy of the user list in which the cutover c is running. If Users.Key is empty,
+// it is set to the key parameter.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err
@@ -145,8 +145,8 @@ func (g *Guard) Cutover() *Cutover {
 	return g.index.Load().users.Cutover
 }
 
-// ProvenNode reports whether the caller is in this process or has shown a node's credentials.
-// Unlike IsNode, it is false for other callers even in a cluster without users.
+// ProvenNode reports whether the caller is in this process or has presented a node's credentials.
+// Unlike IsNode, it requires those credentials even in a cluster without users.
 func (l *Login) ProvenNode() bool {
 	return l == nil || l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.index.Load().key
 }

@@ -16,20 +16,17 @@ import (
 // allows everything. A non-nil Guard rejects callers with a retryable error until the stores have
 // confirmed its user list, even an empty one.
 type Guard struct {
-	// Starting, if set before the ports open, is closed when Await should stop waiting.
+	// Starting is an optional channel that is closed when the node's startup no longer needs to
+	// delay callers (see Await). It must be set before the ports open.
 	Starting <-chan struct{}
 
 	index atomic.Pointer[userIndex]
 
-	mu sync.Mutex
-	// holds contains the long-running operations, such as streams, that are canceled when they lose
-	// their permission.
-	holds map[*hold]struct{}
-	// changed is closed when the user list is replaced.
+	mu      sync.Mutex
+	holds   map[*hold]struct{}
 	changed chan struct{}
 }
 
-// userIndex is a user list indexed by token and by name.
 type userIndex struct {
 	source  source
 	users   Users
@@ -51,7 +48,6 @@ const (
 	confirmed
 )
 
-// member is a user together with the user's rate limiter on this node.
 type member struct {
 	User
 	limiter rateLimiter
@@ -280,8 +276,9 @@ func (l *Login) May(r Rule) error {
 	s := l.resolve()
 	switch {
 	case r.Role == Node:
-		// Nodes are authenticated by certificate before this check. Without certificates, the
-		// network must protect the nodes' ports, because a starting node has no other credentials.
+		// Callers of node-to-node operations have already been authenticated by certificate.
+		// Without certificates, the network must protect these ports, because a starting node has
+		// no other credentials.
 		return nil
 	case r.Role == Open:
 		return nil
@@ -313,7 +310,7 @@ func (l *Login) Key(space string, name []byte) error {
 	return u.restrictionError()
 }
 
-// Spent returns the quota units that this node has charged to a user who has a rate.
+// Spent returns the quota units that this node has charged to a rate-limited user.
 func (g *Guard) Spent(user string) uint64 {
 	if m := g.index.Load().byName[user]; m != nil {
 		return m.limiter.spent.Load()
@@ -347,8 +344,8 @@ type rateLimiter struct {
 	spent atomic.Uint64
 }
 
-// paceAhead is how far ahead of the rate a user may get. A single call may exceed that by at most
-// paceMost; later calls are rejected until the excess has elapsed.
+// paceAhead is the allowed burst: how far into the future a user may consume quota. One large call
+// may consume up to paceMost more, and later calls are then rejected until that time has passed.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
@@ -365,14 +362,16 @@ func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
 	}
 }
 
-// hold is a long-running operation that is canceled when it is no longer allowed.
+// A hold represents a long-running operation, such as a stream, that is canceled when its caller
+// loses permission.
 type hold struct {
 	allowed func() error
 	end     context.CancelCauseFunc
 }
 
-// Hold returns a context that is canceled when a change of the user list makes allowed return an
-// error. That error is the context's cause. The caller must call the returned cancel function.
+// Hold returns a context that is canceled if the user list changes and the allowed callback then
+// returns an error. That error is the context's cause. The caller must call the returned cancel
+// function.
 func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	if l == nil {
@@ -382,7 +381,7 @@ func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context
 	l.guard.mu.Lock()
 	l.guard.holds[h] = struct{}{}
 	l.guard.mu.Unlock()
-	if err := allowed(); err != nil { // the user list may have changed before the hold was registered
+	if err := allowed(); err != nil { // the user list may have changed before this operation was registered
 		end(err)
 	}
 	return ctx, func() {

@@ -2,8 +2,9 @@ package access
 
 import "slices"
 
-// operations has the rule of each operation of the request pipeline, and the RPCs, routes and
-// commands that expose it. They share the rule, so protocols cannot disagree.
+// The operations table maps each operation of the request pipeline to its access rule and to the
+// RPCs, HTTP routes and Redis commands that expose it. All protocols therefore enforce the same
+// rule.
 var operations = map[string]struct {
 	rule      Rule
 	endpoints []string
@@ -24,11 +25,10 @@ var operations = map[string]struct {
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
 }
 
-// RaiseRule is the additional rule for an advance, unless the advance only seeds a key that has no
-// number yet.
+// RaiseRule is the additional access rule for advancing a counter. It does not apply to an advance
+// that only sets the initial value of an unused key.
 var RaiseRule = Rule{Operate, Keys}
 
-// withOperations adds the endpoints of all operations to rules.
 func withOperations(rules map[string]Rule) map[string]Rule {
 	for _, op := range operations {
 		for _, endpoint := range op.endpoints {
@@ -44,7 +44,8 @@ func OperationRule(name string) (Rule, bool) {
 	return op.rule, ok
 }
 
-// OperationOf returns the operation behind an endpoint, named as for RuleOf; "" for none.
+// OperationOf returns the name of the operation that an endpoint exposes, or "" if there is none.
+// It takes the same arguments as RuleOf.
 func OperationOf(prefix, endpoint string) string {
 	for name, op := range operations {
 		if slices.Contains(op.endpoints, prefix+endpoint) {

@@ -116,7 +116,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HELLO":        {Open, Any},
 	"redis AUTH":         {Open, Any},
 	"redis QUIT":         {Open, Any},
-	"redis POST":         {Open, Any}, // POST and HOST: only close the connection
+	"redis POST":         {Open, Any}, // the POST and HOST: commands only close the connection
 	"redis HOST:":        {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},
@@ -151,7 +151,7 @@ func RuleOf(door, name string) Rule {
 	return Rule{Role: nobody, Scope: Whole}
 }
 
-// nobody is a role that no caller has.
+// The nobody role is granted to no caller, so a rule that requires it denies everyone.
 const nobody Role = Node + 1
 
 // Names returns the sorted names of a protocol's endpoints that have a rule.

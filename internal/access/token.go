@@ -11,7 +11,6 @@ import (
 // and hashes need not be compared in constant time.
 type TokenHash [sha256.Size]byte
 
-// tokenBytes is how many random bytes a token has.
 const tokenBytes = 20
 
 var tokenText = base32.StdEncoding.WithPadding(base32.NoPadding)

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// OldTokenSuffix names the user that keeps a rotated token valid. It has the rights of
-// the user whose name it extends, and is removed with that user.
+// OldTokenSuffix is appended to a user's name to form an extra user that keeps the old token valid
+// during a rotation. The extra user has the same rights as the original, and is removed with it.
 const OldTokenSuffix = ".old-token"
 
 // Update returns a copy of the list with change applied to the named user. If the change gives the

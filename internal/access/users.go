@@ -34,8 +34,6 @@ type User struct {
 	Token TokenHash
 }
 
-// restricted reports whether the user is limited to some keys, and therefore may not run operations
-// that concern all keys.
 func (u *User) restricted() bool { return u.Space != "" }
 
 // Users is the cluster's user list. While it is empty, every caller may do everything. The list is
@@ -52,8 +50,8 @@ type Users struct {
 	Cutover *Cutover
 }
 
-// Add returns a copy of the list with the user added. If the list has no node key yet, key becomes
-// the node key.
+// Add returns a copy of the list with the user added. If Users.Key is empty, it is set to the key
+// parameter.
 func (u Users) Add(user User, key string) (Users, error) {
 	if err := user.check(); err != nil {
 		return u, err

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// RefusedError is a refusal in a server's reply.
+// RefusedError reports that a server's reply rejected the RPC.
 type RefusedError struct{ *seqpb.Refusal }
 
 func (e *RefusedError) Error() string { return e.Message }
@@ -71,7 +71,7 @@ func Stream[Q, T any](open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[
 	}
 }
 
-// Within limits each run of attempt to d.
+// Within returns an Attempt that runs the given one with a timeout of d.
 func Within(d time.Duration, attempt Attempt) Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		ctx, cancel := context.WithTimeout(ctx, d)
@@ -88,8 +88,8 @@ type Forwarder struct {
 // New returns a Forwarder that connects with d.
 func New(d rpc.Dialer) Forwarder { return Forwarder{leaderconn.New(d.Admin)} }
 
-// Once tries each address and its redirects until a server executes the RPC or refuses it
-// permanently. After a lost reply it continues only if safe is set: see RetryOf.
+// Once tries each address, following redirects, until a server executes the RPC or rejects it
+// permanently. After a lost reply it continues only if the safe parameter is true (see RetryOf).
 func (f Forwarder) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt) error {
 	r, err := f.Call(addrs, safe, func(c *rpc.AdminConn) (*seqpb.Refusal, error) { return attempt(ctx, c) })
 	if err == nil && r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
@@ -98,8 +98,8 @@ func (f Forwarder) Once(ctx context.Context, addrs []string, safe bool, attempt 
 	return err
 }
 
-// Do repeats Once after each pause while no leader accepts the RPC. It returns a
-// *NoLeaderError when ctx ends or keepWaiting, which may be nil, returns false.
+// Do calls [Forwarder.Once] repeatedly, with a pause between calls, until a leader accepts the RPC.
+// It returns a *NoLeaderError when ctx ends or the optional keepWaiting callback returns false.
 func (f Forwarder) Do(ctx context.Context, addrs func() []string, safe bool, pause time.Duration, keepWaiting func() bool, attempt Attempt) error {
 	for {
 		err := f.Once(ctx, addrs(), safe, attempt)

@@ -26,7 +26,7 @@ func RetryOf(request any) Retry {
 		return Quick
 	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest:
 		return Idempotent
-	case *seqpb.DrainRequest: // Drain and Undrain.
+	case *seqpb.DrainRequest:
 		return onlyIf(!q.GetRemove(), Quick)
 	case *seqpb.RebalanceRequest:
 		return onlyIf(q.GetDryRun(), Idempotent)

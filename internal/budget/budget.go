@@ -10,26 +10,27 @@ import (
 const (
 	// DefaultMB is the default budget for anonymous memory.
 	DefaultMB = 400
-	// MinMB is the smallest budget that leaves room for useful flushes.
+	// MinMB is the smallest budget that can buffer enough changed keys to flush them efficiently.
 	MinMB = 200
 	// MaxMB bounds the size of one flush, and the log that a restart replays.
 	MaxMB = 16 << 10
 
 	// fixedMB covers the runtime, Raft's buffers and one bbolt transaction.
 	fixedMB = 160
-	// keyBytes covers an unflushed key's map slot, sorted copy and journal
-	// entry, doubled for the garbage collector's headroom.
+	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
+	// entry, doubled to allow for garbage collection.
 	keyBytes = 560
-	// IDsPerKey is how many exact-space request IDs, with their index and garbage collector
-	// headroom, use as much memory as one unflushed key.
+	// IDsPerKey is the number of stored request IDs that use as much memory as one unflushed key,
+	// including index and garbage collection overhead.
 	IDsPerKey = 5
 )
 
-// DirtyKeys is how many changed keys may wait for a flush. A budget of 0 is the default.
+// DirtyKeys returns how many changed keys may wait for a flush under a budget of mb megabytes. If
+// mb is 0, DefaultMB applies.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs returns how many request IDs a Set keeps, given DirtyKeys. The IDs use at most half of
-// the memory for unflushed keys, and none is reserved for them in advance.
+// RequestIDs returns how many request IDs a Set keeps, given the result of DirtyKeys. The IDs share
+// the memory budget of unflushed keys, and use at most half of it.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -39,8 +39,7 @@ func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
 
 // Authority is a certificate authority (CA) that signs node and user certificates.
 type Authority struct {
-	pair tls.Certificate
-	// cluster is the cluster name written into issued certificates.
+	pair    tls.Certificate
 	cluster string
 }
 
@@ -106,7 +105,6 @@ func (a *Authority) sign(c *x509.Certificate) (PEM, error) {
 	return sign(c, a.pair.Leaf, key, by)
 }
 
-// sign issues the certificate c for key, signed by the parent's private key.
 func sign(c, parent *x509.Certificate, key, by *ecdsa.PrivateKey) (PEM, error) {
 	der, err := x509.CreateCertificate(rand.Reader, c, parent, &key.PublicKey, by)
 	if err != nil {

@@ -13,8 +13,7 @@ import (
 )
 
 const (
-	scheme = "seqsvr"
-	// kindNode and kindUser are the two kinds of identity in a certificate's URI.
+	scheme   = "seqsvr"
 	kindNode = "node"
 	kindUser = "user"
 )

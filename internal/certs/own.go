@@ -20,9 +20,8 @@ type Files struct{ Cert, Key, CA string }
 
 // Own holds a node's own certificate, and verifies the certificates of its peers.
 type Own struct {
-	files Files
-	name  Name
-	// problem is called when changed files turn out to be invalid.
+	files   Files
+	name    Name
 	problem func(error)
 
 	mu       sync.Mutex // guards the fields below
@@ -35,24 +34,21 @@ type Own struct {
 	refused error
 }
 
-// loaded is a snapshot of the certificate files' contents.
 type loaded struct {
 	cert  tls.Certificate
 	roots *x509.CertPool
 	at    time.Time
 }
 
-// stamp is the file metadata used to detect a change.
 type stamp struct {
 	changed time.Time
 	size    int64
 }
 
-// pollInterval is the minimum time between checks of the files.
 const pollInterval = time.Second
 
-// Open loads a node's certificate files. If a later reload fails, problem is called, from any
-// goroutine.
+// Open loads a node's certificate files. If a later reload fails, the problem callback is called,
+// from any goroutine.
 func Open(f Files, cluster, node string, problem func(error)) (*Own, error) {
 	o := &Own{files: f, name: Name{Cluster: cluster, Node: node}, problem: problem, lastPoll: time.Now()}
 	var err error
@@ -156,8 +152,9 @@ func (o *Own) current() *loaded {
 	return o.now
 }
 
-// KeepCovering makes a renewal fail if it drops the host of one of these addresses,
-// because clients would then reject the node. o may be nil, and addresses empty.
+// KeepCovering requires a reloaded certificate to stay valid for the hosts of these addresses,
+// because clients would otherwise reject the node. It accepts a nil receiver and ignores empty
+// addresses.
 func (o *Own) KeepCovering(addrs ...string) {
 	if o == nil {
 		return
@@ -195,7 +192,6 @@ func (o *Own) Refused() string {
 	return strings.ToValidUTF8(o.refused.Error(), "?")
 }
 
-// verify checks that the CA signed a certificate chain, and returns the identity in it.
 func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, error) {
 	if len(chain) == 0 {
 		return Name{}, errors.New("no certificate was presented")

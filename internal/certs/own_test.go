@@ -44,7 +44,6 @@ func TestOpenRejectsCertificatesThatPeersWouldReject(t *testing.T) {
 	}
 }
 
-// serial returns the serial number of the certificate that a new connection receives.
 func serial(t *testing.T, own *certs.Own, by *tls.Config) string {
 	t.Helper()
 	ours, theirs := net.Pipe()

@@ -11,8 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
-// tryHandshake connects a TLS client to a TLS server, and returns an error if either rejects the
-// other.
 func tryHandshake(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // on an unbuffered pipe, both ends would block sending their alerts

@@ -43,7 +43,8 @@ func Encode(all ...*x509.Certificate) (text []byte) {
 	return text
 }
 
-// loadSigner returns the certificate that belongs to the key. During a rotation the file has two.
+// loadSigner loads the CA's private key and the matching certificate. During a CA rotation,
+// certFile holds two certificates.
 func loadSigner(certFile, keyFile string) (pair tls.Certificate, err error) {
 	all, err := ReadAll(certFile)
 	if err != nil {
@@ -64,7 +65,8 @@ func loadSigner(certFile, keyFile string) (pair tls.Certificate, err error) {
 // Certificate returns the CA's own certificate.
 func (a *Authority) Certificate() *x509.Certificate { return a.pair.Leaf }
 
-// Renew issues a certificate with a new key and all names of old, plus more hosts.
+// Renew issues a replacement for a certificate. The replacement has a new key, all of the old
+// certificate's names, and the given additional hosts.
 func (a *Authority) Renew(old *x509.Certificate, hosts []string, valid time.Duration) (PEM, error) {
 	if old.IsCA || len(old.URIs) != 1 || old.URIs[0].Scheme != scheme || old.URIs[0].Host != a.cluster {
 		return PEM{}, errors.New("it is not the certificate of a node or user of this cluster")

@@ -21,7 +21,7 @@ func (o *Own) ExpiryMillis() (node, ca int64) {
 			intermediates.AddCert(c)
 		}
 	}
-	// The chain was valid when it was loaded, even if it has expired since.
+	// Verify the chain as of the time it was loaded, because it may have expired since.
 	chains, _ := l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.roots, Intermediates: intermediates, CurrentTime: l.at})
 	for _, chain := range chains {
 		first := chain[len(chain)-1].NotAfter.UnixMilli()

@@ -20,7 +20,6 @@ type boottime struct{ fn uintptr }
 // (docs/develop/decisions.md#lease-clock).
 func Boottime() Clock { return boottime{probedVDSO()} }
 
-// probedVDSO returns the address of the vDSO's clock_gettime if it passes probe, and 0 otherwise.
 var probedVDSO = sync.OnceValue(func() uintptr {
 	fn, err := findVDSO()
 	if err != nil || probe(boottime{fn}.Now) != nil {
@@ -29,12 +28,12 @@ var probedVDSO = sync.OnceValue(func() uintptr {
 	return fn
 })
 
-// probes is the number of readings that probe checks.
 const probes = 16
 
 var errClockMismatch = errors.New("clock: the vDSO's CLOCK_BOOTTIME is not that of the system call")
 
-// probe checks that each value from read lies between two readings of the system call.
+// probe checks a clock function: each of its readings must lie between two readings of
+// CLOCK_BOOTTIME taken by system call.
 func probe(read func() time.Duration) error {
 	for range probes {
 		before, now, after := bySystemCall(), read(), bySystemCall()

@@ -20,16 +20,16 @@ type doneFunc = func(*seqpb.ExecuteReply, error)
 // client is a Stream over one connection. It never reconnects. Once the connection has failed,
 // every batch fails and the caller must open another stream.
 type client struct {
-	ctx    context.Context // canceled by Close
+	ctx    context.Context
 	cancel context.CancelFunc
-	// connected is closed once conn is set, or err is.
+	// The connected channel is closed once the dial has set either conn or err.
 	connected chan struct{}
 	conn      net.Conn
-	out       []byte // reused by StartExecute
+	out       []byte
 
 	mu      sync.Mutex
 	err     error
-	last    uint64 // the number of the last request
+	last    uint64
 	pending map[uint64]doneFunc
 }
 
@@ -129,7 +129,7 @@ func (c *client) StartExecute(q *seqpb.ExecuteRequest, done doneFunc) {
 		_, err = c.conn.Write(c.out)
 	}
 	if err != nil {
-		c.cancel() // The reader then fails all pending batches.
+		c.cancel() // The reading goroutine then fails all pending batches.
 	}
 }
 

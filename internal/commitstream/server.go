@@ -20,17 +20,16 @@ type server struct {
 	conn net.Conn
 	// slots is a semaphore with one token for each batch whose reply has not been written yet.
 	slots chan struct{}
-	// ready has capacity 1 and is signaled when a reply is added to out.
 	ready chan struct{}
 
 	mu      sync.Mutex
 	out     []byte
-	replies int // number of replies in out
+	replies int
 }
 
-// Serve serves a connection whose Preface has been read, until the connection fails or stop is
-// closed. The reader in must read from conn, and enforces the request size limits. Serve closes
-// conn.
+// Serve serves a connection whose Preface has been read, until the connection fails or the stop
+// channel is closed. It then closes conn. The given frames.Reader must read from conn and enforce
+// the request size limits.
 func Serve(conn net.Conn, in *frames.Reader, leader Executor, stop <-chan struct{}) {
 	s := &server{conn: conn, slots: make(chan struct{}, InFlightMax), ready: make(chan struct{}, 1)}
 	readerDone, writerDone := make(chan struct{}), make(chan struct{})

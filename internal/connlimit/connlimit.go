@@ -96,8 +96,9 @@ func (c *Crowd) Enter(conn Conn) *Guest {
 	return g
 }
 
-// choose returns the longest-idle candidates of the host that has the most. It returns several at
-// once, to amortize its scan of all connections.
+// choose selects connections to evict. It finds the host with the most eligible connections, and
+// returns that host's longest-idle ones. It returns several at once, to amortize the scan of all
+// connections.
 func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	byHost := map[string][]*Guest{}
 	var most []*Guest
@@ -176,7 +177,6 @@ func (c *Crowd) Len() int {
 	return len(c.guests)
 }
 
-// hostOf returns the remote address without the port.
 func hostOf(c Conn) string {
 	a := c.RemoteAddr()
 	if a == nil {

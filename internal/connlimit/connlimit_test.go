@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-// fakeConn has a fixed remote address, and records whether it was closed.
 type fakeConn struct {
 	net.Conn
 	from   string
@@ -73,7 +72,7 @@ func TestLongestIdleConnectionsAreEvictedAtLimit(t *testing.T) {
 			}
 		}
 		for _, g := range g1 {
-			g.Active() // active once, and idle from here on
+			g.Active()
 		}
 		time.Sleep(time.Second)
 		for _, g := range g2 {

@@ -9,8 +9,7 @@ import (
 const (
 	// suspectDuration is how long a host stays suspect after one of its connections was cut off.
 	suspectDuration = time.Minute
-	// offendersMax is the maximum number of suspect hosts that are remembered.
-	offendersMax = 4096
+	offendersMax    = 4096
 )
 
 // CutOff closes an abusive connection. Other connections from its host are suspect for a while,

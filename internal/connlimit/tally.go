@@ -5,7 +5,6 @@ import (
 	"time"
 )
 
-// logInterval is the minimum time between two log lines for one Tally.
 const logInterval = time.Minute
 
 // Tally rate-limits the logging of an event that peers can trigger at will. It allows one line per
@@ -16,8 +15,8 @@ type Tally struct {
 	n    int
 }
 
-// Count adds n occurrences. If say is true, the caller should log now, and since is the number of
-// occurrences since the previous line.
+// Count adds n occurrences. It returns the number of occurrences since the previous log line and
+// true if the caller should log now.
 func (t *Tally) Count(n int) (since int, say bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

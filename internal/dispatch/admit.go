@@ -74,7 +74,7 @@ func (r *Request) authorize(items []Item) error {
 	}
 	for i := range items {
 		it := &items[i]
-		if it.Hashed() { // a hash does not reveal the name's prefix
+		if it.Hashed() { // a hashed name cannot be checked against the user's key prefix
 			return login.May(access.Rule{Role: r.op.rule.Role, Scope: access.Whole})
 		}
 		if err := login.Key(it.Space.Name, it.Name); err != nil {
@@ -84,9 +84,10 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy handles keys that the old Redis server may still increment. Only Config.Cutover
-// coordinates with that server, so these keys may be served only through it and the nodes that it
-// calls.
+// cutoverPolicy handles keys that the old Redis server may still increment during a cutover. Only
+// the Config.Cutover backend coordinates with that server, so requests for these keys are diverted
+// to that backend or rejected. Requests from other nodes are exempt, because the backend itself
+// sends them.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {
@@ -112,8 +113,8 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 
 var errCutoverStarted = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
 
-// failCutoverRaces withholds the numbers of keys for which a cutover started during the allocation.
-// Redis may already have continued from the counter's earlier value.
+// failCutoverRaces fails an allocation if a cutover of its key started in the meantime. Redis may
+// have read the counter before the allocation, and could then issue the same numbers.
 func (r *Request) failCutoverRaces(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {

@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// racingCutoverLocal is a Local that starts a cutover in the middle of an allocation.
 type racingCutoverLocal struct {
 	Local
 	guard *access.Guard

@@ -8,7 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// diffGapsTimeout limits Diff's wait for the stores; its main result does not need them.
+// diffGapsTimeout limits how long Diff waits for the stores to list gaps. Diff can compare the
+// counters without that list.
 const diffGapsTimeout = time.Second
 
 // Diff compares each key's counter with the last number that a reader has seen. As with Run,
@@ -51,7 +52,8 @@ func (r *Request) Diff(last []uint64) ([]*seqpb.Difference, error) {
 	return all, nil
 }
 
-// gapsOf runs Gaps on copies of some items, so that a failure does not affect the request.
+// gapsOf looks up the gaps of the items at the given indexes. It works on copies, so that a failed
+// lookup does not fail the request.
 func (r *Request) gapsOf(positions []int) []Item {
 	if len(positions) == 0 {
 		return nil
@@ -86,7 +88,7 @@ func (s *syncService) Diff(ctx context.Context, q *seqpb.DiffRequest) (*seqpb.Di
 			return err
 		}
 		for i := range r.Items {
-			if err := r.Items[i].Err; err != nil && len(r.Items) == 1 { // A single failed key fails the call, as in runBatch.
+			if err := r.Items[i].Err; err != nil && len(r.Items) == 1 {
 				return failureOf(err)
 			} else if err != nil {
 				rep.Failures = append(rep.Failures, failureOf(err).At(i))

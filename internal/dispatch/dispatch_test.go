@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// fakeLocal runs alloc for every allocation.
 type fakeLocal struct {
 	Local
 	alloc func(*Request)
@@ -92,7 +91,8 @@ func TestOnlyRoutingFailuresAreForwarded(t *testing.T) {
 	}
 }
 
-// unknownResult wraps the refusal of a later attempt, as the SDK's errors can.
+// unknownResult is an unknown-outcome error that wraps a rejection, as the SDK returns when a retry
+// is rejected.
 type unknownResult struct{ error }
 
 func (e unknownResult) Unwrap() error     { return e.error }
@@ -131,7 +131,7 @@ func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 		p := pipeline(func(r *Request) {
 			working.Add(1)
 			<-work
-			r.Context() // Simulate a wait for the stores, which releases the slot.
+			r.Context() // Simulate waiting for the stores, which lets another large request run.
 			working.Add(-1)
 			waiting.Add(1)
 			<-arrive

@@ -12,7 +12,6 @@ func invalid(format string, args ...any) error {
 	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, format, args...)
 }
 
-// badKey returns the error for an invalid key at index i, in a request with n keys.
 func badKey(i, n int, err error) error {
 	if n == 1 {
 		return invalid("%v", err)
@@ -62,8 +61,9 @@ func (e forwardedError) SeqCode() seqpb.Code {
 // ForwardedFailure converts a Remote's error to the failure returned to the client.
 func ForwardedFailure(err error) *status.Failure { return failureOf(forwardedError{err}) }
 
-// failureOf converts err to a Failure without unwrapping it. An unknown result may wrap the
-// rejection of a later attempt, which would wrongly imply that nothing was allocated.
+// failureOf converts err to a Failure. It must not unwrap err: an unknown-outcome error may wrap
+// the rejection of a retry, and reporting that rejection would wrongly imply that nothing was
+// allocated.
 func failureOf(err error) *status.Failure {
 	if f, ok := err.(*status.Failure); ok { //nolint:errorlint // see above
 		return f

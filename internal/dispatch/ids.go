@@ -23,7 +23,6 @@ func (s *ids) Parse(ctx context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, er
 	return serveKeyless(ctx, s.p, GRPC, ParseID, s.generators.Parse, q)
 }
 
-// serveKeyless serves an RPC that names no keys.
 func serveKeyless[Q, R any](ctx context.Context, p *Pipeline, protocol Protocol, op *Operation, call func(context.Context, Q) (R, error), q Q) (rep R, err error) {
 	err = p.Serve(op, CallerOf(ctx, protocol), func(*Request) error {
 		rep, err = call(ctx, q)

@@ -7,10 +7,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Deferred is the part of an incremental request that a Local answers after Alloc has returned.
+// Deferred represents the items of an incremental request that the local backend answers after its
+// Alloc method has returned.
 type Deferred interface {
-	// Park must be called exactly once. From then on the items belong to the goroutine that calls
-	// report with the indexes of finished items. report must not block.
+	// Park registers a callback that receives the indexes of items as they finish, and must be
+	// called exactly once. From then on, only the goroutine that runs the callback may access the
+	// items. The callback must not block.
 	Park(report func(answered []int, done bool))
 	// Cancel asynchronously fails the items that are still waiting.
 	Cancel()
@@ -67,8 +69,6 @@ func (s *Seq) CurrentIncremental(l *access.Login, q *seqpb.CurrentRequest, rep *
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, early)
 }
 
-// positions returns the indexes of the finished items if done is true, and of the pending items
-// otherwise.
 func (r *Request) positions(done bool) (list []uint32) {
 	for i := range r.Items {
 		if r.Items[i].done == done {
@@ -78,7 +78,7 @@ func (r *Request) positions(done bool) (list []uint32) {
 	return list
 }
 
-// answers returns how many items a reply covers. answered returns the i-th of them.
+// The answers function returns the number of items that a reply covers.
 func answers(items []Item, index []uint32, more bool) int {
 	if more || len(index) > 0 {
 		return len(index)

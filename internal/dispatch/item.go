@@ -40,19 +40,21 @@ type Item struct {
 	Value terms.Seq
 	// Before is the counter before Alloc or Advance.
 	Before terms.Seq
-	// Gaps are all gaps of the key; for Alloc, the gap that ends at Before, if there is one.
+	// Gaps lists the key's gaps. After Alloc, it holds only the gap that directly precedes the
+	// allocated numbers, if there is one.
 	Gaps []status.Gap
 	// WindowSinceMs is the Unix time since which request IDs are remembered.
 	WindowSinceMs uint64
 	// Replayed is true if the numbers come from an earlier request with the same ID.
 	Replayed bool
-	// Presence qualifies Value after Current, and Before after Advance.
+	// Presence indicates whether the key exists. Combine it with the Value field after a read, and
+	// with the Before field after an advance.
 	Presence terms.Presence
 
 	done bool
 }
 
-// Pending reports whether the item still needs an answer from a Local.
+// Pending reports whether the item still needs an answer from the local backend.
 func (it *Item) Pending() bool { return !it.done }
 
 // Finish marks the item as answered, or as failed if err is not nil.
@@ -64,7 +66,8 @@ func (it *Item) Raised() bool { return it.Value > it.Before }
 // Exists reports whether Current found the key.
 func (it *Item) Exists() bool { return it.Presence.Exists(it.Value) }
 
-// Existed reports whether the key existed before an Advance with Issued.
+// Existed reports whether the key existed before an advance. It is valid only if the Issued field
+// was set.
 func (it *Item) Existed() bool { return it.Presence.Exists(it.Before) }
 
 // Hashed reports whether only the hash of the key's name is known.

@@ -26,9 +26,8 @@ const (
 // Metrics counts and times requests. Recording costs two clock readings and three atomic
 // additions per batch of requests. A nil Metrics records nothing.
 type Metrics struct {
-	epoch  time.Time
-	shards [shardCount][len(protocols)][]counters // indexed by shard, protocol and Operation.index
-	// connections has a function per protocol that counts the open connections.
+	epoch       time.Time
+	shards      [shardCount][len(protocols)][]counters // indexed by shard, protocol and Operation.index
 	connections [len(protocols)]atomic.Pointer[func() int]
 }
 
@@ -68,7 +67,8 @@ func (m *Metrics) TrackConnections(p Protocol, open func() int) {
 type tally struct {
 	began    time.Duration // since Metrics.epoch
 	outcomes []outcome
-	// shard is fixed for a pooled Request, which tends to stay on one processor.
+	// shard selects the metric counters to update. It never changes, because a pooled Request tends
+	// to stay on one processor.
 	shard uint32
 }
 

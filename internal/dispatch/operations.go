@@ -14,9 +14,10 @@ type Operation struct {
 	name string
 	// check validates the arguments of the items and returns their cost in quota units.
 	check func(*Config, []Item) (cost uint64, err error)
-	// duringCutover allows the operation on keys under cutover over every protocol.
+	// duringCutover is true if every protocol, not only Redis, may run the operation on keys that
+	// are being migrated from Redis.
 	duringCutover bool
-	// local and remote are nil for an operation that does not use Request.Run.
+	// The local and remote functions are nil for an operation that does not use Request.Run.
 	local  func(Local, *Request) error
 	remote func(Remote, context.Context, []*Item) error
 
@@ -24,7 +25,7 @@ type Operation struct {
 	rule  access.Rule
 }
 
-// The operations.
+// These are the operations that the pipeline serves.
 var (
 	Alloc   = register(Operation{name: "alloc", check: checkAlloc, local: Local.Alloc, remote: Remote.Alloc})
 	Current = register(Operation{name: "current", check: checkRead, local: Local.Current, remote: Remote.Current})
@@ -69,7 +70,6 @@ func OperationOf(prefix, endpoint string) *Operation {
 	return nil
 }
 
-// checkAlloc charges one unit per number.
 func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 	for i := range items {
 		it := &items[i]
@@ -86,7 +86,6 @@ func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 	return cost, nil
 }
 
-// checkAdvance charges one unit per key.
 func checkAdvance(_ *Config, items []Item) (cost uint64, err error) {
 	for i := range items {
 		if to := items[i].To; to > terms.MaxSeq {
@@ -96,5 +95,4 @@ func checkAdvance(_ *Config, items []Item) (cost uint64, err error) {
 	return uint64(len(items)), nil
 }
 
-// checkRead charges one unit per request.
 func checkRead(*Config, []Item) (cost uint64, err error) { return 1, nil }

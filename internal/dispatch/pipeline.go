@@ -27,10 +27,11 @@ var protocols = [...]struct {
 	name string
 	// forwards is true if clients do not know which node owns a key, so the node forwards for them.
 	forwards bool
-	// servesCutover is true if keys under cutover go to Config.Cutover instead of being rejected.
+	// servesCutover is true if requests for keys that are being migrated from Redis go to
+	// Config.Cutover instead of being rejected.
 	servesCutover bool
-	// sizeLimited is true if the request's size in bytes limits its keys, instead of
-	// Config.MaxKeys.
+	// sizeLimited is true if requests are limited by their size in bytes, so that Config.MaxKeys
+	// does not apply.
 	sizeLimited bool
 }{
 	Frames: {name: "frames"},
@@ -41,9 +42,10 @@ var protocols = [...]struct {
 
 func (p Protocol) String() string { return protocols[p].name }
 
-// Local runs operations on this node. An operation answers the request's pending items, or
-// returns an error and changes none. Unless Request.CanWait, it leaves pending the items that
-// would block. If Request.Forwards, it may leave other nodes' keys pending too.
+// Local is the backend that runs operations on this node. Each operation answers the request's
+// pending items, or returns an error and changes none. If Request.CanWait is false, it leaves
+// pending the items that would block. If Request.Forwards is true, it may also leave other nodes'
+// keys pending.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
 	Alloc(*Request) error
@@ -69,12 +71,12 @@ type Remote interface {
 type Config struct {
 	// Local is nil if every key is forwarded.
 	Local Local
-	// Routes is needed by Seq only.
+	// Routes is needed only by the Seq service.
 	Routes Routes
 	// Remote is needed for gRPC and HTTP.
 	Remote Remote
-	// Cutover replaces Remote for Redis requests, and also receives local keys that are under
-	// cutover.
+	// Cutover is the backend that replaces Remote for Redis requests. It also receives this node's
+	// own keys while they are being migrated from Redis.
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
@@ -92,8 +94,7 @@ type Pipeline struct {
 	cfg Config
 	// slots is a semaphore that limits running large requests to one per CPU. Without it, they
 	// could starve heartbeats of CPU time until the lease expired.
-	slots chan struct{}
-	// watched counts the keys of all forwarded watches.
+	slots   chan struct{}
 	watched atomic.Int64
 }
 
@@ -105,8 +106,9 @@ func New(cfg Config) *Pipeline {
 // Metrics returns Config.Metrics.
 func (p *Pipeline) Metrics() *Metrics { return p.cfg.Metrics }
 
-// Timeout is how long a request may wait if its caller waits callerMs (0: no limit). It is a
-// little shorter, so that the caller still receives the reason for a failure.
+// Timeout returns how long a request may wait, up to limit, given the caller's timeout in
+// milliseconds (0 for none). The result is slightly below the caller's timeout, so that the caller
+// still receives the reason for a failure.
 func Timeout(callerMs uint32, limit time.Duration) time.Duration {
 	if callerMs == 0 {
 		return limit

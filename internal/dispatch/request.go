@@ -21,7 +21,8 @@ type Caller struct {
 	Login *access.Login
 	// Context bounds the request.
 	Context context.Context
-	// BeforeWait replaces Context for a caller who must know when the request is about to block.
+	// BeforeWait, if set, is called when the request is about to block, and returns the context to
+	// use instead of the Context field.
 	BeforeWait func() context.Context
 }
 
@@ -38,28 +39,28 @@ type Request struct {
 	// Independent makes each item a request of its own, as pipelined Redis commands are: the
 	// items run together, but are admitted and recorded separately.
 	Independent bool
-	// Partial lets Alloc fail the items that still wait for a reservation once others are done.
-	// Only the SDK of version 0.3.0 requests it.
+	// Partial lets Alloc return once some items are done, and fail those that are still waiting for
+	// a range reservation. Only the SDK of version 0.3.0 requests it.
 	Partial bool
-	// Incremental lets Alloc return with pending items, and set Deferred to answer them later.
+	// Incremental lets Alloc return while items are still pending. The backend then sets the
+	// Deferred field, through which it answers them later.
 	Incremental bool
 	Deferred    Deferred
-	// Prefer is set by a Local for seqpb.AllocReply.Prefer.
+	// Prefer is the address of another node that serves exact spaces faster. The local backend sets
+	// it, and it is returned as seqpb.AllocReply.Prefer.
 	Prefer string
-	// Scratch is memory that the Local keeps from one request to the next.
+	// Scratch is memory that the local backend reuses from one request to the next.
 	Scratch any
 
 	p      *Pipeline
 	op     *Operation
 	caller Caller
-	names  []byte // backs Item.Name
+	names  []byte // storage for the items' Name fields
 	tally  tally
 	progress
 }
 
-// progress is the state of a request in the pipeline.
 type progress struct {
-	// err is an error that fails the whole request.
 	err error
 	// deadline is set when the request first blocks.
 	deadline time.Time
@@ -68,16 +69,15 @@ type progress struct {
 	// diverted is true if all items go to Config.Cutover.
 	diverted bool
 	// cutover is the cutover that was in progress before the first item was admitted.
-	cutover *access.Cutover
-	// unknownSpace is the space that prepare did not find.
+	cutover      *access.Cutover
 	unknownSpace string
 
 	admitted, nonBlocking, hasSlot, recorded bool
 }
 
 const (
-	// largeKeys is the maximum number of keys that a request may have without taking one of
-	// Pipeline.slots.
+	// largeKeys is the number of keys above which a request counts as large, and must acquire the
+	// Pipeline.slots semaphore.
 	largeKeys = 512
 	// pooledKeys is the capacity above which a request's memory is not reused.
 	pooledKeys = 16 << 10
@@ -95,7 +95,6 @@ func (p *Pipeline) Begin(op *Operation, c Caller) *Request {
 	return r
 }
 
-// errPanicked is recorded for a request whose handler did not return.
 var errPanicked error = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the handler panicked")
 
 // Serve calls handle between Begin and End, unless the caller lacks the operation's role.
@@ -109,8 +108,8 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 	return handle(r)
 }
 
-// Next reuses r, after Record, for another request that arrived together with it. Such requests
-// are timed together, from Begin to End, which saves reading the clock for each.
+// Next resets r for the next request of a pipelined batch. Call Record first. The whole batch is
+// timed once, from Begin to End, to avoid reading the clock for each request.
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
 	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
@@ -171,11 +170,11 @@ func (r *Request) Pending() bool {
 	return false
 }
 
-// CanWait reports whether a Local may block.
+// CanWait reports whether the local backend may block.
 func (r *Request) CanWait() bool { return !r.nonBlocking }
 
-// Context returns the context to block with. Call it before anything that may take long, and
-// never on the warm path.
+// Context returns the context for blocking operations. Call it before anything that may take long,
+// but not for requests that can be answered from memory.
 func (r *Request) Context() context.Context {
 	r.releaseSlot()
 	if r.deadline.IsZero() {

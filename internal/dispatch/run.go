@@ -8,8 +8,8 @@ import (
 
 const (
 	// forwardGrace is the minimum time allowed for forwarding, unless the caller set a deadline.
-	// Without it, a local key that timed out would also fail the keys of healthy Sets in the same
-	// request.
+	// Without it, one slow local key could use up the whole timeout, and the request's keys in
+	// healthy Sets would fail too.
 	forwardGrace = time.Second
 )
 
@@ -34,8 +34,9 @@ func (r *Request) TryRun() (done bool) {
 	return true
 }
 
-// Step runs op as one part of a compound request, which is admitted and recorded once, as the
-// operation it began with. Step returns Err, and does nothing after a failure.
+// Step runs op as one step of a request that consists of several operations. Such a request is
+// authorized and counted in the metrics only once, under the operation that it began with. Step
+// returns r.Err(), and does nothing after a failure.
 func (r *Request) Step(op *Operation) error {
 	if op.rule.Role > r.op.rule.Role {
 		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))
@@ -84,7 +85,6 @@ func (r *Request) runLocal(op *Operation) {
 // unserved reports whether nothing was done for the item, and another node may be able to do it.
 func (it *Item) unserved() bool { return !it.done || it.Err != nil && misrouted(codeOf(it.Err)) }
 
-// forward sends all unserved items to their owners in one call.
 func (r *Request) forward(op *Operation) {
 	var items []*Item
 	for i := range r.Items {
@@ -109,7 +109,8 @@ func (r *Request) forward(op *Operation) {
 	}
 }
 
-// Forwards reports whether items that a Local leaves pending go to their owners.
+// Forwards reports whether items that the local backend leaves pending are forwarded to the nodes
+// that own their keys.
 func (r *Request) Forwards() bool { return protocols[r.caller.Protocol].forwards }
 
 func (r *Request) remote() Remote {

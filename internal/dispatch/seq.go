@@ -17,8 +17,9 @@ type Routes interface {
 	Versions(callerMap, callerSet uint64) (mapVersion, setVersion uint64, changes *seqpb.RouteTable)
 }
 
-// Seq decodes and encodes the messages of seqpb.Seq, which frames and gRPC share. It embeds no
-// implementation, so a new RPC does not compile until it goes through the pipeline.
+// Seq implements the seqpb.Seq service for both the frames protocol and gRPC, by running each
+// request through the pipeline. It deliberately embeds no default implementation, so that a new RPC
+// cannot bypass the pipeline.
 type Seq struct {
 	p        *Pipeline
 	protocol Protocol
@@ -60,7 +61,8 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 	})
 }
 
-// encodeAlloc answers the items that rep.Index lists, or all if it lists none and rep is the last reply.
+// encodeAlloc fills in the reply for the items that rep.Index lists. In a final reply, an empty
+// rep.Index means all items.
 func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
 	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
 	for i := range rep.First {
@@ -92,8 +94,8 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-// current serves a Current request. If early is set and some keys must wait, it first passes early
-// a reply for the other keys.
+// current serves a read request. If some keys must wait and the early callback is not nil, the
+// callback first receives a reply for the keys that are ready.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
@@ -116,7 +118,6 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 	})
 }
 
-// encodeCurrent fills in a Current reply, selecting the items as encodeAlloc does.
 func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
 	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
 	for i := range rep.Current {
@@ -217,7 +218,6 @@ func (r *Request) runBatch() error {
 	return err
 }
 
-// zeros returns n zeros, reusing b.
 func zeros(b []uint64, n int) []uint64 {
 	b = slices.Grow(b[:0], n)[:n]
 	clear(b)

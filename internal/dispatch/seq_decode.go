@@ -21,7 +21,6 @@ func (r *Request) decodeTimeout(ms uint32) {
 	r.Timeout, r.strict = min(patience, limit), patience < limit+forwardGrace
 }
 
-// decodeKeys sets the keys, each with the default count of 1.
 func (r *Request) decodeKeys(space string, uids []uint64, names []string) error {
 	sp, err := r.prepare(space, len(uids)+len(names))
 	if err != nil {
@@ -114,7 +113,8 @@ func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
 	return nil
 }
 
-// retryIfSpaceIsNew makes a decoding error retryable if the caller heard of a new space before this node did.
+// retryIfSpaceIsNew makes an unknown-space error retryable if the space may be so new that the
+// caller learned of it before this node did.
 func (s *Seq) retryIfSpaceIsNew(r *Request, err error, callerMap uint64) error {
 	if r.unknownSpace == "" || callerMap == 0 {
 		return err

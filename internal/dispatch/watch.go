@@ -12,11 +12,8 @@ import (
 )
 
 const (
-	// watchedMax limits the keys of all forwarded watches of a node.
-	watchedMax = 1 << 20
-	// watchHeartbeat is the keepalive interval of an idle watch.
-	watchHeartbeat = time.Second
-	// watchIntervalMax caps the interval that a caller asks for.
+	watchedMax       = 1 << 20
+	watchHeartbeat   = time.Second
 	watchIntervalMax = 10 * time.Second
 )
 
@@ -31,7 +28,6 @@ func (r *Request) Watch(intervalMs uint32, send func(*seqpb.KeyValues) error) er
 	})
 }
 
-// stream is the server's end of a stream.
 type stream[M any] struct {
 	ctx  context.Context
 	r    *Request
@@ -72,8 +68,8 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 	return err
 }
 
-// watchRemote watches all keys through the Remote, including local ones, because the Remote follows
-// keys that change owners.
+// watchRemote watches all keys through the remote backend, even those that this node owns, because
+// that backend keeps watching a key when its owner changes.
 func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)
@@ -87,7 +83,7 @@ func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]
 		defer close(done)
 		err = r.remote().Watch(ctx, r.Items, func(m *seqpb.KeyValues) {
 			if interval > 0 {
-				m.Missed = 0 // the caller asked for coalescing
+				m.Missed = 0 // the caller set an interval, so skipped values are expected
 				defer notify.Pause(ctx, interval)
 			}
 			select {

@@ -21,7 +21,7 @@ import (
 type Cluster struct {
 	mu  sync.Mutex
 	now *router.Table
-	hub *router.Hub // the routes published to subscribers
+	hub *router.Hub
 	// changed is closed and replaced on every change.
 	changed chan struct{}
 
@@ -51,7 +51,6 @@ type Cluster struct {
 	Fails func(n *Node, key string, f *seqpb.Failure) *seqpb.Failure
 }
 
-// allocation is the result recorded for a request ID.
 type allocation struct {
 	first uint64
 	count uint32
@@ -139,7 +138,6 @@ func (c *Cluster) SectionOf(space, text string) terms.Section {
 	return k.id.Section(uint32(len(c.Sections)))
 }
 
-// key is a parsed key of a request.
 type key struct {
 	text string
 	id   terms.Key

@@ -44,7 +44,6 @@ func (n *Node) refusesRead(k key) *seqpb.Failure {
 	return nil
 }
 
-// serve calls the function one for each key that the node serves, and returns the failures.
 func (n *Node) serve(keys []key, refuses func(key) *seqpb.Failure, one func(i int, key string) *seqpb.Failure) (failed []*seqpb.Failure) {
 	for i, k := range keys {
 		f := refuses(k)
@@ -61,7 +60,6 @@ func (n *Node) serve(keys []key, refuses func(key) *seqpb.Failure, one func(i in
 	return failed
 }
 
-// routeDelta returns the route changes that a caller has not seen.
 func (n *Node) routeDelta(mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if n.c.Quiet {
 		return nil
@@ -102,7 +100,6 @@ func (n *Node) Alloc(_ context.Context, q *seqpb.AllocRequest) (*seqpb.AllocRepl
 	return rep, nil
 }
 
-// allocate writes a key's next numbers into a reply, or returns the failure.
 func (n *Node) allocate(rep *seqpb.AllocReply, i uint32, key string, count uint32, id string) *seqpb.Failure {
 	c := n.c
 	if id != "" {
@@ -230,7 +227,6 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 	}
 }
 
-// keepaliveInterval is the maximum time between messages on a WatchKeys stream.
 const keepaliveInterval = time.Second
 
 func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {

@@ -23,7 +23,6 @@ type Call struct {
 	// incremental.
 	partial func(body []byte) error
 
-	// conn and number are set when the call is sent.
 	conn   *conn
 	number uint64
 	// stop cancels a call that could not be sent immediately. It is nil for other calls.
@@ -42,13 +41,14 @@ func (k *Call) end(why error) {
 	k.conn.abandon(k, why)
 }
 
-// StartAlloc sends a request without blocking. The callback told receives the outcome exactly once,
-// on another goroutine, possibly before StartAlloc returns. That goroutine may be the connection's
-// reader, so told must not block or close the connection. Only the server enforces the deadline; to
-// enforce it locally, cancel the call.
+// StartAlloc sends a request without blocking. The callback receives the outcome exactly once, on
+// another goroutine, possibly before StartAlloc returns. That goroutine may be the connection's
+// reader, so the callback must not block or close the connection. Only the server enforces the
+// deadline; to enforce it locally, cancel the call.
 //
-// If q is incremental, told may first receive replies that have More set. If the call is canceled,
-// such a callback may run concurrently with the final one.
+// If q is incremental, the callback may first receive partial replies, which have the More field
+// set. If the call is canceled, the callback for a partial reply may run concurrently with the
+// final one.
 func (c *Client) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) *Call {
 	return startHot(c, Alloc, deadline, q, q.Incremental, told)
 }
@@ -90,7 +90,6 @@ func startHot[R any, P hotReply[R]](c *Client, kind Kind, deadline time.Time, q 
 	return k
 }
 
-// replyOrNil returns rep if err is nil, and nil otherwise.
 func replyOrNil[R any](rep *R, err error) *R {
 	if err != nil {
 		return nil
@@ -136,7 +135,7 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 			context.AfterFunc(ctx, func() { up.abandon(k, context.Cause(ctx)) })
 			return
 		case errors.Is(err, errConnClosed): // nothing was sent, so retry on a new connection
-		case status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED: // from negotiate; a retry would not help
+		case status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED: // the server rejected the login, so a retry would not help
 			k.done(err)
 			return
 		default:
@@ -146,7 +145,6 @@ func (c *Client) sendWhenUp(ctx context.Context, k *Call) {
 	}
 }
 
-// call sends a request and waits for its reply.
 func (c *Client) call(ctx context.Context, kind Kind, q, rep message) error {
 	if err := ctx.Err(); err != nil {
 		return &status.NotSent{Err: err}
@@ -196,7 +194,8 @@ func (c *Client) WatchKeys(ctx context.Context, q *seqpb.WatchKeysRequest) *Stre
 // called, or when the server ends it.
 type Stream[M any] struct {
 	call *Call
-	// in buffers the streamWindow messages that the server may send without an acknowledgment.
+	// The in channel buffers up to streamWindow messages, which is as many as the server may send
+	// without an acknowledgment.
 	in     chan *M
 	over   chan struct{} // closed when the stream has ended and err is set
 	err    error

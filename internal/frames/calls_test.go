@@ -36,7 +36,6 @@ func TestStartAllocDeliversOutcomeOnce(t *testing.T) {
 		}
 	}
 
-	// Canceling a blocked call ends it on both the client and the server.
 	call, ends := startAlloc(c, &seqpb.AllocRequest{Space: "wait"})
 	<-seq.entered
 	call.Cancel()
@@ -169,7 +168,7 @@ func TestUnreadStreamDoesNotBlockOtherCalls(t *testing.T) {
 	if n := seq.pushed.Load(); n > streamWindow+1 {
 		t.Errorf("%d messages were sent, one was taken", n)
 	}
-	for v := uint64(2); v < 1000; v++ { // the stream resumes without losing messages
+	for v := uint64(2); v < 1000; v++ {
 		if m, err := w.Recv(); err != nil || m.Current[0] != v {
 			t.Fatalf("message %d: %+v, %v", v, m, err)
 		}

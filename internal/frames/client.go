@@ -15,24 +15,21 @@ import (
 // connectTimeout limits the TCP connect and, separately, the handshake.
 const connectTimeout = time.Second
 
-// errClosed is returned by calls made after Close.
 var errClosed = errors.New("the connection was closed by this process")
 
 // Client calls the Seq service of one node over a single connection. The first call opens the
 // connection, and later calls reopen it if it is lost.
 type Client struct {
 	// dial opens a connection. With TLS, it also returns the connection beneath the TLS layer.
-	dial func() (net.Conn, *tlsBaseConn, error)
-	// token returns the login token. It is nil if the client does not log in.
-	token func() string
-	// cluster returns the expected cluster ID; nil for any.
+	dial    func() (net.Conn, *tlsBaseConn, error)
+	token   func() string
 	cluster func() string
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
-	conn    *conn          // nil until the first connection is open
-	dialing *pendingDial   // nil unless a dial is in progress
-	wg      sync.WaitGroup // counts the dial and connection goroutines
+	conn    *conn
+	dialing *pendingDial
+	wg      sync.WaitGroup
 }
 
 // pendingDial is a dial in progress, shared by all calls that wait for it.
@@ -48,7 +45,7 @@ func Dial(addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (
 	return DialVia(nil, addr, secure)
 }
 
-// DialVia is Dial with a fallback for an unreachable addr.
+// DialVia is like Dial, but can tunnel through another node if addr is unreachable.
 func DialVia(d *relay.Dialer, addr string, secure func(c net.Conn, addr string) (net.Conn, error)) (*Client, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, err
@@ -76,7 +73,6 @@ func DialBy(dial func() (net.Conn, error)) *Client {
 // each request, and the token is sent whenever it changes. LogIn must precede the first call.
 func (c *Client) LogIn(token func() string) { c.token = token }
 
-// usableConn returns the current connection if it accepts calls, and nil otherwise.
 func (c *Client) usableConn() *conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -26,27 +26,27 @@ const revisionCluster = 1
 type Identity interface {
 	// ClusterID is empty until the stores have confirmed it.
 	ClusterID() string
-	// NodeName is reported to Identify.
+	// NodeName returns the name that the server reports to clients that call Identify.
 	NodeName() string
 	// SetVersion is the version of the routes of the server's own Set.
 	SetVersion() uint64
 }
 
-// suspicionLasts is how long routes are withheld from a client that appears to belong to another
-// cluster. It exceeds the default lease, after which that client stops calling its dead node's
-// address. It also delays an older client that follows a restored cluster.
+// suspicionLasts is how long the server refuses to send its route table to a client that appears to
+// belong to another cluster. It exceeds the default lease, so by then the client's own cluster has
+// stopped routing to this address. As a side effect, older clients take this much longer to switch
+// to a restored cluster.
 const suspicionLasts = 4 * time.Second
 
 // provenance is what a server knows about the cluster of a connection's client.
 // Only the goroutine that reads the connection uses it.
 type provenance struct {
-	// expected is the cluster ID in the last Cluster frame.
 	expected string
-	// plausible is set once a client that sends no Cluster frames has used routes that may be this
-	// cluster's.
+	// plausible is set once an older client, which does not name its cluster, has used a route
+	// table that could belong to this cluster.
 	plausible bool
-	// suspectSince is when a client that sends no Cluster frames first used routes that cannot be
-	// this cluster's.
+	// suspectSince is when an older client, which does not name its cluster, first used a route
+	// table that cannot belong to this cluster.
 	suspectSince time.Time
 }
 
@@ -55,11 +55,11 @@ var (
 	errForeignRoutes = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the caller's routes are newer than this node's, so they may belong to another cluster")
 )
 
-// checkCluster returns an error if a request must not run here. setVersion is the
-// version of the caller's routes; 0 if the request has none.
+// checkCluster rejects a request that may be meant for another cluster. setVersion is the version
+// of the caller's route table, or 0 if the request has none.
 //
-// An older client names no cluster. The only sign that it has reached the wrong one is a
-// new connection whose routes are ahead of the server's.
+// Older clients do not name their cluster. The server suspects such a client if, on a new
+// connection, its route table is newer than the server's own.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	p := &c.provenance
 	switch {
@@ -67,7 +67,7 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 		return nil
 	case kind == GetRoutes || kind == WatchRoutes:
 		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // the client would mistake this cluster for a restore of its own
+			return errForeignRoutes // the client would take these routes as a sign that its own cluster was restored
 		}
 		p.plausible = true
 		return nil
@@ -95,17 +95,19 @@ func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 
 // expectation enforces ExpectCluster on one connection. conn.mu guards it.
 type expectation struct {
-	// id is nil if any cluster will do.
 	id func() string
-	// serverChecks is set if the server knows the Cluster frame, and sent is the last one's body.
+	// serverChecks is set if the server supports the Cluster frame. The sent field is the cluster
+	// ID last sent in such a frame.
 	serverChecks bool
 	sent         string
-	// server is the cluster ID in the last routes of a server that does not check.
+	// The server field is the cluster ID from the server's latest route table. It is used only if
+	// the server does not support the Cluster frame.
 	server string
 }
 
-// negotiate finds out whether the server checks the cluster. If not, it asks for the
-// server's routes, so that the client can check. It closes c if it fails.
+// negotiate finds out whether the server verifies the client's expected cluster ID. If it does not,
+// negotiate fetches the server's route table, so that the client can verify the ID itself. It
+// closes the connection on failure.
 func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 	if e.id = c.cluster; e.id == nil {
 		return e, nil
@@ -153,7 +155,6 @@ func Identify(c net.Conn) (clusterID, node string, err error) {
 	return clusterID, node, err
 }
 
-// pong answers a Ping.
 func (c *ServerConn) pong(ping Head) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -203,8 +204,8 @@ func (f *conn) expectClusterLocked(kind Kind) error {
 	return nil
 }
 
-// noteCluster records the cluster ID in a route table reply, so that the client-side check follows
-// an older server into a restored cluster.
+// noteCluster records the cluster ID from a route table reply. A restore changes the ID, and the
+// client would otherwise keep rejecting an older server based on its previous ID.
 func (f *conn) noteCluster(reply message) {
 	if routes, ok := reply.(*seqpb.RouteTable); ok && routes.ClusterId != "" {
 		f.mu.Lock()

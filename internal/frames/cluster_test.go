@@ -32,7 +32,7 @@ func (s *identifiedSeq) GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb
 	return &seqpb.RouteTable{ClusterId: s.ClusterID()}, nil
 }
 
-// revisionZero makes a server look like one from before the Cluster frame.
+// revisionZero makes a server report protocol revision 0, which does not support the Cluster frame.
 type revisionZero struct{ net.Conn }
 
 func (c revisionZero) Write(b []byte) (int, error) {

@@ -20,9 +20,9 @@ const (
 	replyBytesMax = 64 << 20
 	// unwrittenBytesMax is the amount of buffered output above which new calls wait.
 	unwrittenBytesMax = 4 << 20
-	// writeStallTimeout is how long a write may block before the connection is closed.
 	writeStallTimeout = keepalive + keepaliveTimeout
-	// A peer that has been silent for keepalive is pinged, and must answer within keepaliveTimeout.
+	// A peer that has been silent for the keepalive interval is pinged, and must answer within
+	// keepaliveTimeout.
 	keepalive        = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
 	// drainAfterWriteError is how long the client keeps reading replies after a write has failed.
@@ -33,13 +33,12 @@ var (
 	// errConnClosed means that the connection accepts no more calls, and that the call was not
 	// sent.
 	errConnClosed = errors.New("the connection is closed")
-	// errPeerSilent means that the peer did not answer a ping.
 	errPeerSilent = errors.New("the peer is unresponsive")
 )
 
-// conn is the client's end of one connection. Callers write directly, including frames that other
-// callers have buffered, and never block on the peer: a goroutine writes whatever the kernel does
-// not accept at once. Another goroutine reads.
+// conn is the client's end of one connection. Each caller writes to the socket itself, and also
+// flushes frames that other callers have buffered. Callers never block on the peer: a background
+// goroutine writes whatever the kernel does not accept at once. Another goroutine reads.
 type conn struct {
 	c      net.Conn
 	usable atomic.Bool // false once new calls need another connection
@@ -48,7 +47,7 @@ type conn struct {
 	mu      sync.Mutex // guards the fields below
 	over    bool       // set once no more calls are accepted
 	silent  bool       // set if the connection was closed for an unanswered ping
-	number  uint64     // number of the last request sent
+	number  uint64
 	waiters map[uint64]*Call
 	// token returns the login token, and is nil without a login. sentToken is the last token sent.
 	token     func() string
@@ -57,13 +56,13 @@ type conn struct {
 	// out holds the unwritten frames. writing is set while a goroutine is writing them.
 	out     []byte
 	writing bool
-	drained chan struct{} // closed when out is drained; nil if no call is waiting
+	drained chan struct{} // closed when the output buffer empties; nil if no call is waiting
 
-	spare    []byte // buffer that the writer reuses as the next out
+	spare    []byte
 	now      nonblockingWriter
-	belowTLS *tlsBaseConn // the connection beneath TLS; nil without TLS
+	belowTLS *tlsBaseConn
 
-	framesRead atomic.Uint64 // number of frames read
+	framesRead atomic.Uint64
 	alive      *time.Timer
 	// checked is the value of framesRead at the last keepalive check. pinged is set while a ping is
 	// unanswered.
@@ -79,7 +78,7 @@ func startConn(c net.Conn, u *tlsBaseConn, token func() string, expect expectati
 		u.start()
 	}
 	f.usable.Store(true)
-	f.mu.Lock() // keeps the timer callback from running before alive is set
+	f.mu.Lock() // keeps the timer's callback from running before f.alive is assigned
 	f.alive = time.AfterFunc(keepalive, f.check)
 	f.mu.Unlock()
 	wg.Go(f.read)
@@ -89,7 +88,6 @@ func startConn(c net.Conn, u *tlsBaseConn, token func() string, expect expectati
 // close closes the connection. Calls in flight end with an unknown outcome.
 func (f *conn) close() { f.c.Close() }
 
-// trySend sends a request if it can do so without waiting, and reports whether it did.
 func (f *conn) trySend(deadline time.Time, k *Call) bool {
 	left := time.Duration(0)
 	if !deadline.IsZero() {
@@ -150,7 +148,6 @@ func (f *conn) sendLocked(k *Call, left time.Duration) error {
 	return nil
 }
 
-// sendTokenLocked sends a Login frame if the token has changed.
 func (f *conn) sendTokenLocked() {
 	if f.token == nil {
 		return
@@ -189,7 +186,7 @@ func (f *conn) abandon(k *Call, why error) {
 	}
 }
 
-// taken acknowledges a stream message, which lets the server send another.
+// The taken method acknowledges a stream message, which lets the server send another.
 func (f *conn) taken(number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -227,7 +224,7 @@ func (f *conn) writeLocked() {
 			return
 		}
 		if !all {
-			f.wg.Go(func() { f.writeRest(b, rest) }) // safe, because the running reader keeps wg above zero
+			f.wg.Go(func() { f.writeRest(b, rest) }) // cannot race with wg.Wait, because the reader goroutine is still counted in wg
 			return
 		}
 		f.wroteLocked(b)
@@ -235,8 +232,8 @@ func (f *conn) writeLocked() {
 	f.writing = false
 }
 
-// write writes as much as the kernel accepts at once. If all is false, the caller must finish with
-// writeBlocking.
+// write writes as much as the kernel accepts at once. If it returns false, the caller must finish
+// with writeBlocking.
 func (f *conn) write(b []byte) (rest []byte, all bool, err error) {
 	if f.belowTLS == nil {
 		rest, err = f.now.write(b)
@@ -246,7 +243,6 @@ func (f *conn) write(b []byte) (rest []byte, all bool, err error) {
 	return nil, !f.belowTLS.hasPending(), err
 }
 
-// writeBlocking writes all of b, blocking if necessary.
 func (f *conn) writeBlocking(b []byte) error {
 	_, err := f.c.Write(b)
 	if err == nil && f.belowTLS != nil {
@@ -331,7 +327,6 @@ func (f *conn) read() {
 	}
 }
 
-// readFrom processes frames, and returns the error that ended the connection.
 func (f *conn) readFrom(r *Reader) error {
 	for {
 		h, body, err := r.Next()
@@ -385,7 +380,6 @@ func (k *Call) continuation(h Head) func([]byte) error {
 
 var errStoppedBefore = errors.New("the server stopped before processing the call")
 
-// outcome converts a call's final frame into its result.
 func (k *Call) outcome(h Head, body []byte) error {
 	switch h.Kind {
 	case Unprocessed:

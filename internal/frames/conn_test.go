@@ -19,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// headerOnly returns a frame header that announces a body of the given size.
 func headerOnly(k Kind, number uint64, size uint32) []byte {
 	b := Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)
@@ -279,8 +278,6 @@ func TestServerDisconnectsPeerThatReadsNoReplies(t *testing.T) {
 	serves(t, s.addr)
 }
 
-// startScriptedServer starts a server that completes the handshake and passes each connection to
-// then. It returns the server's address.
 func startScriptedServer(t *testing.T, then func(c net.Conn)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -375,7 +372,7 @@ func TestKeepaliveClosesConnectionToUnresponsivePeer(t *testing.T) {
 	conn.check()
 	heard := conn.framesRead.Load()
 	conn.check()
-	for conn.framesRead.Load() == heard { // wait for the Pong
+	for conn.framesRead.Load() == heard {
 		time.Sleep(time.Millisecond)
 	}
 	conn.check()
@@ -435,7 +432,8 @@ func TestCallUnprocessedByStoppingServerFailsWithNotSent(t *testing.T) {
 	}
 }
 
-// The count covers both the client and the server, which must reuse their connection buffers.
+// The allocation count includes both the client and the server, which must reuse their connection
+// buffers.
 func TestWarmCallMakesFewHeapAllocations(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)

@@ -11,7 +11,7 @@ import (
 )
 
 // Failure is the status of a call that ends without a reply: a gRPC status code and a message, the
-// same as over gRPC. As an error, it leaves open whether the call was executed.
+// same as over gRPC. This error type alone does not show whether the call was executed.
 type Failure struct {
 	Code uint32
 	Text string

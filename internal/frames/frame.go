@@ -46,7 +46,6 @@ func (k Kind) FromServer() bool { return k&0x80 != 0 }
 
 func (k Kind) known() bool { return k >= Alloc && k <= Cluster || k >= Reply && k <= End }
 
-// hasBody reports whether frames of this kind may have a body.
 func (k Kind) hasBody() bool {
 	return k.isRequest() || k == Login || k == Cluster || k == Reply || k == Status
 }

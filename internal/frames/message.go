@@ -4,13 +4,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// message is implemented by the generated protobuf types.
 type message interface {
 	Marshal([]byte) ([]byte, error)
 	Unmarshal([]byte) error
 }
 
-// appendMessage appends the encoding of any of Seq's messages.
 func appendMessage(b []byte, m message) ([]byte, error) {
 	switch m := m.(type) {
 	case *seqpb.AllocRequest:
@@ -33,9 +31,9 @@ func parseMessage(b []byte, m message) error {
 
 // The field numbers below must match proto/seq.proto.
 
-// allocEnd and currentEnd are the field numbers of map_version in AllocRequest and CurrentRequest;
-// set_version and timeout_ms follow it. The messages' other common fields have the same numbers, so
-// they share a codec.
+// allocEnd and currentEnd are the field numbers of map_version in AllocRequest and CurrentRequest.
+// In both messages, set_version and timeout_ms are the next two fields. All other common fields
+// have identical numbers, so one codec handles both messages.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.
@@ -184,7 +182,7 @@ func reuseString(last string, b []byte) string {
 	return string(b)
 }
 
-// texts slices all strings of a message from one copy of its body, to save allocations.
+// The texts type saves allocations by slicing all strings of a message from one copy of its body.
 type texts struct {
 	body   []byte
 	all    string

@@ -29,13 +29,13 @@ var (
 	}
 )
 
-// codec pairs the hand-written and the generated codec of one message type.
 type codec[M any] struct {
 	append    func([]byte, *M) ([]byte, error)
 	parse     func([]byte, *M) error
 	marshal   func(*M, []byte) ([]byte, error)
 	unmarshal func(*M, []byte) error
-	// used returns a message with old contents, to check that parse overwrites them.
+	// The used function returns a message that already has contents, to check that parsing
+	// overwrites them.
 	used func() *M
 }
 

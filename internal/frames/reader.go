@@ -10,8 +10,7 @@ const (
 	// keptBufferBytes is the largest buffer that a connection retains.
 	firstBufferBytes = 8 << 10
 	keptBufferBytes  = 64 << 10
-	// skipBytes is the chunk size for discarding a rejected body.
-	skipBytes = firstBufferBytes
+	skipBytes        = firstBufferBytes
 )
 
 // RefusedError reports that a frame's body was rejected for its size. The body is skipped, and the
@@ -40,8 +39,8 @@ type Reader struct {
 	// BeforeRead, if not nil, is called before each read that may block. inFrame is true if a frame
 	// has been partly read.
 	BeforeRead func(inFrame bool) error
-	// Known reports whether the peer may send frames larger than the initial buffer. If it is nil,
-	// the peer may.
+	// Known reports whether the peer is trusted to send frames larger than the initial buffer. If
+	// Known is nil, every peer is trusted.
 	Known func() bool
 	// Reserve reserves memory for a body that is too large for the buffer, and Release frees the
 	// reservation. If Reserve is nil, there is no memory limit.
@@ -51,7 +50,7 @@ type Reader struct {
 	buf  []byte
 	r, w int // buf[r:w] holds the unconsumed input
 	skip int // bytes of a rejected body that remain to be discarded
-	held int // bytes reserved for the last large body
+	held int
 }
 
 // Next returns the next frame. The body is valid until the following call. The error is io.EOF
@@ -112,7 +111,6 @@ func (r *Reader) refuse(e *RefusedError) error {
 	return e
 }
 
-// large reads a body that does not fit the buffer into a separate allocation.
 func (r *Reader) large(h Head) (Head, []byte, error) {
 	n := int(h.Len)
 	if r.Reserve != nil {

@@ -159,7 +159,6 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// chunks is an io.Reader that returns at most n bytes per read.
 type chunks struct {
 	b []byte
 	n int

@@ -13,11 +13,13 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// InlineSeq is implemented by a Seq whose hot calls (Alloc and Current) announce when they are
-// about to block. A call that does not block runs on the connection's reader, with no goroutine
-// switch. The handler fills rep, which is empty but may have reusable capacity, and may use req and
-// rep only until it returns. It must call wait before any slow work, including a large batch. wait
-// returns the context to block on, which is the same each time.
+// InlineSeq is a Seq service whose Alloc and Current handlers announce when they are about to
+// block. A call that does not block runs on the connection's reading goroutine, with no goroutine
+// switch.
+//
+// The handler fills rep, which is empty but may have reusable capacity, and may use req and rep
+// only until it returns. It must call the wait function before any slow work, including a large
+// batch. That function returns the context to block on, which is the same each time.
 type InlineSeq interface {
 	AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
 	CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
@@ -25,9 +27,8 @@ type InlineSeq interface {
 
 // Service serves Seq over the frames protocol.
 type Service struct {
-	seq seqpb.Seq
-	hot InlineSeq
-	// incremental is nil if every request gets one reply.
+	seq         seqpb.Seq
+	hot         InlineSeq
 	incremental IncrementalSeq
 	ServiceOptions
 }
@@ -50,8 +51,8 @@ type ServiceOptions struct {
 	Panicked func(kind Kind, value any, stack []byte)
 }
 
-// NewService returns a Service for s. If s is an InlineSeq, its hot calls run on the connection's
-// reader.
+// NewService returns a Service for s. If s is an InlineSeq, Alloc and Current calls run on the
+// connection's reading goroutine.
 func NewService(s seqpb.Seq, o ServiceOptions) *Service {
 	hot, ok := s.(InlineSeq)
 	if !ok {
@@ -90,8 +91,8 @@ const (
 	flushBytes = 64 << 10
 	// keptMessageKeys is the largest message capacity, in keys, that a pooled call retains.
 	keptMessageKeys = 4096
-	// waitingMax limits, per connection, the blocked hot calls and, separately, the other calls in
-	// flight.
+	// waitingMax is the per-connection limit on blocked Alloc and Current calls. The same limit
+	// applies separately to all other calls in flight.
 	waitingMax = 1024
 	// RouteWatchesMax limits the route streams per connection. A client needs only one, and every
 	// route change is sent on all of them.
@@ -112,23 +113,21 @@ type ServerConn struct {
 	subscribed context.Context
 	endStreams context.CancelCauseFunc
 	reader     Reader
-	// login is the client's current login, and belongs to the reader. After an invalid token, each
-	// request fails with the login error.
+	// login is the client's current login. Only the reading goroutine may use it. After an invalid
+	// token, each request fails with the login error.
 	login      *access.Login
 	provenance provenance
-	timed      bool // set while a read deadline is active; belongs to the reader
+	timed      bool // set while a read deadline is active; used only by the reading goroutine
 	// waiting is a semaphore for blocked calls. Nothing is read while it is full.
 	waiting chan struct{}
 	wg      sync.WaitGroup
 	later   laterReplies
 
-	mu sync.Mutex // guards the fields below, and serializes writes
-	// out buffers the unwritten replies.
-	out []byte
-	// writeDeadline is the connection's current write deadline.
+	mu            sync.Mutex // guards the fields below, and serializes writes
+	out           []byte
 	writeDeadline time.Time
 	failed        bool // set after a write error; later output is discarded
-	running       int  // calls that have begun and have no final reply in out
+	running       int  // calls that have begun and whose final reply is not buffered yet
 	// draining is set once no new call may begin. idle is closed when, in addition, no call is
 	// running.
 	draining bool
@@ -138,10 +137,10 @@ type ServerConn struct {
 	// window of each stream.
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
-	others  int // calls in flight other than Alloc and Current
-	routes  int // open route streams, which are also counted in others
-	// parked counts the calls that wait without a goroutine. writeLater starts with the first such
-	// call, and sets writingLater while it runs.
+	others  int
+	routes  int // number of open route streams, which also count toward c.others
+	// parked counts the incremental calls that are waiting without a goroutine. writingLater is set
+	// while the writeLater goroutine, which writes their replies, is running.
 	parked       int
 	writingLater bool
 }
@@ -199,7 +198,7 @@ func (c *ServerConn) Drain(ctx context.Context) {
 	c.mu.Unlock()
 	select {
 	case <-c.idle:
-	case <-c.ctx.Done(): // the connection has already ended
+	case <-c.ctx.Done():
 		return
 	case <-ctx.Done():
 		return
@@ -308,7 +307,6 @@ func (c *ServerConn) read() {
 	}
 }
 
-// shutdown flushes the replies, cancels the remaining calls and closes the connection.
 func (c *ServerConn) shutdown() {
 	c.mu.Lock()
 	c.flushLocked()
@@ -332,7 +330,6 @@ func (c *ServerConn) begin(number uint64) bool {
 	return false
 }
 
-// refuse rejects a request that has not begun.
 func (c *ServerConn) refuse(number uint64, why *Failure) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -369,16 +366,16 @@ type hotCall struct {
 	currentReq seqpb.CurrentRequest
 	currentRep seqpb.CurrentReply
 
-	// waits is the context of a call that has handed reading over to another goroutine in order to
-	// block. It is nil for a call that has not.
+	// The waits field is the context on which a blocking call waits. It is nil until the call has
+	// handed reading over to another goroutine.
 	waits  context.Context
 	cancel context.CancelFunc
-	wait   func() context.Context // method value of detach, cached to avoid allocations
-	// rest is set if the call has answered only some of its keys; see IncrementalSeq.
+	wait   func() context.Context // caches k.detach, because creating a method value allocates
+	// The rest function is set if the call has answered only some of its keys; see IncrementalSeq.
 	rest func(send func(*seqpb.AllocReply)) (cancel func())
 }
 
-var hotCalls sync.Pool // holds *hotCall
+var hotCalls sync.Pool
 
 func newHotCall(c *ServerConn) *hotCall {
 	k, _ := hotCalls.Get().(*hotCall)
@@ -390,7 +387,6 @@ func newHotCall(c *ServerConn) *hotCall {
 	return k
 }
 
-// recycle returns the call to the pool, unless its messages have grown too large.
 func (k *hotCall) recycle() {
 	k.conn, k.waits, k.cancel = nil, nil, nil
 	if max(cap(k.allocReq.Uids), cap(k.allocReq.Counts), cap(k.allocRep.First), cap(k.currentReq.Uids), cap(k.currentRep.Current)) <= keptMessageKeys {
@@ -510,13 +506,11 @@ func (k *hotCall) finish(err error) {
 	c.idleLocked()
 }
 
-// endLocked appends the last frame of a call, and decrements running.
 func (c *ServerConn) endLocked(number uint64, reply message, err error) {
 	c.out = appendReply(c.out, number, reply, false, err)
 	c.running--
 }
 
-// appendReply appends a reply, or err if that is not nil.
 func appendReply(b []byte, number uint64, reply message, more bool, err error) []byte {
 	at, arg := len(b), uint32(0)
 	if more {

@@ -15,25 +15,25 @@ const moreFollows = 1
 
 // IncrementalSeq answers each key of a request when it is ready. The arguments are those of InlineSeq.
 type IncrementalSeq interface {
-	// AllocIncremental answers the warm keys in rep. If other keys remain, it returns rest, which
-	// must be called once and does not block. The remaining replies are then passed to send from
-	// another goroutine; the last has More unset. Calling cancel makes the last reply arrive
-	// promptly.
+	// AllocIncremental fills rep for the keys that can be served from memory. If other keys remain,
+	// it returns a non-blocking function that must be called exactly once, with a send callback.
+	// That callback receives the remaining replies on another goroutine; the last reply has More
+	// unset. Calling cancel makes the last reply arrive promptly.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
-	// CurrentIncremental passes the warm keys to early before it waits, and answers the others in rep.
+	// CurrentIncremental first passes a reply for the keys in memory to the early callback. It then
+	// waits for the other keys, and answers them in rep.
 	CurrentIncremental(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context, early func(*seqpb.CurrentReply)) error
 }
 
-// laterReplies are the replies of parked calls that are not written yet. They have a lock of
-// their own, because ServerConn.mu is held while a slow client blocks a write.
+// laterReplies buffers the unwritten replies of incremental calls. It has its own lock, because
+// ServerConn.mu is held while a slow client blocks a write.
 type laterReplies struct {
-	// ready has capacity 1, and signals that there are replies to write.
 	ready chan struct{}
 
 	mu  sync.Mutex
 	out []byte
-	// ended lists the calls whose last reply is in out.
+	// ended lists the calls whose final reply is in the buffer.
 	ended []uint64
 }
 
@@ -53,7 +53,6 @@ func (k *hotCall) answerEarly(rep *seqpb.CurrentReply) {
 	c.out = appendReply(c.out, k.number, rep, true, nil)
 }
 
-// parkLocked appends the call's first reply, and leaves the others to writeLater.
 func (k *hotCall) parkLocked() {
 	c, number := k.conn, k.number
 	c.out = appendReply(c.out, number, &k.allocRep, true, nil)
@@ -69,8 +68,8 @@ func (k *hotCall) parkLocked() {
 	}
 }
 
-// writeLater writes the replies of parked calls. When the connection ends it cancels them,
-// and returns once they have ended.
+// writeLater writes the remaining replies of incremental calls. When the connection ends, it
+// cancels those calls and waits for them to finish.
 func (c *ServerConn) writeLater() {
 	for over := c.ctx.Done(); ; {
 		cancel := false

@@ -20,7 +20,6 @@ const streamWindow = 16
 // window is a stream's flow-control semaphore, with one token per unacknowledged message.
 type window chan struct{}
 
-// other runs a call other than Alloc or Current in a new goroutine.
 func (c *ServerConn) other(h Head, body []byte) {
 	if !c.begin(h.Number) {
 		return
@@ -125,7 +124,6 @@ func malformedRequest(err error) error {
 	return &Failure{grpcInvalidArgument, "malformed message: " + err.Error()}
 }
 
-// orEnd converts the nil error of a completed stream to status OK.
 func orEnd(err error) error {
 	if err == nil {
 		return &Failure{grpcOK, ""}
@@ -133,7 +131,6 @@ func orEnd(err error) error {
 	return err
 }
 
-// sender is the server side of a stream, as passed to a handler.
 type sender[M message] struct {
 	c      *ServerConn
 	number uint64
@@ -164,7 +161,6 @@ func (s *sender[M]) Send(m M) error {
 	return nil
 }
 
-// taken handles a client's acknowledgment by freeing one slot in the stream's window.
 func (c *ServerConn) taken(number uint64) {
 	c.mu.Lock()
 	w := c.streams[number]

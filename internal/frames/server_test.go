@@ -30,7 +30,7 @@ type fakeSeq struct {
 	release  chan struct{}
 	ended    chan error // receives the context errors of canceled calls and streams
 	executed atomic.Int64
-	pushed   atomic.Uint64 // the last number that WatchKeys sent
+	pushed   atomic.Uint64
 }
 
 func (f *fakeSeq) Alloc(ctx context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
@@ -103,7 +103,6 @@ func (f *fakeSeq) WatchKeys(_ *seqpb.WatchKeysRequest, s seqpb.Seq_WatchKeysServ
 	}
 }
 
-// server is a Service that listens on a loopback port.
 type server struct {
 	*Service
 	addr  string
@@ -188,12 +187,10 @@ func notSent(err error) bool {
 	return errors.As(err, &e)
 }
 
-// unknown reports whether err leaves the call's outcome unknown.
 func unknown(err error) bool {
 	return err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT
 }
 
-// serves checks that the server still answers a valid call.
 func serves(t *testing.T, addr string) {
 	t.Helper()
 	if _, err := alloc(timeout(t, 5*time.Second), dialTo(t, addr), &seqpb.AllocRequest{Uids: []uint64{1}}); err != nil {

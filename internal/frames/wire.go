@@ -5,7 +5,6 @@ import (
 	"math/bits"
 )
 
-// These are the protobuf wire types that the hand-written codec supports.
 const (
 	wireVarint = 0
 	wireBytes  = 2
@@ -47,9 +46,8 @@ func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 // fields iterates over a message's fields. It stops, with ok false, at malformed input or an
 // unsupported wire type.
 type fields struct {
-	rest []byte
-	ok   bool
-	// The following members describe the current field.
+	rest  []byte
+	ok    bool
 	field int
 	wire  int
 	num   uint64 // value of a varint field

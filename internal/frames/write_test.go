@@ -54,7 +54,7 @@ func TestWritesUnderTLSDoNotWaitForThePeer(t *testing.T) {
 	})
 	finished := make(chan error, 1)
 	go func() { finished <- u.finish() }()
-	for i := range byte(4) { // these writes run concurrently with finish
+	for i := range byte(4) {
 		write(100 + i)
 	}
 	if err := errors.Join(<-finished, u.finish()); err != nil {

@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// tlsBaseConn is the connection beneath TLS. It sends as much as the kernel accepts at once and
-// buffers the rest for finish, so that writes through TLS do not block on the peer either.
+// tlsBaseConn is the connection beneath TLS. It keeps TLS writes from blocking on the peer: it
+// sends as much as the kernel accepts at once, and buffers the rest until the finish method is
+// called.
 type tlsBaseConn struct {
 	net.Conn
 	now nonblockingWriter
@@ -17,7 +18,6 @@ type tlsBaseConn struct {
 	rest  []byte
 }
 
-// start switches to non-blocking writes.
 func (u *tlsBaseConn) start() {
 	u.now.init(u.Conn)
 	u.mu.Lock()
@@ -25,8 +25,8 @@ func (u *tlsBaseConn) start() {
 	u.eager = true
 }
 
-// Write is called by the TLS layer, both for callers' data and, on the reader's goroutine, to
-// answer a key update.
+// Write is called by the TLS layer. Calls can be concurrent, because the reading goroutine also
+// writes when it answers a TLS key update.
 func (u *tlsBaseConn) Write(b []byte) (int, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -44,7 +44,6 @@ func (u *tlsBaseConn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// hasPending reports whether there is buffered output for finish to write.
 func (u *tlsBaseConn) hasPending() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -10,8 +10,7 @@ import (
 
 // nonblockingWriter writes as much to a connection as the kernel accepts without blocking.
 type nonblockingWriter struct {
-	raw syscall.RawConn // nil if the connection does not support non-blocking writes
-	// b, written and err hold the state of the current write.
+	raw     syscall.RawConn // nil if the connection does not support non-blocking writes
 	b       []byte
 	written int
 	err     error

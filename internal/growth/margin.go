@@ -3,15 +3,17 @@ package growth
 import "time"
 
 const (
-	// BaseMargin covers bursts that no measured rate predicts.
+	// BaseMargin is the fixed part of a restore margin. It covers bursts that the measured rate
+	// does not predict.
 	BaseMargin = 2_000_000
-	// Headroom is the safety factor applied to the measured peak rate. A lower rate than MinPeak is
-	// rounded up to it.
+	// Headroom is the safety factor applied to the measured peak rate. Rates below MinPeak are
+	// treated as MinPeak.
 	Headroom = 10
 	MinPeak  = 1000
 )
 
-// AssumedRate is the growth per second that a default margin allows each key.
+// AssumedRate returns how fast, in numbers per second, the default restore margin assumes that any
+// key can grow.
 func AssumedRate(peak uint64) uint64 { return Headroom * max(peak, MinPeak) }
 
 // Margin is the default restore margin for data of the given age and peak rate.
@@ -19,5 +21,6 @@ func Margin(peak uint64, age time.Duration) uint64 {
 	return uint64(min(BaseMargin+float64(AssumedRate(peak))*float64(max(age, 0)/time.Second), 1<<61))
 }
 
-// Outgrown reports whether growth has used up half of a margin, so that a new backup is due.
+// Outgrown reports whether counter growth has used up half of a restore margin, so that a new
+// backup is due.
 func Outgrown(grown, margin uint64) bool { return grown > margin/2 || grown >= Unbounded }

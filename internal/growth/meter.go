@@ -10,19 +10,22 @@ import (
 )
 
 const (
-	// window is the period over which rates are averaged. It ends early at windowKeys keys.
+	// window is the period over which rates are averaged. A window ends early once it tracks
+	// windowKeys keys.
 	window     = 10 * time.Second
 	windowKeys = 1 << 16
-	// peakHalfLife lets a single burst fade, while a weekly peak stays within the headroom.
+	// peakHalfLife is the half-life of the recorded peak rate. A one-time burst is eventually
+	// forgotten, but a weekly peak decays by less than the Headroom factor before it recurs.
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded is the maximum that one window adds to Total. A difference of this size may be
-	// saturated, so it is not an upper bound on growth.
+	// Unbounded caps how much one window adds to Reading.Total. If two readings differ by this much
+	// or more, the real growth may be larger.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total only increases. Between two calls of Cut, no counter grew by more than Total did.
+	// Total only increases. The difference between the totals from two calls to Meter.Cut is an
+	// upper bound on any counter's growth in between.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
@@ -35,8 +38,8 @@ func (r Reading) PeakAt(now time.Time) uint64 {
 	return uint64(math.Round(float64(r.Peak) * math.Exp2(-float64(age)/float64(peakHalfLife))))
 }
 
-// Meter sums the growth of the fastest key in each window, which bounds every
-// key's growth in constant memory. The zero value is ready for concurrent use.
+// Meter computes an upper bound on the growth of every key in bounded memory, by adding up the
+// growth of the fastest key in each time window. The zero value is ready for concurrent use.
 type Meter struct {
 	mu      sync.Mutex
 	reading Reading
@@ -45,12 +48,12 @@ type Meter struct {
 	most    grown
 }
 
-// grown is a key's growth in the current window. all is its total growth since the last Cut, and
-// allocated is its growth from allocations.
+// grown is a key's growth in the current window. The all field counts every increase since the last
+// call to Cut, and the allocated field counts only allocations.
 type grown struct{ all, allocated uint64 }
 
-// Add records an increase of a key's bound. A jump, such as an advance, does not count towards the
-// rate.
+// Add records an increase of a key's upper bound. If jump is true, as for an explicit advance, the
+// increase does not count toward the peak rate.
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,8 +89,8 @@ func (m *Meter) Read() Reading {
 	return m.reading
 }
 
-// Cut returns a reading to use as a baseline: all growth after the call is counted in full in
-// Total.
+// Cut returns a baseline reading. From then on, Reading.Total increases by at least as much as any
+// key grows.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,7 +101,8 @@ func (m *Meter) Cut() Reading {
 	return m.reading
 }
 
-// Merge catches up with a stored reading, or with that of another replica.
+// Merge combines a stored reading, or another replica's, with this meter's by keeping the higher
+// total and the higher peak.
 func (m *Meter) Merge(r Reading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -116,7 +116,6 @@ func markAuthorized(ctx context.Context) {
 // ServeHTTP answers a request as if it had come in at the server's own port.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Handler.ServeHTTP(w, r) }
 
-// withCaller adds the caller's identity to each request's context.
 func withCaller(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r.WithContext(access.With(r.Context(), certs.CallerOf(r.TLS, r.RemoteAddr))))
@@ -139,9 +138,9 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// pauses adds the runtime's histograms of stop-the-world pauses and scheduler latency to the
-// default metrics. The "stopping" part of a pause is the wait for all goroutines to stop, and grows
-// with machine load; the rest is the runtime's own work.
+// The pauses rule adds the runtime's histograms of stop-the-world pauses and scheduler latency to
+// the default metrics. The "stopping" part of a pause is the wait for all goroutines to stop, and
+// grows with machine load; the rest is the runtime's own work.
 var pauses = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/(pauses/.*|latencies):seconds$`)}
 
 // Handler returns the server's HTTP handler.

@@ -62,7 +62,6 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 	})
 }
 
-// refuse writes an authorization error as plain text.
 func refuse(w http.ResponseWriter, err error) { http.Error(w, err.Error(), StatusOf(err)) }
 
 // StatusOf returns the HTTP status for an authorization error. It is 401 if the caller must log in.

@@ -21,7 +21,7 @@ type Hosts struct {
 	Advertised string
 	// Allowed has names, and patterns such as *.example.com for all subdomains.
 	Allowed []string
-	// Certs allows the names in the node's current certificate; nil for none.
+	// Certs, if not nil, also allows the host names in the node's current certificate.
 	Certs *certs.Own
 }
 
@@ -54,7 +54,6 @@ func hostname(addr string) string {
 	return strings.TrimSuffix(strings.ToLower(host), ".")
 }
 
-// guard serves only requests that pass Check.
 func (h Hosts) guard(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := h.Check(r); err != nil {

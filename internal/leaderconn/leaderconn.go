@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// hintsMax limits how many leader hints a call follows. Three are enough to go from a Set to the
-// directory's Set, to that Set's leader, and to a newly elected leader.
+// hintsMax limits how many redirects a call follows. The longest expected chain has three: to the
+// Set that holds the directory, to that Set's leader, and to a newly elected leader.
 const hintsMax = 3
 
 // Conns caches one connection per address, to stores or to nodes that forward calls to them, until
@@ -23,7 +23,7 @@ type Conns[C io.Closer] struct {
 	mu     sync.Mutex
 	closed bool
 	conns  map[string]C
-	// leads is true for the addresses that gave a final answer to their last call.
+	// leads marks the likely leaders: the addresses that gave a final answer to their last call.
 	leads map[string]bool
 }
 
@@ -64,9 +64,9 @@ func (s *Conns[C]) To(addr string) (C, error) {
 
 var errNone = &status.NotSent{Err: errors.New("no store is known")}
 
-// Call tries each of addrs once, following leader hints, until the call succeeds or is rejected
-// permanently. If repeatable is set, the call must be idempotent, and is also retried after a lost
-// reply.
+// Call tries each of addrs once, following redirects to the leader, until the call succeeds or is
+// rejected permanently. If repeatable is set, the call must be idempotent, and is also retried
+// after a lost reply.
 func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Refusal, error)) (*seqpb.Refusal, error) {
 	var r *seqpb.Refusal
 	var err error = errNone
@@ -92,7 +92,6 @@ func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Re
 	return r, err
 }
 
-// leaderFirst returns addrs with the last known leader moved to the front.
 func (s *Conns[C]) leaderFirst(addrs []string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

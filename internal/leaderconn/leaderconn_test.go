@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// store is a fake connection that holds only its address.
 type store string
 
 func (store) Close() error { return nil }

@@ -6,7 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Session is one incarnation of a session.
+// Session identifies an AllocSvr's session and its incarnation, which increases each time the
+// process restarts.
 type Session struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
@@ -25,7 +26,7 @@ type Book struct {
 
 type deadline struct {
 	incarnation terms.Incarnation
-	// at never decreases within an incarnation.
+	// The deadline never decreases within an incarnation.
 	at time.Duration
 }
 
@@ -75,9 +76,10 @@ func (b *Book) initialDeadline() time.Duration {
 }
 
 // Expired returns the live sessions whose leases have expired. The caller must pass all live
-// sessions, and make the first call right after Lead. A session seen here for the first time counts
-// as just heard from. A newly registered session is thus not expired immediately, and one from an
-// earlier term gets only the new leader's initial wait.
+// sessions, and make the first call right after calling Lead.
+//
+// A session that appears for the first time is treated as if it had just sent a heartbeat. This
+// keeps a newly registered session from expiring immediately.
 func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {

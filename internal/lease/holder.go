@@ -17,7 +17,7 @@ type Holder struct {
 	Bugs Bugs
 
 	ttl, margin time.Duration
-	// until is the deadline in nanoseconds. Only Revoke and SetLength can lower it.
+	// The until field is the lease deadline in nanoseconds. Only Revoke and SetLength can lower it.
 	until atomic.Int64
 	// sent holds the unacknowledged heartbeats in ascending order.
 	sent []sending
@@ -43,8 +43,8 @@ func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 	h.until.Store(min(h.until.Load(), int64(now+ttl-margin)))
 }
 
-// Sent records that a heartbeat is about to be sent, and must be called before sending it. Numbers
-// must increase over the Holder's lifetime, across streams. A number that does not is ignored,
+// Sent records a heartbeat, and must be called before the heartbeat is sent. Heartbeat numbers must
+// increase over the Holder's lifetime, even across streams. A repeated or lower number is ignored,
 // because its acknowledgment could belong to an earlier heartbeat.
 func (h *Holder) Sent(number uint64, now time.Duration) {
 	if number <= h.last {

@@ -5,7 +5,8 @@ import "time"
 const (
 	// DefaultTTL is the default lease length.
 	DefaultTTL = 2 * time.Second
-	// TTLMin is the shortest lease whose heartbeat interval timers can still meet.
+	// TTLMin is the shortest allowed lease. Timers are too imprecise for the heartbeat interval of
+	// a shorter one.
 	TTLMin = 100 * time.Millisecond
 )
 
@@ -14,10 +15,10 @@ func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
 // RaftTimeoutMax returns the longest election timeout that is safe with a lease of ttl.
 //
-// A leader verifies its leadership after receiving a heartbeat, but Raft also counts follower
-// replies that were already in flight. Such a reply is at most one election timeout old, because a
-// leader steps down when a majority is silent for that long. The follower may have helped elect
-// another leader since. The acknowledged lease then lasts until TTL − margin after the heartbeat
-// was sent, while the new leader reassigns nothing before TTL + margin after its election. The
-// reply may therefore be up to two margins old.
+// The leader verifies its leadership before it acknowledges a heartbeat, but Raft may count
+// follower replies that were already in flight. Such a reply can be up to one election timeout old,
+// so a new leader may have been elected that long before the heartbeat arrived. The old leader's
+// lease ends ttl − margin after the heartbeat, and the new leader waits ttl + margin after its
+// election before it reassigns sections. That leaves two margins of slack, which the election
+// timeout must not exceed.
 func RaftTimeoutMax(ttl time.Duration) time.Duration { return 2 * Margin(ttl) }

@@ -10,7 +10,7 @@ type Gate struct {
 	mu     sync.Mutex
 	n      int
 	closed bool
-	idle   chan struct{} // closed once the gate is closed and n is 0
+	idle   chan struct{}
 }
 
 // NewGate makes an open Gate.

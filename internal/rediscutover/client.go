@@ -26,13 +26,12 @@ type Marks struct {
 	cluster Cluster
 }
 
-// clientName is the client name of the cutover's connections to Redis.
 const clientName = "seqsvr-cutover"
 
 func init() { redis.SetLogger(&logging.VoidLogger{}) } // every call returns its own error, so logging is redundant
 
-// Open returns a Marks that connects on first use. conns is the maximum number of connections, and
-// patience is the dial, read and write timeout.
+// Open returns a client for the cutover's Redis server, which connects on first use. It opens at
+// most conns connections. The patience parameter is the dial, read and write timeout.
 func Open(at access.Cutover, cluster Cluster, conns int, patience time.Duration) *Marks {
 	o := &redis.Options{
 		Addr: at.Addr, DB: int(at.DB), Username: at.User, Password: at.Password, ClientName: clientName,
@@ -52,7 +51,7 @@ func tlsDialer(ca string, timeout time.Duration) func(context.Context, string, s
 	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: timeout}, Config: &tls.Config{MinVersion: tls.VersionTLS12}}
 	if ca != "" {
 		d.Config.RootCAs = x509.NewCertPool()
-		d.Config.RootCAs.AppendCertsFromPEM([]byte(ca)) // an empty pool fails the handshake
+		d.Config.RootCAs.AppendCertsFromPEM([]byte(ca)) // if the PEM is invalid, the pool stays empty and the handshake fails
 	}
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, network, addr)
@@ -72,8 +71,8 @@ func (m *Marks) Close() { m.c.Close() }
 // Matches reports whether a Redis key is part of the cutover.
 func (m *Marks) Matches(key string) bool { return m.at.Matches(key) }
 
-// Number is a number that this cluster has allocated for a key. The cluster's counter is at least
-// Last.
+// Number is an allocation that this cluster has made for a key. The cluster's counter must already
+// have reached the value of the Last field.
 type Number struct {
 	Key  string
 	Last int64
@@ -82,7 +81,6 @@ type Number struct {
 	Confirmed bool
 }
 
-// confirmRetryDelay is the delay before Confirm retries after a failure.
 const confirmRetryDelay = 100 * time.Millisecond
 
 // Confirm records numbers in Redis before they are returned to clients. It is idempotent, and
@@ -117,7 +115,8 @@ func (m *Marks) batch(n int) (keys []string, args []any) {
 }
 
 var (
-	// ErrLost reports that the cutover's state in Redis is missing, or older than the fence.
+	// ErrLost reports that the cutover's state in Redis is missing, or has been rolled back to an
+	// earlier phase than this cluster has recorded.
 	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: " +
 		"import the counters from your database, then run seqctl cutover here --lost")
 	// ErrStarting reports that some nodes may not know of the cutover yet, and may still allocate
@@ -138,12 +137,12 @@ func (e *Error) Unwrap() error { return e.Err }
 // SeqCode implements the convention of package status.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
-// errorContains reports whether the error's message contains any of the words.
 func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// failed classifies a Redis error. counts is true if the call may have consumed numbers.
+// The failed method converts a Redis error to an *Error. Its counts parameter is true if the call
+// may have consumed numbers.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError

@@ -29,13 +29,13 @@ type Op string
 const (
 	// Read changes nothing in Redis.
 	Read Op = "read"
-	// Count increments the key by Arg while Redis allocates. While this cluster allocates, the
-	// caller takes the numbers itself and calls Confirm.
+	// Count increments the key by Arg if Redis is the side that allocates. Otherwise, the caller
+	// must allocate the numbers in this cluster and then call Confirm.
 	Count Op = "count"
 	// Raise advances the key to Arg. Seed does so only if the key exists on neither side.
 	Raise Op = "raise"
 	Seed  Op = "seed"
-	// Follow switches the key to the side that allocates in the current turn.
+	// Follow moves the key to the side that currently allocates: Redis or this cluster.
 	Follow Op = "follow"
 )
 
@@ -59,12 +59,13 @@ type Key struct {
 // ones. It only increases.
 type Turn int64
 
-// Here reports whether this cluster allocates in the turn.
+// Here reports whether this cluster, rather than Redis, allocates during this phase of the cutover.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// fenceShift is the bit position of the turn in the fence. The fence is a counter in this cluster
-// that records the highest turn, so that every node notices if Redis is rolled back to an earlier
-// one. The shift keeps a restore margin, which is added to all counters, from changing the turn.
+// fenceShift is the number of bits by which the cutover's phase number is shifted when it is stored
+// in the fence. The fence is a counter in this cluster that records the highest phase, so that
+// every node notices if Redis is rolled back. A restore adds a margin to all counters, and the
+// shift keeps that from changing the phase.
 const fenceShift = 30
 
 // Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
@@ -76,10 +77,14 @@ func (m *Marks) Database(ctx context.Context) (rediskey.Database, error) {
 	return rediskey.Databases{0: {terms.DefaultSpace, m.at.Names}}.Select(0, spaces)
 }
 
-// Exchange applies operations to keys, and maintains the package's invariant in three steps. First
-// it reads this cluster's counters and the fence. Next a Redis script continues from the higher of
-// the two sides' values, or fails if Redis' turn is below the fence. Finally it advances this
-// cluster's counters to the results, so that no returned number is reissued if Redis loses writes.
+// Exchange applies operations to keys while keeping Redis and this cluster from issuing the same
+// number. It takes three steps:
+//
+//   - It reads this cluster's counters and the highest cutover phase that the cluster has recorded.
+//   - It runs a Redis script that continues each key from the higher of the two sides' values. The
+//     script fails if Redis is in an earlier phase.
+//   - It advances this cluster's counters to the results, so that no returned number is reissued if
+//     Redis loses writes.
 func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	valid, ours, fence, err := m.readOurs(ctx, keys)
 	if err != nil {
@@ -96,8 +101,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// The fence must record a turn before its first use only if this cluster allocates in that
-	// turn.
+	// A phase in which this cluster allocates must be recorded before its first use. Other phases
+	// are recorded only by a call without keys.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}
@@ -108,7 +113,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	return turn, err
 }
 
-// readOurs returns the keys that can be counters, their counters in this cluster, and the fence.
+// readOurs returns the keys that are valid counter names, their counters in this cluster, and the
+// counter that records the highest cutover phase.
 func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []*dispatch.Item, fence *dispatch.Item, err error) {
 	db, err := m.Database(ctx)
 	if err != nil {
@@ -130,7 +136,6 @@ func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []
 	return valid, ours, fence, err
 }
 
-// fence returns the highest turn that this cluster has recorded.
 func (m *Marks) fence(ctx context.Context) (Turn, error) {
 	_, _, fence, err := m.readOurs(ctx, nil)
 	if err != nil {
@@ -167,13 +172,13 @@ func (m *Marks) runExchange(ctx context.Context, keys []*Key, ours []*dispatch.I
 	return Turn(turn), nil
 }
 
-// counterOf reads a number that the script has validated; it is empty for a missing key.
+// counterOf parses a number that the Redis script has validated. Empty text means that the key does
+// not exist.
 func counterOf(text string) (value terms.Seq, exists bool) {
 	n, exists := rediskey.Decimal([]byte(text))
 	return terms.Seq(n), exists
 }
 
-// all runs an operation that must succeed for every item.
 func all(ctx context.Context, op func(context.Context, []*dispatch.Item) error, items []*dispatch.Item) error {
 	if len(items) == 0 {
 		return nil

@@ -13,9 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
-// This file has the operations with which seqctl drives a cutover.
-
-// Begin creates the cutover's state in Redis. Matching keys are refused until the first Turn.
+// Begin creates the cutover's state in Redis. Requests for matching keys are rejected until the
+// first call to Marks.Turn.
 func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -32,14 +31,15 @@ func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	return nil
 }
 
-// Recover resumes a cutover after Redis has lost writes. It starts a new turn, above all earlier
-// ones, in which this cluster allocates.
+// Recover resumes a cutover after Redis has lost writes. It starts a new phase, numbered above all
+// earlier ones, in which this cluster allocates.
 func (m *Marks) Recover(ctx context.Context) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
 		return err
 	}
-	// Nodes of release 0.2.0 remember the highest turn but do not record it in the fence.
+	// Nodes of version 0.2.0 may remember a higher phase number than the cluster has recorded, so
+	// also derive the new number from the clock.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
@@ -74,8 +74,8 @@ type State struct {
 	Starting bool
 	// Unfinished is set until every key has switched to the side that currently allocates.
 	Unfinished bool
-	// Restarted is set if Redis' replication ID has changed during this cluster's turn, so that it
-	// may have lost keys.
+	// Restarted is set if Redis' replication ID changed while this cluster was allocating, which
+	// means that Redis may have lost keys.
 	Restarted bool
 	// Nodes holds the names of the nodes that have called Join.
 	Nodes map[string]bool
@@ -118,7 +118,7 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	if err := turnScript.Run(ctx, m.c, keys, append(args, int64(fence), here)...).Err(); err != nil {
 		return m.failed(err, false)
 	}
-	_, err = m.Exchange(ctx, nil) // records the turn in the fence
+	_, err = m.Exchange(ctx, nil) // records the new phase in this cluster
 	return err
 }
 
@@ -133,7 +133,7 @@ func (m *Marks) Finish(ctx context.Context) error {
 // scanCount is the COUNT argument of each SCAN. Redis serves no other client during one SCAN call.
 const scanCount = 1000
 
-// scan passes the cutover's keys to each, one page at a time. A key may appear more than once.
+// scan calls the callback with each page of the cutover's keys. A key may appear more than once.
 func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error {
 	var scanErr error
 	err := redispin.Do(ctx, m.c, func(conn *redis.Conn) error {
@@ -169,7 +169,8 @@ func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []s
 	}
 }
 
-// ExchangeAll applies Follow to every matching key, and reports each page.
+// ExchangeAll moves every matching key to the side that currently allocates, and passes each page
+// of keys to the report callback.
 func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error {
 	return m.scan(ctx, func(names []string) error {
 		page := make([]Key, len(names))

@@ -42,8 +42,9 @@ local function history()
 end
 `
 
-// exchangeScript takes the fence, then for each key: the operation, its argument, this cluster's
-// counter and whether that exists. It returns the turn, then each key's number before and after.
+// exchangeScript takes the highest phase number that this cluster has recorded. Four arguments per
+// key follow: the operation, its argument, this cluster's counter and whether that counter exists.
+// It returns the current phase number, then each key's value before and after.
 var exchangeScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 if at[3] then return redis.error_reply('STARTING') end
@@ -90,9 +91,9 @@ end
 return out
 `)
 
-// confirmScript returns 1 for each number that may be delivered, and 0 for the others. ARGV[2] is
-// the turn in which the numbers were allocated. This cluster's counter for each key must already be
-// at least the number.
+// confirmScript returns 1 for each allocated number that may be returned to the client, and 0 for
+// the others. ARGV[2] is the cutover phase in which the numbers were allocated. This cluster's
+// counters must already have reached the numbers.
 var confirmScript = redis.NewScript(shared + `
 local was = tonumber(ARGV[2])
 local out = {}
@@ -116,7 +117,8 @@ end
 return out
 `)
 
-// turnScript takes the fence, then 1 to make this cluster allocate or 0 to make Redis allocate.
+// turnScript switches the side that allocates. It takes the highest phase number that this cluster
+// has recorded, then 1 for this cluster or 0 for Redis.
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
@@ -131,8 +133,9 @@ return 1
 // joinScript registers a node in the cutover's state. ARGV[2] is the node's hash field.
 var joinScript = redis.NewScript(shared + `return redis.call('HSETNX', KEYS[1], ARGV[2], 1)`)
 
-// beginScript takes the ID, the first turn and the cluster's ID. It replaces an earlier cutover
-// of the same cluster, or one that no node uses, and returns 0 for any other.
+// beginScript creates a cutover's state from the cutover ID, the first phase number and the cluster
+// ID. It replaces any earlier cutover, unless that belongs to another cluster and still has
+// registered nodes, in which case it returns 0.
 var beginScript = redis.NewScript(`
 if redis.call('HGET', KEYS[1], 'cluster') ~= ARGV[3] then
   for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do

@@ -49,8 +49,8 @@ func (dbs Databases) String() string {
 	return strings.Join(entries, " ")
 }
 
-// Select resolves a database number. An unlisted number n maps to spaces[n], and an unlisted
-// database 0 also gets the first space of names.
+// Select returns the spaces for Redis database n. A number that the setting does not list maps to
+// spaces[n]. By default, database 0 also includes the first space with string keys.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
 	if names := dbs[n]; names != nil {
 		for _, name := range names {

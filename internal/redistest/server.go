@@ -17,7 +17,7 @@ type Server struct {
 	t    testing.TB
 	args []string
 	cmd  *exec.Cmd
-	over chan struct{} // closed when cmd has ended
+	over chan struct{}
 }
 
 // Start runs redis-server with the given extra options. It skips the test if redis-server is not

@@ -17,8 +17,8 @@ import (
 // Mode controls when a Dialer uses tunnels.
 type Mode int
 
-// Auto tunnels when a direct connection fails or is slow. Never disables tunnels, and Always uses
-// them for every address other than the Dialer's Servers.
+// In mode Auto, a tunnel is used when a direct connection fails or is slow. Mode Never disables
+// tunnels, and mode Always uses them for every address that is not in Dialer.Servers.
 const (
 	Auto Mode = iota
 	Never
@@ -28,8 +28,7 @@ const (
 const (
 	// headStart is how long a direct connection is tried before a tunnel is tried too. A firewall
 	// may drop the direct attempt silently.
-	headStart = 100 * time.Millisecond
-	// probeTimeout limits the probe that checks whether the cluster is on this machine.
+	headStart    = 100 * time.Millisecond
 	probeTimeout = time.Second
 )
 
@@ -51,8 +50,7 @@ type Dialer struct {
 	// reached holds the addresses that were reached directly. A later failure there means that the
 	// node is down, so no tunnel is tried.
 	reached sync.Map
-	// next indexes the server to try first.
-	next atomic.Uint32
+	next    atomic.Uint32
 
 	probeMu         sync.Mutex
 	probed, proxied bool
@@ -66,7 +64,7 @@ func (d *Dialer) Dial(addr string, timeout time.Duration) (net.Conn, error) {
 	return d.dial(addr, timeout, func(ctx context.Context) (*Conn, error) { return d.tunnelViaAny(ctx, addr) })
 }
 
-// DialAdmin connects to addr, which server has reported as its admin address.
+// DialAdmin connects to addr, the admin address that the given server has reported.
 func (d *Dialer) DialAdmin(server, addr string, timeout time.Duration) (net.Conn, error) {
 	if d == nil {
 		return tcp.Dial("tcp", addr, timeout)
@@ -80,8 +78,8 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	if _, reached := d.reached.Load(addr); reached || d.Mode == Never || slices.Contains(d.Servers, addr) {
 		return tcp.Dial("tcp", addr, timeout)
 	}
-	// Behind a port mapping, a node's advertised loopback address may lead to a different, local
-	// cluster.
+	// If the cluster is behind a port mapping, dialing a node's advertised loopback address could
+	// reach an unrelated cluster on this machine.
 	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -142,7 +140,6 @@ func race(parent context.Context, addr string, open openTunnel) (net.Conn, error
 	return nil, fmt.Errorf("%w (%s)", directErr, err.Error())
 }
 
-// refusal is the error with which a node rejects a tunnel request.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }

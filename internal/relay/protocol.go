@@ -36,7 +36,8 @@ const (
 
 const (
 	aliveInterval = time.Second
-	// maxSilence detects a lost relay while a load balancer keeps the connection open.
+	// maxSilence is how long a tunnel may be silent before the client gives up on it. A load
+	// balancer may keep the connection open after the relaying node has died.
 	maxSilence = 3 * aliveInterval
 	// drainTime lets the calls in flight finish when the relaying node stops.
 	drainTime = 500 * time.Millisecond

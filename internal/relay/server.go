@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Accept answers the request that follows Preface. open authorizes it and connects to
-// the target. Accept returns nil if there is nothing to relay.
+// Accept answers the tunnel request that follows Preface. The open callback authorizes the request
+// and connects to the target. Accept returns nil if there is nothing to relay.
 func Accept(client net.Conn, open func(Request) (net.Conn, error)) (target net.Conn) {
 	var q Request
 	err := readMessage(client, &q)
@@ -20,7 +20,7 @@ func Accept(client net.Conn, open func(Request) (net.Conn, error)) (target net.C
 	if err != nil {
 		r.Error, target = err.Error(), nil
 	}
-	_ = writeMessage(client, "", r) // Splice notices a broken connection.
+	_ = writeMessage(client, "", r) // Splice will detect a broken connection later.
 	return target
 }
 
@@ -54,7 +54,8 @@ func Splice(client, target net.Conn, stopping <-chan struct{}) {
 	}
 }
 
-// copyChunks writes each chunk in one call, so that signals cannot split it.
+// copyChunks writes each chunk with a single Write, so that a concurrent keepalive or shutdown
+// message cannot land inside a chunk.
 func copyChunks(client, target net.Conn) {
 	buf := make([]byte, headerBytes+maxChunk)
 	for {

@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// serves checks that the server still answers a valid call.
 func serves(t *testing.T, addr string) {
 	t.Helper()
 	if _, err := dialSeq(t, addr).Alloc(timeout(t, 5*time.Second), &seqpb.AllocRequest{Uids: []uint64{1}}); err != nil {
@@ -34,7 +33,6 @@ func frameOf(k frames.Kind, number uint64, body []byte) []byte {
 	return b
 }
 
-// headerOnly returns a frame header that announces a body of the given size.
 func headerOnly(k frames.Kind, number uint64, size uint32) []byte {
 	b := frames.Begin(nil, k, 0, number)
 	binary.LittleEndian.PutUint32(b, size)

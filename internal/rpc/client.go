@@ -28,10 +28,9 @@ const connectTimeout = time.Second
 // link holds the connections to one address, which Kitex pools and opens on demand. The clients of
 // all services are built on it.
 type link struct {
-	addr  string
-	conns conns
-	opts  []kitex.Option
-	// token and cluster are copied from the Dialer.
+	addr    string
+	conns   conns
+	opts    []kitex.Option
 	token   func() string
 	cluster ClusterPin
 
@@ -40,13 +39,13 @@ type link struct {
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	closed bool
-	// clients keeps the Kitex clients reachable until Close. A garbage-collected client closes the
-	// shared pool, even while one of its streams or another service's client is in use.
+	// The clients field keeps the Kitex clients from being garbage-collected before Close.
+	// Collecting one would close the shared connection pool while streams or other clients still
+	// use it.
 	clients []kitex.Client
 	calls   sync.WaitGroup
 }
 
-// errLinkClosed is wrapped by calls after Close.
 var errLinkClosed = errors.New("the connection was closed by this process")
 
 // Dialer creates clients for nodes. A connection is opened by the first call. The zero value uses
@@ -57,7 +56,8 @@ type Dialer struct {
 	// Token returns the token to send with each call. If it is nil or returns "", the token in the
 	// call's context is used.
 	Token func() string
-	// Cluster makes nodes of other clusters refuse the calls; nil to call any.
+	// Cluster, if not nil, supplies the expected cluster ID, so that nodes of other clusters reject
+	// the calls.
 	Cluster ClusterPin
 	// Relay reaches nodes whose addresses are unreachable; nil for direct connections only.
 	Relay *relay.Dialer
@@ -82,7 +82,7 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 	l.base, l.cancel = context.WithCancel(context.Background())
 	l.opts = []kitex.Option{
 		kitex.WithDestService("seqsvr"),
-		// By itself Kitex chooses gRPC only for a service with streams.
+		// By default, Kitex uses gRPC only for services that have streaming methods.
 		kitex.WithTransportProtocol(kitextransport.GRPC),
 		kitex.WithProxy(fixedAddr{discovery.NewInstance("tcp", addr, discovery.DefaultWeight, nil)}),
 		kitex.WithDialer(&l.conns),
@@ -181,7 +181,6 @@ func openStream[S any](ctx context.Context, l *link, method string, open func(co
 	return s, &lifetime{link: l, method: method, ctx: ctx, cancel: func() { unhook(); cancel() }}, nil
 }
 
-// lifetime tracks a client stream, and cleans up when it ends.
 type lifetime struct {
 	*link
 	method string

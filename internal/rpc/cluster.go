@@ -18,8 +18,8 @@ type ClusterPin interface {
 	ClusterID() string
 }
 
-// FirstCluster is a ClusterPin for the first cluster that answers, so that a redirect or
-// a second call cannot lead to another one. The zero value is ready for use.
+// FirstCluster is a ClusterPin that remembers the first cluster that answers, so that redirects and
+// later calls cannot reach a different cluster. The zero value is ready for use.
 type FirstCluster struct{ id atomic.Pointer[string] }
 
 // ClusterID is empty until a node has answered.
@@ -37,8 +37,6 @@ func (p *FirstCluster) Learn(id string) {
 	}
 }
 
-// unsetPin returns the link's FirstCluster if it has not learned a cluster ID yet, and nil
-// otherwise.
 func (l *link) unsetPin() *FirstCluster {
 	if p, ok := l.cluster.(*FirstCluster); ok && p.ClusterID() == "" {
 		return p

@@ -15,9 +15,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
-// yieldBytes is the read size, worth many requests, after which a connection's goroutine yields.
-// Otherwise a busy goroutine is preempted only every 10 ms, and a heartbeat would wait for it
-// several times.
+// yieldBytes is the read size at which a connection's goroutine yields the processor, because such
+// a read holds many requests. The runtime preempts a busy goroutine only every 10 ms, which would
+// delay heartbeats.
 const yieldBytes = 2 << 10
 
 // strangersShare limits never-active connections to 1/strangersShare of the connection limit.
@@ -31,9 +31,8 @@ type guestConn struct {
 	// watch is called with each read, once the protocol is known. If it returns an error, the
 	// connection is cut off.
 	watch func(b []byte) error
-	// life is canceled when the connection is closed.
-	life context.Context
-	end  context.CancelFunc
+	life  context.Context
+	end   context.CancelFunc
 }
 
 func (t *transport) newGuest(c net.Conn) *guestConn {
@@ -91,8 +90,8 @@ func (c *guestConn) trackHTTP2() {
 	c.watch = s.scan
 }
 
-// connCalls counts one connection's calls in flight. routes counts the route streams, open the
-// health and reflection calls, and all the rest.
+// connCalls counts one connection's calls in flight, in three groups: route streams (routes),
+// health and reflection calls (open), and everything else (all).
 type connCalls struct {
 	all, routes, open atomic.Int32
 	// refused counts the calls rejected since the last authorized one.
@@ -114,7 +113,6 @@ var suspectPause = time.Second
 
 type callsKey struct{}
 
-// withCalls attaches a connection's call counters to its context.
 func withCalls(ctx context.Context, g *connlimit.Guest) context.Context {
 	return context.WithValue(ctx, callsKey{}, &connCalls{guest: g})
 }

@@ -18,7 +18,7 @@ import (
 // a connection only once it believes that no stream is left on it, which may never happen after a
 // stream is canceled.
 type conns struct {
-	tls *tls.Config // nil for plaintext connections
+	tls *tls.Config
 	// admin is set if the connections must go to the node's admin port.
 	admin bool
 	relay *relay.Dialer
@@ -80,7 +80,7 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	if c, err = s.relay.DialAdmin(address, at, timeout); err == nil {
 		name := at
 		if _, relayed := c.(*relay.Conn); relayed {
-			name = address // A load balancer may have chosen another node this time.
+			name = address // Verify the dialed address, because a load balancer may have chosen another node.
 		}
 		c, err = s.secure(c, name, timeout)
 	}
@@ -128,7 +128,6 @@ func replyAdminAddr(c net.Conn, at string) bool {
 	return err == nil && at == ""
 }
 
-// close closes the open connections, and prevents new ones.
 func (s *conns) close() {
 	s.mu.Lock()
 	open := s.open
@@ -141,22 +140,19 @@ func (s *conns) close() {
 
 // conn is a client connection that removes itself from conns when it is closed.
 //
-// It writes only the HTTP/2 client preface until the server has sent something, which a serving
-// server does immediately. A stopping server instead closes the connection, or its kernel resets it
-// before the accept. Without the wait, Kitex would already have sent requests, and their outcome
-// would be unknown. With it, they fail as not sent.
+// After the HTTP/2 client preface, it delays all writes until the server has sent something. A
+// running server does so immediately, whereas a stopping server closes or resets the connection.
+// Calls to a stopping server therefore fail as not sent, instead of having an unknown outcome.
 type conn struct {
 	net.Conn
 	of *conns
 	// begun is set once the preface is written. It needs no lock, because Kitex writes from one
 	// goroutine at a time.
-	begun bool
-	// firstRead is closed after the first read, and firstReadErr is that read's error.
+	begun        bool
 	first        sync.Once
 	firstRead    chan struct{}
 	firstReadErr error
-	// timeout limits the wait for the server's first bytes.
-	timeout time.Duration
+	timeout      time.Duration
 }
 
 var errNotServed = errors.New("the server did not serve the connection")
@@ -181,7 +177,6 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// awaitServer waits for the server's first bytes.
 func (c *conn) awaitServer() error {
 	select {
 	case <-c.firstRead:

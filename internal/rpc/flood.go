@@ -34,7 +34,6 @@ var (
 // it runs out.
 type allowance struct{ first, most, perSecond int }
 
-// tokenBucket holds the remaining tokens of an allowance.
 type tokenBucket struct {
 	allowance
 	left  int
@@ -47,7 +46,6 @@ func (a allowance) begin() tokenBucket {
 
 func (p *tokenBucket) earn() { p.left = min(p.left+1, p.most) }
 
-// spend takes n tokens, and returns false if there are not enough.
 func (p *tokenBucket) spend(n int) bool {
 	if p.left < n {
 		now := time.Now()

@@ -200,7 +200,7 @@ func TestIdleConnectionsDoNotLockOutClients(t *testing.T) {
 		}
 	}
 	call()
-	serves(t, f.addr) // a new client can also connect
+	serves(t, f.addr)
 	if n := f.trans.crowd.Len(); n > 40 {
 		t.Errorf("%d connections are open", n)
 	}
@@ -264,7 +264,7 @@ func TestUnauthorizedConnectionsAreEvictedBeforeAuthorizedOnes(t *testing.T) {
 	if code := ask(ann, "authorization", "Bearer "+token); code != "0" {
 		t.Fatalf("ann is refused: %s", code)
 	}
-	for range 60 { // these connections are all newer than ann's
+	for range 60 { // these connections are all newer than the authorized one
 		if code := ask(dialH2(t, f.addr)); code != "16" {
 			t.Fatalf("a stranger was answered %q", code)
 		}

@@ -25,7 +25,6 @@ const (
 // healthPoll is how often a health watch polls readiness, for which there are no notifications.
 const healthPoll = 500 * time.Millisecond
 
-// serveHealth answers Check, and Watch until the client or the server ends it.
 func (s *Server) serveHealth(ctx context.Context, method string, services []string, stream streaming.Stream) error {
 	if method != "Check" && method != "Watch" {
 		return s.unknownMethod(method)

@@ -14,7 +14,7 @@ func TestKeepalivePingsAreAnswered(t *testing.T) {
 		if withStream {
 			h.open(t, "/seqsvr.v1.Seq/WatchRoutes")
 		}
-		for i := range 10 { // by default, a gRPC server hangs up after the third
+		for i := range 10 { // by default, a gRPC server disconnects after the third ping
 			time.Sleep(time.Millisecond)
 			if err := h.WritePing(false, [8]byte{}); err != nil {
 				t.Fatal(err)

@@ -69,11 +69,10 @@ type limitedStream struct {
 	conn   nphttp2.GRPCConn
 	ri     rpcinfo.RPCInfo
 	limits *limits
-	// once is set if the client may send only one message.
+	// The once field is true if the client may send only one message.
 	once bool
 }
 
-// protoMessage is implemented by the generated protobuf types.
 type protoMessage interface {
 	Unmarshal(b []byte) error
 }

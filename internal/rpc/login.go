@@ -39,7 +39,6 @@ func (l *link) withCredentials(ctx context.Context) context.Context {
 	return l.withCluster(ctx)
 }
 
-// incomingToken returns the token that the caller presented, or "".
 func incomingToken(ctx context.Context) string {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if v := md.Get(tokenHeader); len(v) > 0 {
@@ -60,7 +59,8 @@ func loginOf(ctx context.Context, g *access.Guard) *access.Login {
 	return l
 }
 
-// admit authorizes a call. allowed repeats the check, for long-running streams.
+// admit authorizes a call. It also returns a function that repeats the check, for long-running
+// streams.
 func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.Context, allowed func() error, err error) {
 	if g == nil {
 		return ctx, nil, nil
@@ -71,13 +71,12 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 	}
 	l := loginOf(ctx, g)
 	allowed = func() error { return l.May(rule) }
-	if !g.HasUsers() { // forward the token, because other nodes may already know of the first users
+	if !g.HasUsers() { // pass the token on, because other nodes may already have enabled authentication
 		ctx = access.WithToken(ctx, incomingToken(ctx))
 	}
 	return access.WithLogin(ctx, l), allowed, allowed()
 }
 
-// endpointOf returns a call's name as used in the access rules.
 func endpointOf(ri rpcinfo.RPCInfo) string {
 	return ri.Invocation().ServiceName() + "/" + ri.Invocation().MethodName()
 }

@@ -19,7 +19,6 @@ import (
 // services without the .proto files. Its messages are small, and identical in v1 and v1alpha, so
 // this file encodes them by hand.
 type reflection struct {
-	// services holds the full names of the services that this port serves.
 	services []string
 }
 
@@ -79,7 +78,7 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 			select {
 			case got <- err:
 			case <-ctx.Done():
-			case <-stopping.Done(): // serve has returned or is about to
+			case <-stopping.Done():
 			}
 		}()
 		select {
@@ -106,7 +105,8 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 	}
 }
 
-// These are the field numbers of ServerReflectionRequest (ask) and ServerReflectionResponse (tell).
+// These are protobuf field numbers. The ask prefix is for ServerReflectionRequest, and the tell
+// prefix is for ServerReflectionResponse.
 const (
 	askFileByName   = 3
 	askFileOfSymbol = 4
@@ -120,7 +120,6 @@ const (
 	tellError    = 7
 )
 
-// applyStatus makes the response to a request.
 func (r *reflection) applyStatus(req []byte) ([]byte, error) {
 	// As in any oneof, the last field that is set wins.
 	field, value := uint64(0), []byte(nil)
@@ -155,7 +154,6 @@ func (r *reflection) applyStatus(req []byte) ([]byte, error) {
 	return nil, errors.New("unknown request type")
 }
 
-// filesFrom appends a file and all that it imports.
 func filesFrom(f *descriptors.File, out []byte, done map[string]bool) []byte {
 	done[f.Name] = true
 	out = appendField(out, 1, []byte(f.Proto))
@@ -167,13 +165,11 @@ func filesFrom(f *descriptors.File, out []byte, done map[string]bool) []byte {
 	return out
 }
 
-// notFound encodes an ErrorResponse with the code NotFound.
 func notFound(format string, args ...any) []byte {
 	out := binary.AppendUvarint([]byte{1 << 3}, uint64(codes.NotFound))
 	return appendField(out, 2, fmt.Appendf(nil, format, args...))
 }
 
-// appendField appends a length-delimited field.
 func appendField(out []byte, no uint64, value []byte) []byte {
 	out = binary.AppendUvarint(out, no<<3|2)
 	out = binary.AppendUvarint(out, uint64(len(value)))

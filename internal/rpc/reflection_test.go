@@ -13,10 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/descriptors"
 )
 
-// ask encodes a reflection request with a single field.
 func ask(field uint64, value string) []byte { return appendField(nil, field, []byte(value)) }
 
-// fieldValues returns all values of one field in a message.
 func fieldValues(t *testing.T, m []byte, field uint64) (values [][]byte) {
 	t.Helper()
 	for len(m) > 0 {

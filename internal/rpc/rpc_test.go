@@ -33,7 +33,7 @@ type fakeSeq struct {
 	release   chan struct{}
 	executed  atomic.Int64
 	watchDone chan error
-	pushed    atomic.Uint64 // the last number that WatchKeys sent
+	pushed    atomic.Uint64
 }
 
 func newFakeSeq() *fakeSeq {
@@ -101,7 +101,6 @@ func (f *fakeSeq) WatchRoutes(_ *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesSer
 	return s.Context().Err()
 }
 
-// fakeStore echoes heartbeats.
 type fakeStore struct{ done chan error }
 
 func (f *fakeStore) Session(s seqpb.Store_SessionServer) error {
@@ -190,7 +189,6 @@ func dialSeq(t *testing.T, addr string) *SeqConn {
 	return c
 }
 
-// caller makes calls over either protocol.
 type caller interface {
 	Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply, error)
 }
@@ -224,7 +222,6 @@ func (c framesCaller) Alloc(ctx context.Context, q *seqpb.AllocRequest) (rep *se
 	return nil, e
 }
 
-// overEach runs a test over both protocols.
 func overEach(t *testing.T, test func(t *testing.T, dial func(*testing.T, string) caller)) {
 	t.Run("lean frames", func(t *testing.T) {
 		test(t, func(t *testing.T, addr string) caller {

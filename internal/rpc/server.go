@@ -12,7 +12,7 @@ import (
 
 	"github.com/cloudwego/kitex/pkg/endpoint"
 	"github.com/cloudwego/kitex/pkg/remote"
-	_ "github.com/cloudwego/kitex/pkg/remote/codec/protobuf/encoding/gzip" // grpc-go clients ask for it
+	_ "github.com/cloudwego/kitex/pkg/remote/codec/protobuf/encoding/gzip" // registers gzip, which grpc-go clients request
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/codes"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/grpc"
@@ -93,7 +93,7 @@ type Server struct {
 	ready        func() error
 	identity     frames.Identity
 
-	exit chan error    // ends Kitex's Run
+	exit chan error
 	ran  chan struct{} // closed when Run has returned
 
 	// streams is canceled at the start of Stop, because streams never end on their own.
@@ -106,7 +106,7 @@ type Server struct {
 	stopErr     error
 }
 
-// ErrStopping is the cause of the end of a stream's context when the server stops.
+// ErrStopping is the cause with which a stream's context is canceled when the server stops.
 var ErrStopping = frames.ErrStopping
 
 // Serve runs the services on ln, which it owns from now on.
@@ -187,7 +187,6 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	return s, nil
 }
 
-// register registers the non-nil services with Kitex.
 func (svc *Services) register(k kitex.Server) error {
 	if *svc == (Services{}) {
 		return errors.New("rpc server without a service")

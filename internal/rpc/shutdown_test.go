@@ -167,7 +167,7 @@ func TestUnreadStreamAppliesBackpressure(t *testing.T) {
 			t.Fatalf("%d messages were taken off the sender, and nobody has read them", pushed)
 		}
 	}
-	for v := uint64(2); v <= pushed+1000; v++ { // the stream resumes without losing messages
+	for v := uint64(2); v <= pushed+1000; v++ {
 		m, err := w.Recv()
 		if err != nil || m.Current[0] != v {
 			t.Fatalf("message %d: %+v, %v", v, m, err)

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// encodeStatus converts a handler's error to a gRPC status.
 func encodeStatus(err error) *status.Status {
 	var de *kerrors.DetailedError
 	if errors.As(err, &de) && de.Is(kerrors.ErrBiz) && de.Unwrap() != nil {
@@ -33,7 +32,6 @@ func encodeStatus(err error) *status.Status {
 	return status.New(codes.Internal, err.Error())
 }
 
-// failure converts a gRPC status to a frames.Failure.
 func failure(st *status.Status) *frames.Failure {
 	return &frames.Failure{Code: uint32(st.Code()), Text: st.Message()}
 }
@@ -81,9 +79,9 @@ var unprocessed = []string{
 	reset + " with error code: REFUSED_STREAM",
 }
 
-// reset is the prefix of Kitex's message for a reset stream. Kitex derives a status from the
-// reset's code, which can look like a rejection by the server. But a stream can be reset at any
-// time, even by a proxy or after the call was executed.
+// The reset constant is the prefix of Kitex's message for a reset stream. Kitex's status for such a
+// stream can look like a rejection by the server, but the outcome is unknown: a stream can be reset
+// by a proxy, or after the call was executed.
 const reset = "stream terminated by RST_STREAM"
 
 // classify converts a Kitex error to an *Error. ctxErr is the error of the call's context at the
@@ -129,7 +127,6 @@ func classify(method, addr string, err, ctxErr error) error {
 	return e
 }
 
-// applyStatus fills in e from a status that the server sent.
 func (e *Error) applyStatus(st *status.Status) {
 	f := failure(st)
 	if r := f.Refusal(); r != nil {

@@ -42,7 +42,6 @@ func startTLS(t *testing.T, own *certs.Own) string {
 	return s.Addr().String()
 }
 
-// routes calls GetRoutes over gRPC or, if byFrames is set, over the frames protocol.
 func routes(t *testing.T, addr string, c *tls.Config, byFrames bool) (*seqpb.RouteTable, error) {
 	t.Helper()
 	if byFrames {
@@ -125,7 +124,6 @@ func TestCallersRefuseServersWithWrongCertificates(t *testing.T) {
 	}
 }
 
-// heartbeat opens a session, sends one heartbeat and waits for the reply.
 func heartbeat(t *testing.T, conn *StoreConn) error {
 	s, err := conn.Session(t.Context())
 	if err != nil {

@@ -35,29 +35,28 @@ type transport struct {
 
 	grpc remote.ServerTransHandler
 	// admin is the node's admin address, or empty if this port serves the admin API.
-	admin string
-	relay OpenRelay
-	// frames is nil if the port does not serve the frames protocol.
+	admin  string
+	relay  OpenRelay
 	frames *frames.Service
 	// commits serves a commit stream; it is nil unless this is a store.
 	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
-	// stopped is closed when stop begins, and finished when it ends.
+	// The stopped channel is closed when shutdown begins, and the finished channel when it is
+	// complete.
 	stopped, finished chan struct{}
 
 	mu       sync.Mutex
 	stopping bool
-	stopCtx  context.Context // the context passed to stop
+	stopCtx  context.Context
 	ln       net.Listener
 	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
 	// serving counts the open connections, and activating counts those that are still in their
 	// handshake.
-	serving    sync.WaitGroup
-	activating sync.WaitGroup
-	count      atomic.Int64
-	// framesConns and grpcConns count the connections whose protocol is known.
+	serving                sync.WaitGroup
+	activating             sync.WaitGroup
+	count                  atomic.Int64
 	framesConns, grpcConns atomic.Int64
 	// drains counts the running drains of frames connections. A drain starts either in stop, or in
 	// serveFrames if the server is already stopping.
@@ -200,8 +199,8 @@ func (t *transport) serve(c *guestConn) {
 	}
 }
 
-// readPreface returns the first 8 bytes of the protocol, after handling an optional relay mark and
-// admin address request.
+// readPreface returns the 8 bytes that identify the protocol. It first handles two optional
+// prefixes: relay.ClientMark, and a request for the admin address.
 func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
 	head = make([]byte, 8)
 	read := func() bool {
@@ -228,9 +227,10 @@ func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer,
 	slow.Stop()
 	activate()
 	defer t.grpc.OnInactive(ctx, c)
-	// Kitex's reader may be waiting for its writer, which has ended with the connection.
+	// Notify Kitex as soon as the connection ends. Its reader could otherwise keep waiting for its
+	// writer, which has already exited.
 	defer context.AfterFunc(ctx, func() { t.grpc.OnInactive(ctx, c) })()
-	_ = t.grpc.OnRead(ctx, c) // blocks until the connection ends
+	_ = t.grpc.OnRead(ctx, c)
 }
 
 func (t *transport) serveFrames(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
@@ -272,7 +272,7 @@ func (t *transport) stop(ctx context.Context) bool {
 		}
 	}
 	t.mu.Unlock()
-	// Wait for handshakes first, because each of those clients is about to send a call.
+	// Wait for connections that are still in their handshake, because each is about to send a call.
 	if waitFor(ctx, &t.activating) {
 		// GracefulShutdown polls until no handler is running or ctx's deadline passes, and then
 		// closes all gRPC connections.

@@ -13,7 +13,6 @@ func Malformedf(field, format string, args ...any) error {
 	return Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "malformed message: %s: %s", field, fmt.Sprintf(format, args...))
 }
 
-// textBytesMax bounds each name, id and address in a message.
 const textBytesMax = 512
 
 // CheckTexts rejects strings that are longer than textBytesMax.

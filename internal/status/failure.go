@@ -20,7 +20,8 @@ type Failure struct {
 	Set string
 	// Epoch is the section's epoch in that Set, if known.
 	Epoch terms.Epoch
-	// Reserving accompanies CODE_BUSY when the caller may retry without backoff.
+	// Reserving is set with CODE_BUSY if a range is being reserved for the key. The caller may
+	// retry without backoff.
 	Reserving bool
 }
 

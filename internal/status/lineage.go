@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// The bootstrap ID of a recovered Set is SEQUENCE-RANDOM~ORIGIN, where ORIGIN is the ID of its
-// first bootstrap. Stores that missed a recovery learn of it from any store that has the ID.
-// The sequence is a time, so that it also orders two recoveries from the same backup.
+// The bootstrap ID of a recovered Set has the form SEQUENCE-RANDOM~ORIGIN, where ORIGIN is the
+// Set's original bootstrap ID. A store that missed the recovery can thus detect it from any peer's
+// ID. SEQUENCE is a timestamp, so that even two recoveries from the same backup are ordered.
 const lineageSeparator = "~"
 
-// Successor returns the bootstrap ID for a Set that is recovered from the one with ID previous.
+// Successor returns the new bootstrap ID for a recovered Set, given the Set's previous bootstrap
+// ID.
 func Successor(previous string, now time.Time) string {
 	var sequence int64
 	if Recovered(previous) {

@@ -7,17 +7,20 @@ import (
 	"time"
 )
 
-// SwitchOverlap is how long after a switch of its space a request ID is looked up both in
-// the stores and in the owner's cache, because its first attempt may have come before the switch.
+// SwitchOverlap is the period after a space switches between exact and ordinary mode during which
+// request IDs are looked up both in the stores and in the owner's cache. A retried request may have
+// been first sent before the switch.
 const SwitchOverlap = time.Minute
 
-// Overlaps reports whether the space was switched less than SwitchOverlap ago.
+// Overlaps reports whether the space switched between exact and ordinary mode less than
+// SwitchOverlap ago.
 func (s *Space) Overlaps() bool {
 	return s.SwitchedMS != 0 && time.Now().UnixMilli() < s.SwitchedMS+SwitchOverlap.Milliseconds()
 }
 
-// RequestsSinceMS is the time (Unix ms) from which a switch cannot have hidden a request ID.
-// Nodes learn of a switch with a delay, so after the overlap that is the overlap's end.
+// RequestsSinceMS returns the time (Unix ms) since which deduplication is unaffected by the space's
+// last switch between exact and ordinary mode. While SwitchOverlap lasts, that is the time of the
+// switch. Afterward it is the end of that period, because nodes learn of a switch with a delay.
 func (s *Space) RequestsSinceMS() uint64 {
 	if s.SwitchedMS == 0 || s.Overlaps() {
 		return uint64(s.SwitchedMS)
@@ -29,8 +32,8 @@ func (s *Space) RequestsSinceMS() uint64 {
 // version field.
 const generatedMark = 0xe5
 
-// IDSource generates request IDs for calls to exact spaces that have none. Each ID consists of a
-// marker and 116 random bits, of which the last 64 are incremented per ID.
+// IDSource generates request IDs for calls to exact spaces when the caller supplies no ID. Each ID
+// consists of a marker and 116 random bits, of which the last 64 are incremented per ID.
 type IDSource struct {
 	prefix [16]byte
 	count  atomic.Uint64

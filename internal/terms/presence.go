@@ -7,12 +7,12 @@ type Presence uint8
 const (
 	// presentAtZero marks a key that was seeded with 0.
 	presentAtZero Presence = iota + 1
-	// absentAboveZero marks an unknown key whose counter is the floor that a restore gave all
-	// unknown keys.
+	// absentAboveZero marks a key that does not exist although its counter is above 0, because a
+	// restore raised the starting value of all unknown keys.
 	absentAboveZero
 )
 
-// PresenceOf is the inverse of Exists.
+// PresenceOf returns the Presence that records whether a key with the given counter exists.
 func PresenceOf(exists bool, counter Seq) Presence {
 	switch {
 	case exists == (counter > 0):

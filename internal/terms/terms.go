@@ -136,8 +136,8 @@ type Space struct {
 	Kind Kind
 	// MaxUID is the largest uid; meaningful for KindUID only.
 	MaxUID uint64
-	// Unhashed keeps uids above DenseUIDMax at their own position. It is set for
-	// spaces created in store format 1, whose sections and ranges depend on that.
+	// Unhashed makes even uids above DenseUIDMax use the uid itself as their position, instead of a
+	// hash. It is set for spaces created in store format 1, whose keys were placed that way.
 	Unhashed bool `since:"2"`
 	// Exact is true if each allocation is committed before it is answered, instead of being served
 	// from a reserved range.
@@ -222,7 +222,7 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
-	// The hash lies above all dense positions, and differs from the uid so that Lo is nonzero.
+	// Force the hash above DenseUIDMax, and make it differ from the uid so that Key.Lo is nonzero.
 	hi := mix(uid)&^1 | ^uid&1 | (DenseUIDMax + 1)
 	return Key{Space: s.ID, Hi: hi, Lo: hi ^ uid}, nil
 }

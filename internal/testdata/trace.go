@@ -114,7 +114,7 @@ func ReadTrace(r io.Reader) (*Trace, error) {
 	sc := bufio.NewScanner(r)
 	var conversations, sends int
 	at, line := time.Duration(0), 0
-	var first []Send // the first send of each message
+	var first []Send
 	bad := func(why string) error { return fmt.Errorf("trace, line %d: %s", line, why) }
 	for sc.Scan() {
 		line++

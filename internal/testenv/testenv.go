@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Slow skips a test that takes more than about 300 ms when -short is set, unless SEQ_ALL is too.
+// Slow marks a test that takes more than about 300 ms. It skips the test under -short, unless
+// SEQ_ALL is set.
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() && os.Getenv("SEQ_ALL") == "" {
