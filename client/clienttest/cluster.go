@@ -31,11 +31,11 @@ const sections = 1024
 // Cluster is a group of fake nodes with in-memory counters. It is shut down when its test ends.
 type Cluster struct {
 	fake  *fake.Cluster
-	ports []*port // one per node
+	ports []*port
 	// fails maps a key to the error kind that its calls fail with. It is guarded by fake.Change.
 	fails map[string]client.Kind
 
-	mu     sync.Mutex // guards closed, and the ports' connections
+	mu     sync.Mutex // guards the closed field and each port's connections
 	closed bool
 	wg     sync.WaitGroup
 }

@@ -20,7 +20,6 @@ func next(t *testing.T, c *client.Client, key client.Key, want int64) client.Res
 	return r
 }
 
-// inMemoryAndOverLoopback runs a test against both kinds of cluster.
 func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest.Cluster, cl *client.Client)) {
 	t.Run("memory", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -30,7 +29,7 @@ func inMemoryAndOverLoopback(t *testing.T, test func(t *testing.T, c *clienttest
 	})
 	t.Run("loopback", func(t *testing.T) {
 		c := clienttest.Listen(t, 2)
-		cl, err := client.Dial(t.Context(), c.Addrs()) // use the default transport, as an application would
+		cl, err := client.Dial(t.Context(), c.Addrs())
 		if err != nil {
 			t.Fatal(err)
 		}

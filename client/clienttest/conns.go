@@ -39,7 +39,6 @@ func (p *port) accept() {
 	}
 }
 
-// serve serves a connection in the background, or closes it if the cluster is closed.
 func (p *port) serve(conn net.Conn) {
 	p.c.mu.Lock()
 	defer p.c.mu.Unlock()
@@ -68,7 +67,6 @@ func (p *port) closeLocked() {
 	}
 }
 
-// memory is a client.Transport that connects to the nodes through in-memory pipes.
 type memory struct{ c *Cluster }
 
 func (m memory) Dial(addr string) (client.Conn, error) {

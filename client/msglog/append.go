@@ -13,14 +13,14 @@ import (
 
 // Receipt identifies a stored message.
 type Receipt struct {
-	// Seq is the message's number. It is not a cursor, because lower numbers may not be committed
-	// yet.
+	// Seq is the message's number. Do not pass it to Read as a cursor, because messages with lower
+	// numbers may not be committed yet.
 	Seq int64
 	// Duplicate reports that the message was stored already. The first body is kept.
 	Duplicate bool
 }
 
-// numbersMax limits how many numbers one call tries.
+// numbersMax limits how many sequence numbers one call to Append tries.
 const numbersMax = 16
 
 var (
@@ -37,13 +37,13 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 	return l.AppendWith(ctx, conversation, id, body, nil)
 }
 
-// AppendWith is like Append, but also runs the callback with inside the transaction that stores the
-// message, for example to write an outbox. If the callback fails, nothing is stored. It is not
+// AppendWith is like Append, but also runs a callback in the transaction that stores the message,
+// for example to write an outbox row. If the callback fails, nothing is stored. The callback is not
 // called for a duplicate, and is called again if the commit fails. Keep it short, because the
 // conversation's readers wait for it.
 //
-// The Log owns the transaction because it must roll back to take another number, and must see
-// current rows, which the snapshot of a caller's transaction may hide.
+// The caller cannot supply its own transaction: the Log must roll back to retry with another
+// number, and must see rows that an older snapshot would hide.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
 	if l.cfg.Numbers == nil {
 		return Receipt{}, errors.New("msglog: appending needs Config.Numbers")
@@ -67,8 +67,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 		numbersMax, conversation, number.First)
 }
 
-// store tries one number until the message is stored or the number is taken. It finds the cause of a
-// failure by querying, because each driver reports conflicts in its own way.
+// store retries the insert until the message is stored or another row has its number. Drivers
+// report conflicts differently, so it queries the table to find out why an insert failed.
 func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
 	seq := number.First
 	for start, failures := time.Now(), 0; ; {
@@ -101,14 +101,14 @@ func (l *Log) store(ctx context.Context, conversation, id string, body []byte, n
 	}
 }
 
-// insert tries to store a message in one transaction. It reads the floor after inserting, to detect
-// a primary key that was free only because its row had been purged.
+// insert tries to store a message in one transaction. The insert also succeeds for a number whose
+// row was purged, so the function then checks that the number is above the purged range.
 func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
 	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // does nothing after Commit
+	defer func() { _ = tx.Rollback() }()
 	if _, err := tx.ExecContext(ctx, l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) VALUES (?, ?, ?, ?, ?, ?)"),
 		conversation, seq, seq, time.Now().UnixMilli(), id, body); err != nil {
 		return err

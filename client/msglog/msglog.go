@@ -26,17 +26,19 @@ import (
 
 // Each row covers the numbers from seq to last_seq. There are three kinds of row:
 //
-//   - A message covers one number, as does a void row, which has no message_id.
-//   - A long gap is covered by a run of fenceWidth void rows, the last of which extends to the
-//     gap's end.
-//   - The row with seq 0 covers the purged numbers. Its last_seq is the floor.
+//   - A message covers one number. So does a void row, a placeholder without a message_id.
+//   - A long gap is covered by fenceWidth consecutive void rows. The last one extends to the gap's
+//     end.
+//   - The row with seq 0 covers the purged numbers. Its last_seq, the last purged number, is called
+//     the floor.
 //
-// The primary key cannot fence the numbers inside a long void row. A writer therefore commits only
-// if its number is at most fenceWidth above the preceding row, in which case it conflicts with the
-// run of void rows. A writer further ahead must insert that run itself, and conflicts when it does.
+// The primary key alone cannot reject a late writer whose number lies inside an extended void row.
+// A writer may therefore commit only a number that is at most fenceWidth above the preceding row.
+// For a higher number, it must also insert the gap's void rows. Either way, it conflicts with the
+// void rows if they already exist.
 
-// fenceWidth is the number of void rows that start a long gap. It is part of the stored format, so
-// all writers of a table must use the same value.
+// fenceWidth is the number of placeholder rows at the start of a long gap. It is part of the stored
+// format, so all writers of a table must use the same value.
 const fenceWidth = 32
 
 // Dialect is the kind of database.
@@ -51,7 +53,8 @@ const (
 
 type dialect struct {
 	text, blob, tableOptions, ignoreConflicts string
-	// isolation lets a transaction see what others commit while it runs. SQLite has one writer at a time.
+	// The isolation level must let a transaction see concurrent commits. SQLite needs no setting,
+	// because it has one writer at a time.
 	isolation sql.IsolationLevel
 }
 
@@ -76,7 +79,8 @@ type Config struct {
 	Space string
 	// Table stores the messages. Use one table per space. The default is "messages".
 	Table string
-	// Grace is how long an absent number is awaited before it is voided. The default is one second.
+	// Grace is how long a reader waits for an absent number before it marks the number as unused.
+	// The default is one second.
 	Grace time.Duration
 }
 
@@ -119,7 +123,7 @@ func (l *Log) Schema() string {
 )%s`, l.cfg.Table, l.dialect.text, l.dialect.blob, l.dialect.tableOptions)
 }
 
-// sql fills in the table for $T, and adapts the placeholders.
+// sql replaces $T with the table name, and converts the ? placeholders for PostgreSQL.
 func (l *Log) sql(query string) string {
 	query = strings.ReplaceAll(query, "$T", l.cfg.Table)
 	if l.cfg.Dialect != PostgreSQL {
@@ -132,12 +136,12 @@ func (l *Log) sql(query string) string {
 	return strings.Join(parts, "$")
 }
 
-// querier is a database or a transaction.
 type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// covered returns the floor, and the highest number that the rows up to seq cover.
+// covered returns the highest number covered by the rows that start at or before seq, and the last
+// purged number.
 func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
 	err = q.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),
@@ -146,7 +150,8 @@ func (l *Log) covered(ctx context.Context, q querier, conversation string, seq i
 	return max(last, floor), floor, err
 }
 
-// insertVoids returns a statement that voids each of seqs, and extends the last one to end.
+// insertVoids returns a statement that inserts a placeholder row for each number in seqs. The last
+// row covers all numbers through the end parameter.
 func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query string, args []any) {
 	now := time.Now().UnixMilli()
 	for _, seq := range seqs {
@@ -156,7 +161,8 @@ func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query s
 	return l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES (?, ?, ?, ?)" + strings.Repeat(", (?, ?, ?, ?)", len(seqs)-1)), args
 }
 
-// void inserts voids for the ascending seqs that have no row. It waits for uncommitted writers of them.
+// void inserts a placeholder row for each number in seqs that has no row. The numbers must ascend.
+// If another transaction is inserting one of them, void waits for it.
 func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err error) {
 	query, args := l.insertVoids(conversation, seqs, seqs[len(seqs)-1])
 	for range failuresMax {
@@ -167,10 +173,10 @@ func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err 
 	return err
 }
 
-// failuresMax limits the attempts at a statement, which can be chosen as the victim of a deadlock.
+// failuresMax limits the attempts to run a statement. Retries are needed because the database may
+// abort a statement to resolve a deadlock.
 const failuresMax = 8
 
-// pause sleeps between polls. The delay grows with the time since start, up to 50 ms.
 func pause(ctx context.Context, start time.Time) error {
 	select {
 	case <-time.After(min(time.Millisecond+time.Since(start)/2, 50*time.Millisecond)):
@@ -180,7 +186,6 @@ func pause(ctx context.Context, start time.Time) error {
 	}
 }
 
-// following returns the n numbers after last.
 func following(last, n int64) (seqs []int64) {
 	for i := range n {
 		seqs = append(seqs, last+1+i)

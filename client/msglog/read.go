@@ -16,7 +16,7 @@ type Message struct {
 	Seq  int64
 	ID   string
 	Body []byte
-	// Time is from the writer's clock, and need not ascend.
+	// Time is from the writer's clock, so a later message may have an earlier time.
 	Time time.Time
 }
 
@@ -51,7 +51,7 @@ func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit
 	return page, nil
 }
 
-// row is a table row. In a void row, the Message has an empty ID.
+// row is a table row. Its ID is empty if it is a placeholder for unused numbers.
 type row struct {
 	Message
 	last int64
@@ -60,7 +60,7 @@ type row struct {
 // noBody is an SQL expression for an empty body, which avoids transferring the real one.
 const noBody = "SUBSTR(body, 1, 0)"
 
-// read implements Read. body is the SQL expression that is selected as each message's body.
+// read implements Read. The body parameter is the SQL expression to select as each message's body.
 func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit int, body string) (Page, error) {
 	page := Page{Cursor: cursor}
 	start, awaited := time.Now(), int64(0)
@@ -82,8 +82,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// A row's timestamp avoids waiting for old gaps. The reader's own timer bounds the wait if
-		// the writer's clock is ahead.
+		// The grace period for absent numbers starts at the next row's timestamp, so old gaps cause
+		// no wait. That timestamp may be in the future, so a local timer also limits the wait.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -103,7 +103,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 	}
 }
 
-// advance moves the cursor over contiguous rows, and returns the rest.
+// advance adds rows to the page until it reaches an absent number or the limit, and returns the
+// remaining rows.
 func (p *Page) advance(rows []row, limit int) []row {
 	for ; len(rows) > 0 && rows[0].Seq-1 <= p.Cursor && len(p.Messages) < limit; rows = rows[1:] {
 		r := rows[0]
@@ -118,7 +119,8 @@ func (p *Page) advance(rows []row, limit int) []row {
 	return rows
 }
 
-// rows returns, from one snapshot, the floor, the last row up to the cursor, and the rows after it.
+// rows queries, in one snapshot, the row that records purges, the last row at or before the cursor,
+// and the rows after the cursor.
 func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, body string) (all []row, err error) {
 	const columns = "SELECT seq, last_seq, created_ms, message_id, "
 	found, err := l.db.QueryContext(ctx, l.sql(
@@ -165,8 +167,8 @@ func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int
 }
 
 // Purge deletes the stored messages up to a number, in one transaction, and forgets their IDs. It
-// leaves one row that records the purge for readers. Never delete rows yourself, because they fence
-// off late writers.
+// leaves one row that records the purge for readers. Never delete rows yourself: a late writer
+// could then store a message that readers have already passed.
 func (l *Log) Purge(ctx context.Context, conversation string, through int64) error {
 	if err := l.purge(ctx, conversation, through); err != nil {
 		return fmt.Errorf("msglog: purging %q through %d: %w", conversation, through, err)
@@ -175,7 +177,8 @@ func (l *Log) Purge(ctx context.Context, conversation string, through int64) err
 }
 
 func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Reading first settles every absent number, so that no writer can commit below the floor.
+	// Reading inserts placeholder rows for absent numbers, so that no late writer can commit inside
+	// the purged range.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
 		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {
@@ -193,7 +196,7 @@ func (l *Log) purge(ctx context.Context, conversation string, through int64) (er
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }() // does nothing after Commit
+	defer func() { _ = tx.Rollback() }()
 	if _, err := tx.ExecContext(ctx, l.sql("UPDATE $T SET last_seq = ? WHERE conversation = ? AND seq = 0 AND last_seq < ?"), floor, conversation, floor); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int6
 	}
 	// With a request ID, the SDK can retry after a lost reply without skipping numbers.
 	var id [16]byte
-	_, _ = rand.Read(id[:]) // never fails
+	_, _ = rand.Read(id[:])
 	r, err := s.client.AllocN(ctx, client.Name(s.space, conversationID), size, client.WithRequestID(id))
 	return r.Prev, err
 }
@@ -90,8 +90,8 @@ func (s *Sequences) SetMinSeq(ctx context.Context, conversationID string, seq in
 	return s.mins.SetMinSeq(ctx, conversationID, seq)
 }
 
-// SetMinSeqs uses the method of that name if MinSeqs has one, and otherwise sets each value in
-// turn. After an error, some values may be set; the call is safe to retry.
+// SetMinSeqs sets min_seq for many conversations, in one batch if the MinSeqs store has a
+// SetMinSeqs method. After an error, some values may be set; the call is safe to retry.
 func (s *Sequences) SetMinSeqs(ctx context.Context, seqs map[string]int64) error {
 	if batch, ok := s.mins.(interface {
 		SetMinSeqs(context.Context, map[string]int64) error

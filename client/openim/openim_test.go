@@ -136,7 +136,6 @@ func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 	})
 }
 
-// batchingCache has SetMinSeqs, like OpenIM's Redis cache.
 type batchingCache struct {
 	mongo
 	batches int

@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// pickyStore never stores the body of draft 2, and counts the rows that are read.
+// pickyStore is a Store that rejects the body of the test's second message, and counts the rows
+// read.
 type pickyStore struct {
 	*Memory
 	refusal error
@@ -31,7 +32,8 @@ func (s *pickyStore) Range(ctx context.Context, conv string, after int64, limit 
 	return page, err
 }
 
-// sequential passes the ID of the most recently begun draft to the fake as its request ID.
+// sequential remembers the ID of the last draft passed to Begin, and gives it to the fake sequence
+// service as the request ID.
 type sequential struct {
 	*numbers
 	Store

@@ -10,17 +10,19 @@ import (
 // Chain tracks which numbers of one conversation a device has accounted for. It does no I/O, and is
 // not safe for concurrent use.
 type Chain struct {
-	// Every number up to done is accounted for. above holds the higher numbers that are accounted
-	// for, and never contains done+1.
+	// A number is accounted for once its message, or the reason that it has none, is known. All
+	// numbers <= c.done are accounted for. The c.above map holds the higher ones that are, and
+	// never contains c.done+1.
 	done  int64
 	above map[int64]link
-	// top is the highest number of any message seen; every lower number was issued or lies in a
-	// gap. told is the highest counter value that the service has reported. Until its message
-	// arrives, told may be the end of a gap that is not recorded yet.
+	// c.top is the highest number of any message seen. Every lower number was issued or lies in a
+	// gap. c.told is the highest counter value that the service has reported, which may be the end
+	// of a gap that is not recorded yet.
 	top, told int64
-	// blanks holds the accounted numbers that have no message, as ascending, disjoint ranges.
+	// blanks holds the numbers that are known to have no message, as ascending, disjoint ranges.
 	blanks []Blank
-	// strays holds the ranges that, according to the messages seen, may contain an unused number.
+	// strays holds the Message.Stray ranges seen so far. Each may contain a number that was issued
+	// but never used.
 	strays []Span
 }
 
@@ -28,9 +30,10 @@ type Chain struct {
 type link uint8
 
 const (
-	// linkNone proves nothing: the number is blank, or its message follows a gap.
+	// linkNone means that the preceding number may not have been issued, for example because it
+	// lies in a gap.
 	linkNone link = iota
-	// linkPrev proves that the preceding number was issued.
+	// linkPrev means that the preceding number was issued.
 	linkPrev
 )
 
@@ -60,7 +63,8 @@ type Blank struct {
 	Why Why
 }
 
-// Done returns the number up to which everything is accounted for.
+// Done returns the highest number up to which every number has a message or a known reason for
+// having none.
 func (c *Chain) Done() int64 { return c.done }
 
 // Top returns the highest number of any message seen.
@@ -69,7 +73,7 @@ func (c *Chain) Top() int64 { return c.top }
 // Tell records the conversation's last number, as reported by the service.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 
-// StartAfter marks every number up to floor that has no message yet as Purged.
+// StartAfter marks every number <= floor that has no message yet as Purged.
 func (c *Chain) StartAfter(floor int64) {
 	c.Tell(floor)
 	for _, open := range c.Open() {
@@ -126,8 +130,8 @@ func (c *Chain) advance() {
 	c.strays = slices.DeleteFunc(c.strays, func(s Span) bool { return s.To <= c.done })
 }
 
-// Open returns the numbers that are not accounted for and must be read from the store. Those above
-// Top may turn out never to have been issued.
+// Open returns the numbers whose messages must still be read from the store. Numbers above the
+// highest message seen may never have been issued.
 func (c *Chain) Open() (open []Span) {
 	from := c.done + 1
 	for _, n := range slices.Sorted(maps.Keys(c.above)) {
@@ -144,8 +148,8 @@ func (c *Chain) Open() (open []Span) {
 
 // Evidence is the input to Judge. The caller must gather its fields in the order listed.
 type Evidence struct {
-	// Upto is the number up to which no message is in flight any more. The store must have been
-	// read since that became true.
+	// Upto is the highest number up to which all senders have finished storing their messages. The
+	// caller must have read the store after they finished.
 	Upto int64
 	// Top is the value of Chain.Top.
 	Top int64
@@ -153,10 +157,11 @@ type Evidence struct {
 	Gaps []client.Gap
 }
 
-// Judge classifies the open numbers, and returns those that are Missing.
+// Judge decides why each number that Open returns has no message, and returns the numbers whose
+// messages were lost.
 //
-// A number above Top stays open unless it lies in a recorded gap, because the next message may
-// still declare a gap that contains it.
+// A number above the highest message seen stays undecided unless it lies in a recorded gap, because
+// the next message may still report a gap that contains it.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
@@ -174,7 +179,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.issued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// Even inside a gap, a message proves that the preceding number was issued.
+			// A message without a gap before it proves that the preceding number was issued, even
+			// if that number lies in a recorded gap.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.issued(Span{hole.To, hole.To})...)
@@ -189,12 +195,11 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 	return missing
 }
 
-// issued classifies numbers that were certainly issued as Stray or Missing, and returns the missing
-// ones.
+// classifyIssued marks numbers that were issued but have no message as Stray or Missing, and
+// returns the Missing ones.
 func (c *Chain) issued(s Span) (missing []Span) {
 	for s.Len() > 0 {
-		// Find the longest prefix of s that lies entirely inside or entirely outside the stray
-		// ranges.
+		// Find the longest prefix of s in which all numbers have the same classification.
 		part, why := s, Missing
 		for _, st := range c.strays {
 			if st.has(part.From) {
@@ -216,7 +221,7 @@ func (c *Chain) issued(s Span) (missing []Span) {
 	return missing
 }
 
-// fill accounts for the next numbers, which have no message.
+// fill records why the numbers in s have no message. The span must start at c.done+1.
 func (c *Chain) fill(s Span, why Why) {
 	if s.Len() < 1 {
 		return
@@ -231,8 +236,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank removes n from the blanks because its message has arrived after all. Void numbers stay
-// blank.
+// unblank removes n from the numbers without a message, because its message arrived late. A number
+// that the sender marked as unused is not removed.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {
@@ -267,10 +272,9 @@ func (c *Chain) Unread(read int64) int64 {
 	return n
 }
 
-// Badge estimates the unread count from the counter alone, for a conversation list that does not
-// load messages. It counts the numbers after the read position, excluding gaps. It therefore
-// includes void and stray numbers and omits the few messages inside gaps; opening the conversation
-// gives the exact count.
+// Badge estimates the unread count without loading messages, for example for a conversation list.
+// It counts the numbers after the read position, excluding gaps. The estimate includes numbers that
+// were issued but never used, and omits the few messages inside gaps. Unread gives the exact count.
 func Badge(current, read int64, gaps []client.Gap) int64 {
 	unread := Span{read + 1, current}
 	n := max(0, unread.Len())

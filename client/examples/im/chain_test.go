@@ -38,8 +38,8 @@ func drawHistory(t *rapid.T) *trueHistory {
 			next, floor, hole = to+1, to, &client.Hole{From: from, To: to}
 			continue
 		case "nobody", "nobody, and lost":
-			// The retry gets the next number and records the stray range, but its message may be
-			// lost too.
+			// The first attempt's number stays unused. The retry takes the next number, and its
+			// message may be lost too.
 			l.unused[next] = true
 			m.Stray = &Span{max(1, next-rapid.Int64Range(0, 3).Draw(t, "stray from")), next}
 			m.Seq, m.Prev, m.Hole = next+1, next, nil
@@ -122,7 +122,8 @@ func TestChainReportsExactlyTheLostMessagesAsMissing(t *testing.T) {
 			if missing(n) && !lost && !excused(n) {
 				t.Fatalf("%d is said to be missing: %+v", n, l)
 			}
-			// Inside a gap, only the following message proves that a number was issued.
+			// A lost message whose number lies in a gap is detectable only if the next message is
+			// stored.
 			found := n < top && (!l.declared(n) || l.has(n+1) && !slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n+1 && m.Hole != nil }))
 			if lost && found && !stray(n) && !missing(n) {
 				t.Fatalf("%d was lost, and is not missing: %+v", n, l)

@@ -12,8 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Device follows conversations for one screen. It is safe for concurrent use. Show and Lost are
-// called with the Device's lock held, so they must not call its methods.
+// Device receives the messages of conversations for one user interface. It is safe for concurrent
+// use. The Show and Lost callbacks run with the Device's lock held, so they must not call its
+// methods.
 type Device struct {
 	Numbers Numbers
 	Store   Store
@@ -30,13 +31,13 @@ type Device struct {
 	convs map[string]*conversationState
 }
 
-// conversationState is a device's state for one conversation.
 type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// awaited lists the drafts that were pending when upto was recorded. Any unstored message
-	// numbered up to upto is among them. upto is 0 if no such check is in progress.
+	// Before the device reports absent messages as lost, it waits for the drafts that could still
+	// supply them. The awaited field lists those drafts, and upto is the highest number being
+	// checked, or 0 if no check is in progress.
 	upto    int64
 	awaited []ID
 }
@@ -98,7 +99,6 @@ func (d *Device) Sync(ctx context.Context, convs ...string) error {
 	return err
 }
 
-// syncUpTo records a conversation's last number, and reads the missing messages up to it.
 func (d *Device) syncUpTo(ctx context.Context, conv string, current int64) error {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -110,8 +110,8 @@ func (d *Device) syncUpTo(ctx context.Context, conv string, current int64) error
 	return nil
 }
 
-// catchUp reads the missing messages from the store. It classifies the numbers that are still
-// absent once no pending draft can fill them.
+// catchUp reads the missing messages from the store. If some are still absent after the pending
+// drafts have finished, it determines whether they were lost.
 func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState) error {
 	f.syncing.Lock()
 	defer f.syncing.Unlock()
@@ -119,8 +119,8 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 		return err
 	}
 	if f.upto == 0 {
-		// Every draft that holds a number up to upto was recorded before the device saw that
-		// number.
+		// A sender records its draft before it takes a number, so Pending lists every unfinished
+		// draft whose number the device has seen.
 		d.mu.Lock()
 		upto := max(f.chain.top, f.chain.told)
 		d.mu.Unlock()
@@ -142,7 +142,7 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 		})
 	}
 	if len(f.awaited) > 0 {
-		return nil // wait for the pending drafts to end
+		return nil
 	}
 	if open, err := d.read(ctx, conv, f); !open || err != nil {
 		f.upto = 0
@@ -166,7 +166,7 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 	return nil
 }
 
-// read fetches the messages that the device lacks, and reports whether any numbers are still open.
+// read fetches the messages that the device lacks, and reports whether any are still absent.
 func (d *Device) read(ctx context.Context, conv string, f *conversationState) (open bool, err error) {
 	d.mu.Lock()
 	last := max(f.chain.done, f.chain.top)
@@ -177,7 +177,8 @@ func (d *Device) read(ctx context.Context, conv string, f *conversationState) (o
 			return false, err
 		}
 	}
-	// The floor is read last, so that a purge during the reads is not mistaken for a loss.
+	// Read the last purged number after the messages, so that a concurrent purge is not mistaken
+	// for a loss.
 	if store, ok := d.Store.(PurgingStore); ok && d.Behind(conv) > 0 {
 		floor, err := store.Floor(ctx, conv)
 		if err != nil {
@@ -208,8 +209,8 @@ func (d *Device) readSpan(ctx context.Context, conv string, f *conversationState
 	return nil
 }
 
-// StartAfter skips the messages up to floor, such as those from before a member joined: they are
-// neither read nor reported as missing. With a PurgingStore, purged history is skipped
+// StartAfter skips the messages with numbers <= floor, such as those from before a member joined.
+// They are neither read nor reported as missing. With a PurgingStore, purged history is skipped
 // automatically.
 func (d *Device) StartAfter(conv string, floor int64) {
 	f := d.conv(conv)

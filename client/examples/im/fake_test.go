@@ -26,7 +26,7 @@ type numbers struct {
 	window  map[ID]client.Result
 	since   time.Time
 	changed chan struct{}
-	// loseReply is called before each reply, and drops the reply by returning true.
+	// The loseReply hook runs before each reply. If it returns true, the reply is dropped.
 	loseReply func() bool
 	fail      error
 	calls     map[string]int
@@ -68,8 +68,8 @@ func (s *numbers) Alloc(ctx context.Context, key client.Key, _ ...client.CallOpt
 	return r, nil
 }
 
-// loseMachine clears the deduplication cache, and records a gap that starts at from and ends n
-// numbers after the key's counter.
+// loseMachine clears the deduplication cache, skips n numbers of the key, and records a gap that
+// ends at the last skipped number.
 func (s *numbers) loseMachine(key client.Key, from, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

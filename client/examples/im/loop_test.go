@@ -215,7 +215,7 @@ func TestFollowReceivesMessagesAndMakesNoCallsWhenIdle(t *testing.T) {
 		dev := newScreen(n, store)
 		rng := rand.New(rand.NewPCG(1, 1))
 		s := &Sender{Numbers: n, Store: store, Push: func(m Message) {
-			if rng.IntN(3) > 0 { // drop some pushes and duplicate the rest
+			if rng.IntN(3) > 0 {
 				dev.Push(m)
 				dev.Push(m)
 			}

@@ -48,7 +48,7 @@ func (s Span) Len() int64 { return s.To - s.From + 1 }
 
 func (s Span) has(n int64) bool { return s.From <= n && n <= s.To }
 
-// intersect returns the overlap of two spans. Its Len is not positive if they are disjoint.
+// intersect returns the overlap of two spans, which has Len() <= 0 if they are disjoint.
 func (s Span) intersect(o Span) Span { return Span{max(s.From, o.From), min(s.To, o.To)} }
 
 // Space is the space that holds the conversations' counters. Every cluster has it by default.

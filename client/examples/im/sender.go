@@ -19,16 +19,17 @@ type Numbers interface {
 	WatchKeys(ctx context.Context, keys []client.Key, f func(client.KeyNews)) error
 }
 
-// Sender numbers and stores messages. It is safe for concurrent use.
+// Sender assigns sequence numbers to messages and stores them. It is safe for concurrent use.
 type Sender struct {
 	Numbers Numbers
 	Store   Store
-	// Push, if not nil, is called with each stored message, to deliver it to online devices.
-	// Delivery may fail, because devices detect and fetch missed messages.
+	// Push, if not nil, is called with each stored message, to deliver it to online devices. A
+	// failed delivery is harmless, because devices detect and fetch missed messages.
 	Push func(Message)
-	// Skew is the maximum difference between the clock that sets Begun.At and the AllocSvrs'
-	// clocks; 0 means 1 s. A larger value marks more numbers as stray after a machine loss. Too
-	// small a value can report unused numbers as missing messages.
+	// Skew is the maximum difference between the message store's clock (Begun.At) and the
+	// AllocSvrs' clocks; 0 means 1 s. If it is too small, unused numbers can be reported as lost
+	// messages. If it is too large, more numbers are treated as possibly unused after a machine
+	// loss.
 	Skew time.Duration
 }
 
@@ -36,14 +37,13 @@ const (
 	// convBytesMax is the maximum length of a key's name.
 	convBytesMax = 128
 	defaultSkew  = time.Second
-	// The delay between attempts doubles from retryFirst to retryLongest.
 	retryFirst   = 20 * time.Millisecond
 	retryLongest = time.Second
 )
 
-// Send numbers and stores a draft. It retries until ctx ends or a failure is permanent. The draft
-// then stays pending, and Send or Resume can continue it in this or another process, even after
-// this process has died.
+// Send assigns a number to a draft and stores it as a message. It retries until ctx ends or a
+// failure is permanent. After a failure the draft stays pending, and any process can finish it with
+// Send or Resume.
 //
 // If the store returns ErrRejected, the draft is abandoned and Send returns ErrAbandoned.
 func (s *Sender) Send(ctx context.Context, d Draft) (Message, error) {
@@ -53,9 +53,9 @@ func (s *Sender) Send(ctx context.Context, d Draft) (Message, error) {
 // ErrAbandoned reports a draft that was given up. To send its text after all, use a new ID.
 var ErrAbandoned = errors.New("abandoned")
 
-// Abandon gives up a draft that Send could not finish. It stores a void message under the
-// draft's number, so that readers neither wait for it nor report a loss. If the draft
-// turns out to be stored, it stays, and the result is not Void.
+// Abandon gives up a draft that Send could not finish. It stores an empty placeholder
+// (Message.Void) under the draft's number, so that readers neither wait for the message nor report
+// it as lost. If the message was already stored, Abandon keeps and returns it.
 func (s *Sender) Abandon(ctx context.Context, d Draft) (Message, error) {
 	return s.finish(ctx, d, func(ctx context.Context, d Draft) (Message, error) {
 		m, stored, err := s.begin(ctx, d)
@@ -66,7 +66,6 @@ func (s *Sender) Abandon(ctx context.Context, d Draft) (Message, error) {
 	})
 }
 
-// finish validates a draft and repeats a step until it succeeds.
 func (s *Sender) finish(ctx context.Context, d Draft, step func(context.Context, Draft) (Message, error)) (m Message, err error) {
 	if d.ID == (ID{}) {
 		return Message{}, errors.New("a message without an id cannot be sent again: give it a UUID on the device that wrote it")
@@ -84,7 +83,6 @@ func (d Draft) failed(err error) error {
 	return fmt.Errorf("message %s of conversation %q: %w", d.ID, d.Conv, err)
 }
 
-// attempt tries once to number, store and push a draft.
 func (s *Sender) attempt(ctx context.Context, d Draft) (Message, error) {
 	m, stored, err := s.begin(ctx, d)
 	abandoned := ErrAbandoned
@@ -106,7 +104,6 @@ func (s *Sender) attempt(ctx context.Context, d Draft) (Message, error) {
 	return m, nil
 }
 
-// begin records a draft and numbers it, unless its message is already stored.
 func (s *Sender) begin(ctx context.Context, d Draft) (m Message, stored bool, err error) {
 	begun, err := s.Store.Begin(ctx, d)
 	if err != nil {
@@ -166,14 +163,12 @@ func (s *Sender) Resume(ctx context.Context) error {
 	return errors.Join(failures, err)
 }
 
-// permanent reports whether retrying cannot help.
 func permanent(err error) bool {
 	var taken *TakenError
 	return errors.As(err, &taken) || errors.Is(err, ErrAbandoned) || errors.Is(err, ErrRejected) ||
 		errors.Is(err, client.ErrInvalidArgument) || errors.Is(err, client.ErrExhausted) || errors.Is(err, client.ErrUnauthorized)
 }
 
-// retryUntilDone calls try until it succeeds, fails permanently, or ctx ends.
 func retryUntilDone(ctx context.Context, try func() error) error {
 	pause := retryFirst
 	for {

@@ -37,7 +37,8 @@ func run(out io.Writer, server, token string) error {
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
-	// The shipped clients default to gRPC. An Ids client that you generate needs the option.
+	// The clients in this repository default to gRPC. If you generate your own Ids client, it needs
+	// WithTransportProtocol.
 	options := []client.Option{client.WithHostPorts(server), client.WithTransportProtocol(transport.GRPC)}
 
 	seqClient, err := seq.NewClient("seqsvr", options...)

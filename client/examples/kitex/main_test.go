@@ -52,7 +52,6 @@ func TestShippedClients(t *testing.T) {
 	must(t, run(&out, addr, ""))
 	checkOutput(t, out.String(), 1)
 
-	// The shipped clients need no option other than the address.
 	at := client.WithHostPorts(addr)
 	idsClient, seqClient, adminClient := ids.MustNewClient("seqsvr", at), seq.MustNewClient("seqsvr", at), setadmin.MustNewClient("seqsvr", at)
 	defer runtime.KeepAlive(seqClient) // Kitex closes the streams of a client that is garbage-collected.

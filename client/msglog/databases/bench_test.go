@@ -73,7 +73,8 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// appendWithCounterRow is the fastest form of the alternative: one statement, and so one round trip.
+// appendWithCounterRow is the benchmark's baseline. It increments a counter row and inserts the
+// message in one statement.
 func appendWithCounterRow(ctx context.Context, db *sql.DB, room, id string, body []byte) error {
 	_, err := db.ExecContext(ctx, `WITH counter AS (
 		INSERT INTO counters VALUES ($1, 1) ON CONFLICT (conversation) DO UPDATE SET seq = counters.seq + 1 RETURNING seq)

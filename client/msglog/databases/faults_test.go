@@ -49,7 +49,6 @@ var tables = []struct {
 
 var rooms = []string{"1", "2"}
 
-// appConfig is given to an application process in the environment.
 type appConfig struct {
 	Database database
 	Servers  []string
@@ -57,7 +56,6 @@ type appConfig struct {
 
 const appVariable = "MSGLOG_TEST_APP"
 
-// bin is the directory that buildBinaries writes to.
 var bin string
 
 var buildBinaries = sync.OnceValue(func() error {
@@ -93,7 +91,8 @@ func (a *afterAlloc) Alloc(ctx context.Context, key client.Key, opts ...client.C
 	return r, err
 }
 
-// serveApp appends a message for each request on the inherited listener, with the fault that it names.
+// serveApp serves HTTP on the inherited listener. Each request appends a message and may name a
+// fault to inject.
 func serveApp(config string) error {
 	var cfg appConfig
 	if err := json.Unmarshal([]byte(config), &cfg); err != nil {
@@ -115,8 +114,8 @@ func serveApp(config string) error {
 		}
 		allocator := &afterAlloc{Client: numbers, fault: func(seq int64) {
 			dieAt("killed before the insert")
-			// Stall until a reader has voided the number. The wait is bounded, because voiding
-			// needs a later message.
+			// Stall until a reader has marked the number as unused. A reader does so only if a
+			// later message exists, so the wait has a timeout.
 			for start := time.Now(); fault == "late" && time.Since(start) < 10*grace; {
 				voided := db.QueryRow(fmt.Sprintf("SELECT seq FROM %s WHERE conversation = '%s' AND seq = %d", table, room, seq)).Scan(&seq) == nil
 				if time.Sleep(grace); voided {
@@ -143,7 +142,6 @@ func serveApp(config string) error {
 	}))
 }
 
-// startApp keeps an application process running, and returns its URL.
 func startApp(t *testing.T, cfg appConfig, kills *atomic.Int64) string {
 	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	must(t, err)
@@ -204,7 +202,6 @@ func send(ctx context.Context, apps []string, message url.Values) (seq int64, er
 	return 0, cmp.Or(err, ctx.Err())
 }
 
-// follow reads a conversation until it has caught up after the writers have finished.
 func follow(ctx context.Context, messages *msglog.Log, room string, limit int, finished *atomic.Bool) (history []string, err error) {
 	for cursor := int64(0); ; {
 		last := finished.Load()
@@ -326,7 +323,6 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 	})
 }
 
-// loseOwner ends the AllocSvr that serves a key, as the loss of its machine would.
 func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 	c, err := client.Dial(t.Context(), p.Addrs())
 	must(t, err)

@@ -26,7 +26,6 @@ func (s *script) Alloc(context.Context, client.Key, ...client.CallOption) (clien
 	return client.Result{First: n, Count: 1, Prev: n - 1}, nil
 }
 
-// room is one conversation, named after its test.
 type room struct {
 	*testing.T
 	db  *sql.DB
@@ -40,8 +39,8 @@ func (r room) log(numbers ...int64) *msglog.Log {
 	return log
 }
 
-// append appends a message with an allocator that returns numbers, and checks that it is stored
-// under want.
+// append appends a message while the allocator returns the given numbers, and checks the number
+// under which it is stored.
 func (r room) append(id string, want int64, numbers ...int64) {
 	r.Helper()
 	if got, err := r.log(numbers...).Append(r.Context(), r.Name(), id, []byte(id+"\x00\xff")); err != nil || got.Seq != want {
@@ -49,7 +48,7 @@ func (r room) append(id string, want int64, numbers ...int64) {
 	}
 }
 
-// reads checks the history after a cursor, in pages of several sizes, without seqsvr.
+// reads checks that Read returns the expected messages after a cursor, with several page sizes.
 func (r room) reads(after int64, want string) {
 	r.Helper()
 	for _, limit := range []int{2, 1, msglog.MaxLimit} {

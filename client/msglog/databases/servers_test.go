@@ -78,8 +78,8 @@ func startMariaDB(t testing.TB) database {
 	return d
 }
 
-// server runs the database binaries in bin on a private directory. It drops root privileges,
-// because they refuse to run as root.
+// server runs a database server in a private directory. It drops root privileges, because the
+// databases refuse to run as root.
 type server struct {
 	t        testing.TB
 	bin, dir string

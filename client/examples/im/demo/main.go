@@ -140,7 +140,6 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	return err
 }
 
-// write sends the demo's messages, with one goroutine per person.
 func (d *demo) write(ctx context.Context, sender *im.Sender) error {
 	var left atomic.Int64
 	left.Store(int64(d.messages))
@@ -159,7 +158,6 @@ func (d *demo) write(ctx context.Context, sender *im.Sender) error {
 	return errors.Join(errs...)
 }
 
-// settle waits until a device has accounted for every conversation's last message.
 func (d *demo) settle(ctx context.Context, device *im.Device, last map[string]int64) error {
 	for conv, seq := range last {
 		for device.Done(conv) < seq {

@@ -95,7 +95,7 @@ func chat(ctx context.Context, messages *msglog.Log, numbers *client.Client, out
 	var writers errgroup.Group
 	for _, name := range []string{"Ann", "Bo", "Chen", "Dee"} {
 		writers.Go(func() (err error) {
-			id := rand.Text() // chosen by the sender's device, which sends it twice here
+			id := rand.Text() // the message is sent twice with this ID, and stored once
 			for i := 0; i < 2 && err == nil; i++ {
 				_, err = messages.Append(ctx, room, id, []byte("Hello from "+name))
 			}
