@@ -47,7 +47,7 @@ func checkCommand() *cobra.Command {
 	return c
 }
 
-// checkHistory checks a history. A run succeeds only if every requested fault was injected.
+// checkHistory looks for violations, and also fails the run if a requested fault was not injected.
 func checkHistory(h *history.History, o check.Options) *check.Report {
 	r := check.Check(h, o)
 	if r.Simulation = h.Simulation; r.Simulation != nil {
@@ -83,8 +83,6 @@ func show(w io.Writer, r *check.Report, output string) error {
 	return table(w, r)
 }
 
-// reportViolations prints the violations and skipped faults, and returns an error that sets the
-// exit code.
 func reportViolations(w io.Writer, r *check.Report) error {
 	if r.OK {
 		return nil

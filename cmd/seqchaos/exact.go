@@ -14,12 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// exactSpace is added by --exact, and is never switched.
+// exactSpace is the space that --exact adds. It stays in exact mode for the whole run.
 var exactSpace = terms.Space{ID: 3, Name: "chat", Kind: terms.KindName}
 
 const (
-	switchFault = "switch-space"
-	// switchPauseMax is the longest time between two switches.
+	switchFault    = "switch-space"
 	switchPauseMax = 2 * time.Second
 )
 
@@ -29,8 +28,8 @@ func addExactSpace(ctx context.Context, stores []string) error {
 	return putSpace(ctx, stores, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: exactSpace.Name, Kind: exactSpace.Kind.String(), Exact: true}})
 }
 
-// switchSpaces switches the default spaces between ordinary and exact until ctx is done. It runs
-// concurrently with the faults, so that they also hit a switch in progress.
+// switchSpaces toggles exact mode on the default spaces until ctx is done. It runs concurrently
+// with fault injection, so that faults also occur during a mode change.
 func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *history.Recorder) {
 	rng, spaces := rand.New(rand.NewPCG(seed, 2)), terms.DefaultSpaces()
 	for notify.Pause(ctx, time.Duration(rng.Int64N(int64(switchPauseMax)))) {
@@ -42,7 +41,6 @@ func switchSpaces(ctx context.Context, stores []string, seed uint64, rec *histor
 	}
 }
 
-// putSpace asks the stores in turn until one confirms the request or ctx is done.
 func putSpace(ctx context.Context, stores []string, q *seqpb.SpaceAddRequest) error {
 	try := func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)

@@ -27,7 +27,6 @@ type machines struct {
 
 var _ faults.Machines = (*machines)(nil)
 
-// start starts the cluster; sandboxed gives each node a network namespace.
 func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*cluster.Processes, faults.Cluster, error) {
 	o := cluster.ProcessOptions{
 		Bin: f.bin, Dir: filepath.Join(dir, "cluster"), Sets: f.sets, Stores: f.stores, Allocs: f.allocs, LeaseTTL: f.leaseTTL,

@@ -38,13 +38,12 @@ type runFlags struct {
 	seed                          uint64
 	report, bin, output, logLevel string
 
-	// can and skipped split the requested faults by whether they can be injected. unserved holds
-	// the parsed --limit values.
+	// f.can lists the requested faults that this machine can inject, and f.skipped lists the rest.
+	// f.unserved holds the parsed --limit values.
 	can, skipped []string
 	unserved     map[string]time.Duration
 }
 
-// drive adds the flags and the action that make the root command run a cluster.
 func drive(c *cobra.Command) {
 	var f runFlags
 	c.Example = `  seqchaos --duration 60s --report ./chaos-report
@@ -175,7 +174,6 @@ func saveReport(r *check.Report, path string) error {
 	return errors.Join(r.WriteJSON(file), file.Close())
 }
 
-// play runs the cluster, the clients and the faults, and returns the clients' history.
 func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *zap.Logger) (*history.History, error) {
 	p, nodes, err := f.start(ctx, dir, sandboxed)
 	if err != nil {
@@ -225,7 +223,6 @@ func (f *runFlags) play(ctx context.Context, dir string, sandboxed bool, log *za
 	return rec.History(), nil
 }
 
-// findBinaries returns the directory of the server binaries, building them if necessary.
 func (f *runFlags) findBinaries(ctx context.Context, dir string) (string, error) {
 	if f.bin != "" {
 		return f.bin, nil
@@ -260,8 +257,8 @@ func (f *runFlags) dial(ctx context.Context, addrs []string) (targets []load.Tar
 	return targets, closeAll, nil
 }
 
-// half returns the ranges that the migrate fault moves: the lower half of the uids and of the name
-// positions.
+// half returns the key ranges that the migration fault moves between Sets: the lower half of each
+// space.
 func (f *runFlags) half() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	half := []sets.Range{{Space: spaces[0].ID, Last: terms.Position(uidOf(f.keys / 2))}, {Space: spaces[1].ID, Last: 1<<63 - 1}}

@@ -22,8 +22,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Two stages of a run need a process of their own. For those, seqchaos starts itself with
-// the same arguments and with stageEnv set, and reads the history that the child saves.
+// The sandbox and simulator stages each need their own process. seqchaos re-executes itself with
+// the same arguments and with stageEnv set, and then reads the history that the child saved.
 const (
 	stageEnv       = "SEQCHAOS_STAGE"
 	stageSandbox   = "sandbox"
@@ -57,7 +57,8 @@ func (f *runFlags) plan() error {
 	return nil
 }
 
-// inject runs all stages and lists every requested fault that did not happen as skipped.
+// inject runs all stages. Requested faults that were not injected are listed in the history's
+// Skipped field.
 func (f *runFlags) inject(ctx context.Context, dir string, log *zap.Logger) (h *history.History, err error) {
 	h = &history.History{}
 	if len(f.can) > 0 || len(f.faults) == 0 {

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 )
 
-// terminalWith returns a pseudo-terminal on which a line was typed.
 func terminalWith(t *testing.T, line string) *os.File {
 	open := func(path string) *os.File {
 		f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY, 0)

@@ -19,7 +19,7 @@ func golden(t *testing.T, server string, cases []struct{ args, want string }) {
 	for _, c := range cases {
 		code, out, errs := ctl(server, strings.Fields(c.args)...)
 		for again := 0; again < 5 && (strings.Contains(out, `"in_holes":-1`) || strings.Contains(out, "could not say")); again++ {
-			code, out, errs = ctl(server, strings.Fields(c.args)...) // the gap lookup timed out on a busy machine
+			code, out, errs = ctl(server, strings.Fields(c.args)...) // retry, because the gap lookup can time out on a busy machine
 		}
 		if code != 0 || out != c.want || errs != "" {
 			t.Errorf("%s: exit %d, stderr %q\n got: %s\nwant: %s", c.args, code, errs, out, c.want)
@@ -78,7 +78,7 @@ func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 var usageErrors = []struct {
 	args []string
 	says string
-	// server is set if only a server can detect the mistake.
+	// The server field is true if only a server can detect the mistake.
 	server bool
 }{
 	{args: []string{"alloc", "-1"}, says: "a uid is never negative"},
@@ -153,7 +153,7 @@ func TestUsageErrorsAreDetectedWithoutServer(t *testing.T) {
 		if c.server {
 			want = 1
 		}
-		// ctl puts --server first, so that a case's own --server overrides it.
+		// The ctl helper passes its --server flag first, so a test case can override it.
 		if code, _, errs := ctl("127.0.0.1:1", c.args...); code != want {
 			t.Errorf("%q: exit %d, want %d: %s", c.args, code, want, errs)
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// cutoverRig is a test cluster and the redis-server that it migrates from.
 type cutoverRig struct {
 	t         *testing.T
 	server    string
@@ -61,8 +60,8 @@ func (r *cutoverRig) fails(line, reason string) {
 	}
 }
 
-// replies runs a Redis command and checks the reply. A value must equal want, and an error must
-// contain it.
+// expectReply runs a Redis command, and checks that its value equals the expected text or that its
+// error contains that text.
 func (r *cutoverRig) replies(c *redis.Client, command, want string) {
 	r.t.Helper()
 	var args []any

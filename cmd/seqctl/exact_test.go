@@ -15,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// exactCluster is a cluster whose space conv is exact.
 type exactCluster struct {
 	*cluster.Cluster
 	t   *testing.T

@@ -22,7 +22,6 @@ func startImportTarget(t *testing.T) cluster.Endpoints {
 	}}).Endpoints()
 }
 
-// redisReply runs a command and returns its reply, or its error, as text.
 func redisReply(t *testing.T, addr string, db int, command string) string {
 	c := redis.NewClient(&redis.Options{Addr: addr, DB: db, ReadTimeout: time.Minute})
 	defer c.Close()

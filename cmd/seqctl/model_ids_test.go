@@ -17,8 +17,8 @@ type modelGenerator struct {
 	close func()
 }
 
-// replaceGenerators simulates a new application process: it starts new ID generators and runs them
-// alongside the old ones, which may hold claims that the cluster has lost.
+// replaceGenerators simulates a new application process. It starts new ID generators and also keeps
+// using the old ones, whose reserved ID ranges the cluster may have forgotten.
 func (m *model) replaceGenerators() {
 	sdk, err := client.Dial(m.ctx, m.cluster.Addrs(), client.WithBudget(modelTimeout), client.WithTokenSource(func() string { return *m.generatorToken.Load() }))
 	m.must(err)
@@ -38,7 +38,7 @@ func (m *model) replaceGenerators() {
 		{"session", func(ctx context.Context) (any, error) { return sessions.Next(ctx, 1, 1) }, sessions.Close},
 		{"timeslot", func(ctx context.Context) (any, error) { return slots.Next(ctx, m.began) }, func() { slots.Close(); _ = sdk.Close() }},
 	}
-	m.closeGenerators(old) // closed generators make no new claims, but can use existing ones
+	m.closeGenerators(old) // a closed generator can still issue the IDs that it has reserved
 	for range 5 {
 		m.checkIDs(m.generators, 1)
 		for _, g := range old {
@@ -55,8 +55,8 @@ func (m *model) closeGenerators(all []modelGenerator) {
 	}
 }
 
-// burstIDs generates many IDs of one kind. It excludes time slots, because a restore assumes that
-// no second was more than half full.
+// burstIDs generates many IDs of one kind. It omits time-slot IDs, which stay unique across a
+// restore only if at most half of each second's IDs were used.
 func (m *model) burstIDs() {
 	kind := rapid.IntRange(0, 2).Draw(m.t, "kind")
 	m.checkIDs(m.generators[kind:kind+1], 20_000)

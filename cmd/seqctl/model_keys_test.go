@@ -17,11 +17,11 @@ type modelKey struct {
 	space, name string
 	// high is the highest number that was issued or seeded.
 	high int64
-	// seeded is the number of seeded values, which must count as unread. saved is seeded as of the
-	// newest backup.
+	// k.seeded is how many numbers were imported as already issued, and so must count as unread.
+	// k.saved is its value at the newest backup.
 	seeded, saved int64
-	// known is true if the counter equals high, because no recovery has advanced it since the last
-	// allocation.
+	// k.known is true if the counter is known to equal k.high. It is false from a recovery until
+	// the next allocation.
 	known bool
 }
 
@@ -35,7 +35,8 @@ type modelRequest struct {
 	// earlier holds the results that this request got before it dropped out of the deduplication
 	// cache.
 	earlier []int64
-	// committed is true if the key's space has been exact since the request, and no data was lost.
+	// committed is true if a retry must be deduplicated: the key's space has been in exact mode
+	// since the request, and no data was lost.
 	committed bool
 }
 
@@ -69,8 +70,8 @@ func (m *model) allocateFrom(k *modelKey, count int64) {
 	m.request, k.known = q, true
 }
 
-// retry repeats the last allocation. The result must be a replay, unless the reply shows that the
-// deduplication cache does not reach back far enough.
+// retry repeats the last allocation with the same request ID. It must get the same numbers, unless
+// the reply shows that the request is older than the deduplication cache.
 func (m *model) retry() {
 	q := m.request
 	if q == nil {

@@ -70,7 +70,6 @@ func (m *model) addUser() {
 	m.connect()
 }
 
-// checkUsers verifies that every node accepts each token, and nothing else.
 func (m *model) checkUsers() {
 	if len(m.tokens) == 0 {
 		return
@@ -91,7 +90,6 @@ func (m *model) checkUsers() {
 	}
 }
 
-// cutover takes the next step of a migration from Redis.
 func (m *model) cutover() {
 	switch {
 	case m.old == nil:
@@ -139,8 +137,8 @@ func (m *model) backup() {
 	}
 }
 
-// beginDisaster limits a run to two disasters, because each one halves the ID generators' pools for
-// two minutes.
+// beginDisaster limits a run to two disaster recoveries, because each one halves the ID generators'
+// capacity for two minutes.
 func (m *model) beginDisaster() {
 	if m.disasters == 2 {
 		m.t.Skip("enough disasters")
@@ -201,7 +199,7 @@ func (m *model) restore() {
 func (m *model) restoreInPlace() {
 	m.backUpIfAdvised()
 	if rapid.Bool().Draw(m.t, "switch") {
-		m.switchSpace() // the restore must not undo the switch
+		m.switchSpace() // the restore must keep the space's new mode
 	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
 		m.runRestore("")
@@ -221,7 +219,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // forces a range reservation, which exposes the rollback
+	m.allocateFrom(k, 100_000) // makes the owner contact the store, which will then detect its rollback
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

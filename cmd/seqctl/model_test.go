@@ -26,8 +26,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// TestModel runs random sequences of public operations on a cluster of two Sets.
-// A new feature adds an action here, and its probe to model.check.
+// TestModel runs random sequences of public operations on a cluster of two Sets. To cover a new
+// feature, add an action here and check its invariant in model.check.
 func TestModel(t *testing.T) {
 	testenv.Long(t)
 	defaults := map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.steps": "30", "rapid.nofailfile": "true"}
@@ -74,10 +74,9 @@ func TestModel(t *testing.T) {
 
 // model is a test cluster and the state that its clients and operator expect it to have.
 type model struct {
-	t   *rapid.T
-	ctx context.Context
-	dir string
-	// serial makes names unique.
+	t      *rapid.T
+	ctx    context.Context
+	dir    string
 	serial int
 
 	cluster     *cluster.Cluster
@@ -86,8 +85,8 @@ type model struct {
 	port, old   *redis.Client
 
 	keys []*modelKey
-	// exact marks the spaces that are exact now, and savedExact those that were exact in the newest
-	// backup.
+	// m.exact holds the spaces that are in exact mode now. m.savedExact holds those that were in
+	// exact mode at the newest backup.
 	exact, savedExact map[string]bool
 	request           *modelRequest
 	generators        []modelGenerator
@@ -96,8 +95,8 @@ type model struct {
 	// tokens are the users' tokens. The first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]
-	// migrating is the key of the latest cutover. side is where that key is allocated: "redis",
-	// "here", or "" once the cutover has ended.
+	// m.migrating is the key used in the latest Redis cutover. m.side names the system that
+	// allocates it: "redis", "here" (seqsvr), or "" after the cutover.
 	migrating *modelKey
 	side      string
 	backups   []string
@@ -186,7 +185,6 @@ func (m *model) must(err error) {
 	}
 }
 
-// eventually retries a call that the cluster may refuse while a change propagates.
 func (m *model) eventually(try func() error) {
 	m.t.Helper()
 	err := try()
@@ -247,7 +245,6 @@ func (m *model) awaitOpen() answers.Status {
 	return m.awaitStatus(func(s *answers.Set) bool { return s.Closed == "" && s.ClusterVersion >= state.MaxVersion })
 }
 
-// check verifies all invariants. It runs after every step.
 func (m *model) check() {
 	m.checkSpaces()
 	m.checkKeys()

@@ -63,7 +63,6 @@ func scripted(t *testing.T, r replies) *script {
 	return s
 }
 
-// asked returns the requests received so far.
 func (s *script) asked() []any {
 	s.mu.Lock()
 	defer s.mu.Unlock()

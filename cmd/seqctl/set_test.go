@@ -24,8 +24,6 @@ func twoSets() *seqpb.SetListReply {
 	}, Unassigned: []string{"conv:0-10"}}
 }
 
-// moveAt returns the status of a 100-key migration in the given state, with the given number of
-// keys copied.
 func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 	m := &seqpb.MoveStatus{
 		Id: 3, From: "s1", To: "s2", Ranges: []string{"uid:0-1000"}, State: state, Keys: keys, KeysTotal: 100, Parts: 2,
@@ -37,8 +35,8 @@ func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 	return m
 }
 
-// migrationReplies scripts a migration: SetMove returns began, and successive polls return the
-// statuses in then.
+// migrationReplies returns fake replies for a migration: the first status answers SetMove, and the
+// others answer successive polls.
 func migrationReplies(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replies {
 	r := replies{"SetMove": {&seqpb.SetMoveReply{Move: began}}}
 	for _, m := range then {
@@ -195,7 +193,8 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 	}
 }
 
-// A reply lost between two servers is an unknown result, not a refusal by the first server.
+// If a server forwards a request and the reply is lost, seqctl must treat the outcome as unknown
+// instead of as a refusal.
 func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
 	if !leaderconn.Passing(nil, lost, true) || leaderconn.Passing(nil, lost, false) {

@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// watching is a watch-keys command that runs until the test interrupts it.
 type watching struct {
 	t     *testing.T
 	out   lines
@@ -46,7 +45,6 @@ func (w *watching) next() string {
 	return ""
 }
 
-// interrupt stops the command as Ctrl-C would, and checks that it exits cleanly.
 func (w *watching) interrupt() {
 	w.t.Helper()
 	w.end()
@@ -72,8 +70,8 @@ func (w *watching) want(key string, current int64) {
 	}
 }
 
-// provokeMissedValues advances a key without reading the output, until the command prints a line
-// that contains says. It returns that line.
+// provokeMissedValues advances a key faster than the output is read, until the command prints a
+// line with the given text. It returns that line.
 func (w *watching) provokeMissedValues(cl *client.Client, key client.Key, says string) (missed string) {
 	w.t.Helper()
 	for n := int64(1e9); missed == ""; {
@@ -138,8 +136,8 @@ func TestWatchKeysPrintsHumanReadableLines(t *testing.T) {
 	}
 }
 
-// The watch keeps retrying these keys, so it does not end. One error line may cover several keys
-// that failed together.
+// The command keeps running and retries keys that it cannot watch. One error line may cover several
+// keys.
 func TestWatchKeysReportsUnwatchableKeysOnStderr(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

@@ -198,7 +198,8 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		case serr := <-stopped:
 			err = errors.Join(err, serr)
 		case <-second.Done():
-			// Nothing is lost: the state is in --data, and the counters in their arenas.
+			// A forced exit loses nothing, because the data directory and the arenas outlive the
+			// process.
 			err = errors.Join(err, cli.ErrForced)
 		}
 	}()

@@ -108,7 +108,7 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	if err != nil || len(left) != 0 {
 		t.Errorf("left behind: %v %v", left, err)
 	}
-	// Other packages' tests use shared memory at the same time.
+	// Check only this cluster's files, because other tests use shared memory at the same time.
 	if own := newShm(shmDir, dirs[0]); own != nil {
 		if left, err := filepath.Glob(own.base + "*"); err != nil || len(left) != 0 {
 			t.Errorf("left in shared memory: %v %v", left, err)
@@ -116,8 +116,8 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	}
 }
 
-// wantSteps waits until the status, which heartbeats update, shows one range reservation of the
-// minimum adaptive step.
+// wantSteps waits until the status shows exactly one range reservation, of the minimum size. The
+// status lags by a heartbeat.
 func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Admin(d.listen)

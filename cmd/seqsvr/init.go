@@ -23,11 +23,10 @@ import (
 
 const maxInitNodes = 9
 
-// initPlan holds the arguments of seqsvr init.
 type initPlan struct {
 	out, data, cluster string
-	// set is empty for the first Set. For any other Set, directory lists the nodes of the first
-	// Set.
+	// p.set names an additional Set to create, and p.directory then lists the nodes of the
+	// cluster's first Set. Both are empty for the first Set.
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string
@@ -127,13 +126,13 @@ func (p *initPlan) parseNodes(texts []string) error {
 	return nil
 }
 
-// sharedOptions are kept with the certificate authority, as the defaults for nodes that join later.
+// sharedOptions are saved next to the certificate authority, as the defaults for nodes that join
+// later.
 type sharedOptions struct {
 	Data  string   `json:"data"`
 	Hosts []string `json:"hosts"`
 }
 
-// newCluster is false if the nodes are added to the cluster that --out describes.
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
 
 func (p *initPlan) inherit(fs *pflag.FlagSet) error {

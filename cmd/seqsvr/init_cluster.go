@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 )
 
-// firstSet is the default of the set setting, which the first init leaves unchanged.
+// firstSet is the default Set name, which a cluster's first Set uses.
 const firstSet = "s1"
 
 // serverLine is the line of admin/env that lists the nodes of the first Set.
@@ -59,7 +59,7 @@ func (p *initPlan) findDirectory() error {
 	return nil
 }
 
-// addServers puts nodes that join the first Set at the front of the administrator's addresses.
+// addServers prepends the new nodes' addresses to SEQ_SERVER in the admin/env file.
 func (p *initPlan) addServers() error {
 	env, err := files.ReadSettings(p.envPath())
 	if errors.Is(err, os.ErrNotExist) {

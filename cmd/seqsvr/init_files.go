@@ -150,8 +150,8 @@ func (p *initPlan) nodeFolder(ca *certs.Authority, n plannedNode) (folder, error
 	return folder{configFile: yaml.Bytes(), n.Name + ".crt": pem.Cert, n.Name + ".key": pem.Key}, err
 }
 
-// joinTargets returns the join setting of node n. It includes the other new nodes, so that n does
-// not depend on a single machine later.
+// joinTargets returns the addresses through which node n joins the cluster. They include the other
+// new nodes, so that n can rejoin later even if the original node is down.
 func (p *initPlan) joinTargets(n plannedNode) []string {
 	targets := slices.Clone(p.join)
 	for _, other := range p.nodes {

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
-// expect runs a command line and checks its exit status and output.
 func expect(t *testing.T, code int, line string, want ...string) {
 	t.Helper()
 	var out bytes.Buffer

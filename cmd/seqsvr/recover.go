@@ -187,8 +187,8 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// A recovered node that has not run yet has no log entry with a timestamp, so use the time of
-	// its last recovery.
+	// The data's age normally comes from its last log entry. A node that has not run since a
+	// recovery has no such entry, so use the time of that recovery.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}
@@ -207,8 +207,8 @@ func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, er
 	return restores.Estimate(source.PeakRate(), age), err
 }
 
-// journalPaths returns a file path in each directory that holds backups older than this recovery.
-// The restore journals are kept in those directories.
+// journalPaths returns one file path in each backup directory. A restore journal is kept next to
+// each of these paths.
 func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
@@ -219,9 +219,9 @@ func (r *recovery) journalPaths() (paths []string) {
 	return paths
 }
 
-// newestBootstrapID returns the bootstrap ID that the recovered Set must supersede. The ID of an
-// earlier recovery in this directory takes precedence, so that the result does not depend on the
-// clock.
+// newestBootstrapID returns the Set's newest known bootstrap ID, from the backup or the data
+// directory. The recovered Set's ID must supersede it, even if the clock was set back after an
+// earlier recovery.
 func (r *recovery) newestBootstrapID(source *backup.Summary) string {
 	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
 	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {

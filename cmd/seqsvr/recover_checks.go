@@ -99,7 +99,6 @@ func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state
 	return nil
 }
 
-// askAll calls all addresses at once, and returns the replies of those that answer.
 func askAll[R any](ctx context.Context, addrs []string, ask func(context.Context, string) (*R, error)) []*R {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

@@ -41,7 +41,6 @@ func runCommand() *cobra.Command {
 	return cmd
 }
 
-// nodeCommand makes a command that reads settings into c and runs that node.
 func nodeCommand(name, short, example string, settings daemon.Settings, c *config.Combined) *cobra.Command {
 	var stopTimeout time.Duration
 	cmd := daemon.Server(name, short, example, settings, &c.Alloc.Log, &stopTimeout,
@@ -82,7 +81,8 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	store, alloc := tiers.Store(&c.Store, own, log, lns[4], nil), tiers.Alloc(a, own, log, lns[0], lns[1], lns[2], lns[3])
 	store.InitialAdmin = c.InitialAdmin
 	if store.Bootstrap && hasBackups(&c.Store) {
-		// If all data was lost, an automatic restart must not begin again at 1.
+		// Backups show that the cluster has run before. If all data is gone, wait for a restore
+		// instead of restarting the counters at 1.
 		store.FoundClosed = true
 		if _, hasData, _ := disk.LoadIdentity(store.Dir); !hasData {
 			log.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore or seqsvr recover; "+

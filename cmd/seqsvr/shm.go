@@ -14,8 +14,8 @@ import (
 const (
 	shmDir    = "/dev/shm"
 	shmPrefix = "seqsvr-dev-"
-	// noteSuffix is the extension of the note file, which records the data directory that a
-	// cluster's arenas belong to.
+	// noteSuffix is the extension of a marker file in shared memory. The file holds the path of the
+	// data directory that a cluster's arenas belong to.
 	noteSuffix = ".dir"
 )
 
@@ -36,8 +36,8 @@ func newShm(folder, dir string) *shm {
 
 func (s *shm) arena(node string) string { return fmt.Sprintf("%s-%s.arena", s.base, node) }
 
-// begin writes the note file for dir. It also removes arenas left by killed processes whose data
-// directory has since been deleted or emptied.
+// begin writes the marker file for a data directory. It also removes arenas that killed processes
+// left behind, if their data directory has since been deleted or emptied.
 func (s *shm) begin(dir string) error {
 	notes, err := filepath.Glob(filepath.Join(s.folder, shmPrefix+"*"+noteSuffix))
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *shm) begin(dir string) error {
 	for _, note := range notes {
 		owner, err := os.ReadFile(note)
 		if err != nil || !filepath.IsAbs(string(owner)) {
-			continue // the note is another user's, or partly written
+			continue // the marker file belongs to another user or is partly written
 		}
 		if _, err := os.Stat(string(owner)); errors.Is(err, os.ErrNotExist) {
 			removeArenas(note)
@@ -59,7 +59,7 @@ func (s *shm) begin(dir string) error {
 	return os.WriteFile(s.note, []byte(dir), 0o600)
 }
 
-// end removes the note file if a clean stop has removed all arenas.
+// end removes the marker file if a clean stop has removed all arenas.
 func (s *shm) end() {
 	if left, err := filepath.Glob(s.base + "-*.arena"); err == nil && len(left) == 0 {
 		_ = os.Remove(s.note)
@@ -68,7 +68,7 @@ func (s *shm) end() {
 
 func removeArenas(note string) {
 	base := note[:len(note)-len(noteSuffix)]
-	left, err := filepath.Glob(base + "-*.arena*") // also matches arenas that were renamed aside
+	left, err := filepath.Glob(base + "-*.arena*") // also matches arenas that were renamed with an extra suffix
 	if err != nil {
 		return
 	}

@@ -12,9 +12,8 @@ const (
 	workloadPlain = "plain"
 	workloadChat  = "chat"
 
-	// In the chat workload, the fraction coldShare of messages goes to a uniformly chosen
-	// conversation, which is new or long idle. The fraction groupShare goes to the inboxes of
-	// groupSize members.
+	// coldShare is the fraction of chat messages that go to a random, mostly idle conversation.
+	// groupShare is the fraction that go to a group, and so allocate from groupSize keys.
 	coldShare  = 0.05
 	groupShare = 0.02
 	groupSize  = 20
@@ -22,7 +21,6 @@ const (
 
 var workloadNames = []string{workloadPlain, workloadChat}
 
-// applyWorkload sets the workload's defaults for the flags that were not given.
 func (c *config) applyWorkload(fs *pflag.FlagSet) error {
 	switch {
 	case c.workload == workloadPlain:
@@ -58,8 +56,8 @@ func (c *config) keysPerCall() (mean float64, most int) {
 	return float64(c.batch), c.batch
 }
 
-// requestID returns a random ID in the chat workload, and zero otherwise. It ignores --seed,
-// because a second run would otherwise get replayed results.
+// requestID returns a random ID in the chat workload, and zero otherwise. It ignores --seed: if two
+// runs used the same IDs, the server would deduplicate the second run's requests.
 func (c *config) requestID() (id [16]byte) {
 	if c.isChat() {
 		_, _ = rand.Read(id[:]) // crypto/rand.Read never fails

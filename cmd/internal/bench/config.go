@@ -50,11 +50,10 @@ const (
 	keysVerifiedMax = 1 << 24
 )
 
-// sampleEvery makes the inproc target time only one call in this many, because reading the clock
-// twice costs more than the call.
+// sampleEvery is the number of in-process calls per latency sample. Reading the clock twice costs
+// more than such a call.
 const sampleEvery = 64
 
-// config holds the settings of a run. check validates them and fills in derived fields.
 type config struct {
 	target, server, workload, mode, dist, space, histogram, seconds, output string
 
@@ -66,12 +65,10 @@ type config struct {
 	touch, noVerify bool
 
 	serverGiven, batchGiven bool
-	// token is the login token, read from tokenFile or the environment.
-	tokenFile, token string
-	// servers holds the comma-separated addresses of server.
-	servers []string
-	files   cli.TLS
-	tls     *tls.Config // nil if TLS is off
+	tokenFile, token        string
+	servers                 []string
+	files                   cli.TLS
+	tls                     *tls.Config
 }
 
 func (c *config) check() error {
@@ -154,7 +151,6 @@ func (c *config) checkServers() error {
 	return nil
 }
 
-// sampling returns n such that one call in n is timed.
 func (c *config) sampling() int {
 	if c.target == targetInproc && c.mode == modeSingle && c.rate == 0 {
 		return sampleEvery

@@ -12,16 +12,14 @@ import (
 
 // fake is a target with correct counters, whose results the tamper function may alter.
 type fake struct {
-	ks   *keyset
-	mu   sync.Mutex
-	last map[int]uint64
-	// start is the initial value of every counter.
+	ks    *keyset
+	mu    sync.Mutex
+	last  map[int]uint64
 	start uint64
 	calls int
-	// tamper may alter the results of a call. Its invocations are serialized.
+	// Calls to the tamper function are serialized.
 	tamper func(call int, keys []int, got []number)
-	// delay is how long a call takes.
-	delay func(call int) time.Duration
+	delay  func(call int) time.Duration
 }
 
 func (f *fake) open(_ context.Context, c *config) (target, error) {
@@ -62,10 +60,8 @@ func (f *fake) alloc(keys []int, into []number) {
 	time.Sleep(d)
 }
 
-// skip consumes a key's next number without returning it.
 func (f *fake) skip(key int) { f.last[key]++ }
 
-// runFake benchmarks a fake target through the normal code path, and returns the report and stderr.
 func runFake(t *testing.T, f *fake, c config) (*reportJSON, string, error) {
 	t.Helper()
 	c.target, c.mode = targetNative, modeSingle

@@ -12,7 +12,7 @@ import (
 type keyset struct {
 	first uint64
 	// chosen lists the uids if the target selected specific ones. If it is nil, the uids are
-	// consecutive from first.
+	// consecutive.
 	chosen []uint64
 	names  bool
 }
@@ -28,7 +28,6 @@ func (k *keyset) uid(i int) uint64 {
 	return k.first + uint64(i)
 }
 
-// text returns the key in text form, as used in messages and Redis commands.
 func (k *keyset) text(i int) string {
 	if k.names {
 		return "bench-" + strconv.FormatUint(k.uid(i), 10)
@@ -44,12 +43,12 @@ func (k *keyset) texts(keys []int) []string {
 	return texts
 }
 
-// chooser draws keys for one caller.
 type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
-	// With distUnique, a caller takes every stride-th rank. Otherwise stride is 0.
+	// With the unique distribution, rank grows by stride (the number of callers) on each draw, so
+	// that callers get different keys. Otherwise stride is 0.
 	rank, stride uint64
 }
 

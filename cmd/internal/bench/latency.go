@@ -49,7 +49,7 @@ func (s *stripe) record(d time.Duration) {
 	_ = s.h.RecordValue(int64(min(max(d, 0), latencyMax))) // cannot fail, because the value is clamped
 }
 
-// take returns the values recorded since the previous call, and adds them to total.
+// take returns the latencies recorded since the previous call, and adds them to l.total.
 func (l *latencies) take() *hdrhistogram.Histogram {
 	recent := newHistogram()
 	for _, s := range l.stripes {

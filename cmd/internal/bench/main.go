@@ -27,8 +27,8 @@ func TuneGC() {
 	}
 }
 
-// gcPercent compensates for seqbench's unrealistically small heap. With the default setting, its 4
-// MB would be collected a hundred times per second.
+// gcPercent is high because seqbench's heap is only about 4 MB. With the default setting, the
+// garbage collector would run a hundred times per second.
 const gcPercent = 800
 
 // run runs seqbench and returns the exit status. The first signal ends the measurement and reports
@@ -47,7 +47,6 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 	return cli.Run(ctx, root, args, stderr)
 }
 
-// bench opens the target, prepares the keys, measures and prints the report.
 func bench(ctx context.Context, c *config, open func(context.Context, *config) (target, error), stdout, stderr io.Writer) (err error) {
 	var histogram *os.File
 	if c.histogram != "" {
@@ -98,7 +97,6 @@ func bench(ctx context.Context, c *config, open func(context.Context, *config) (
 	return m.conclusion(r, stderr)
 }
 
-// conclusion prints violations and warnings, and returns the error that the run exits with, if any.
 func (m *measurement) conclusion(r *reportJSON, stderr io.Writer) error {
 	if r.Violations > 0 {
 		for _, text := range m.verify.found {

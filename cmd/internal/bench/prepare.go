@@ -8,15 +8,14 @@ import (
 	"sync/atomic"
 )
 
-// The concurrency and batch sizes for preparing the keys. The Redis port processes a pipeline of
-// cold keys one at a time, so Redis pipelines must be short to finish within the timeout.
+// These are the concurrency and batch sizes for preparing the keys. Redis pipelines are kept short
+// to finish within the timeout, because the server loads their keys into memory one at a time.
 const (
 	setupWorkers = 4
 	redisWorkers = 32
 	redisKeys    = 100
 )
 
-// prepare reads the initial counters and, with --touch, allocates once from each key.
 func (m *measurement) prepare(ctx context.Context) error {
 	workers, chunk := setupWorkers, bulkKeys
 	if m.cfg.target == targetRedis {
@@ -54,7 +53,8 @@ func (m *measurement) readBases(ctx context.Context, keys []int, into []uint64) 
 	return nil
 }
 
-// eachChunk distributes all keys in chunks over atOnce goroutines. It stops at the first error.
+// eachChunk splits all keys into chunks and processes them concurrently. It stops at the first
+// error.
 func (m *measurement) eachChunk(ctx context.Context, atOnce, chunk int, newWork func(context.Context) func([]int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -24,7 +24,7 @@ type reportJSON struct {
 	Seconds     float64 `json:"seconds"`
 	Allocations int64   `json:"allocations"`
 	PerSecond   float64 `json:"per_second"`
-	// Errors counts the allocations that failed, per key.
+	// Errors counts failed allocations. A failed call counts once for each key that failed.
 	Errors int64 `json:"errors"`
 	// Latency is measured per call, not per key.
 	Latency  latencyJSON `json:"latency_us"`
@@ -149,7 +149,6 @@ func drawLive(w io.Writer, m *measurement) {
 	fmt.Fprint(w, "\r\x1b[K")
 }
 
-// writeSeconds returns a function that writes one machine-readable line per second.
 func writeSeconds(w io.Writer) func(*measurement) {
 	return func(m *measurement) {
 		m.eachSecond(func(s second) {
@@ -159,7 +158,8 @@ func writeSeconds(w io.Writer) func(*measurement) {
 	}
 }
 
-// second holds the statistics of the second that ended at the given time. errors is cumulative.
+// second holds the statistics of one second of a run. Its error count is the total since the
+// measurement began.
 type second struct {
 	at        time.Time
 	perSecond float64
@@ -185,7 +185,6 @@ func (m *measurement) eachSecond(f func(second)) {
 
 func inMicros(us float64) string { return duration(int64(us * 1e3)) }
 
-// duration formats nanoseconds to three significant digits.
 func duration(ns int64) string {
 	d := time.Duration(ns)
 	for unit := time.Duration(1); unit < time.Hour; unit *= 10 {
@@ -196,7 +195,6 @@ func duration(ns int64) string {
 	return d.String()
 }
 
-// thousands formats x as an integer with spaces as thousands separators.
 func thousands(x float64) string {
 	s := strconv.FormatInt(int64(math.Round(x)), 10)
 	for i := len(s) - 3; i > 0; i -= 3 {

@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// measurement holds the state and results of one run.
 type measurement struct {
 	cfg    *config
 	target target
@@ -18,14 +17,14 @@ type measurement struct {
 	latency *latencies
 	tallies []tally
 
-	// measuring is set when the warm-up ends. began holds that time, and is written first.
+	// When the warm-up ends, the time is stored in m.began, and then m.measuring is set.
 	measuring atomic.Bool
 	began     time.Time
 	stop      chan struct{}
 	stopped   atomic.Bool
 
 	mu       sync.Mutex
-	firstErr error // kept for the report; later errors are only counted
+	firstErr error
 }
 
 // tally holds one caller's counts during the measurement, padded to a cache line.
@@ -83,7 +82,6 @@ func (m *measurement) run(ctx context.Context, live func(*measurement)) (measure
 	return measured, interrupted
 }
 
-// callerLoop makes one caller's calls until the run stops.
 func (m *measurement) callerLoop(n int, start time.Time) {
 	_, most := m.cfg.keysPerCall()
 	w := m.worker(m.target.caller(), most)
@@ -165,13 +163,13 @@ func (p *pace) next(stop <-chan struct{}) time.Time {
 	return due
 }
 
-// worker makes sequential calls and passes their results to the verifier.
 type worker struct {
 	m       *measurement
 	caller  caller
 	reached []uint64
 	got     []number
-	// err is one of the last call's errors, and failed is how many of its keys failed.
+	// w.failed is the number of keys that failed in the last call, and w.err is one of their
+	// errors.
 	err    error
 	failed int
 }
@@ -186,8 +184,8 @@ func (w *worker) call(keys []int) {
 	w.check(keys)
 }
 
-// prepare and check are separate from the call, so that verification does not count toward its
-// latency.
+// prepare runs before a call is timed, and the check method after, so that verification does not
+// count as latency.
 func (w *worker) prepare(keys []int) {
 	if v := w.m.verify; v != nil {
 		v.before(keys, w.reached)
@@ -221,7 +219,6 @@ func (b *backOff) pause(stop <-chan struct{}) {
 	wait(time.Duration(*b), stop)
 }
 
-// wait sleeps for d. It returns false if the run stops first.
 func wait(d time.Duration, stop <-chan struct{}) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -241,7 +238,6 @@ func (m *measurement) failedWith(err error) {
 	}
 }
 
-// totals returns the allocations and errors counted so far.
 func (m *measurement) totals() (allocations, errs int64) {
 	for i := range m.tallies {
 		allocations += m.tallies[i].allocations.Load()

@@ -12,9 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// target is the system being measured.
 type target interface {
-	// keys returns the keys of the run, which the target may have selected.
 	keys() *keyset
 	// caller returns a caller for use by one goroutine.
 	caller() caller
@@ -25,7 +23,7 @@ type target interface {
 	close() error
 }
 
-// bulkKeys is how many keys are read or touched at a time, at most.
+// bulkKeys is the maximum number of keys in one call during setup.
 const bulkKeys = 1000
 
 // caller allocates one number for each key in a single call, and stores the results at the same
@@ -34,7 +32,6 @@ type caller interface {
 	alloc(keys []int, into []number)
 }
 
-// number is the result for one key.
 type number struct {
 	seq uint64
 	// gap is set if the reply declared a gap before seq.
@@ -90,7 +87,6 @@ func dialSDK(ctx context.Context, c *config, opts ...client.Option) (*client.Cli
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// kindOfSpace looks up the space in the cluster, and sets whether the keys are names.
 func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 	space, ok := cl.Routes().Space(c.space)
 	if !ok {
@@ -103,7 +99,6 @@ func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 	return checkKeyRange(space, c, ks)
 }
 
-// checkKeyRange sets whether the keys are names, and rejects uids beyond the space's maximum.
 func checkKeyRange(space terms.Space, c *config, ks *keyset) error {
 	ks.names = space.Kind == terms.KindName
 	if last := c.firstKey + uint64(c.keys) - 1; !ks.names && last > space.MaxUID {
@@ -112,7 +107,6 @@ func checkKeyRange(space terms.Space, c *config, ks *keyset) error {
 	return nil
 }
 
-// sdkCurrent reads the keys' current numbers through the SDK.
 func sdkCurrent(ctx context.Context, cl *client.Client, key func(int) client.Key, keys []int, into []uint64) error {
 	asked := make([]client.Key, len(keys))
 	for i, k := range keys {

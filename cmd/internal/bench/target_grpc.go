@@ -51,14 +51,12 @@ func openGRPC(ctx context.Context, c *config) (_ target, err error) {
 }
 
 const (
-	// foreignKeysMax limits how many names or uid blocks of other nodes are skipped in the search
-	// for one node's keys.
+	// foreignKeysMax ends the search for keys that one node owns, after this many lookups have
+	// found another owner.
 	foreignKeysMax = 1 << 20
-	// nameNumberMax is the largest number used in a generated name.
-	nameNumberMax = 1 << 62
+	nameNumberMax  = 1 << 62
 )
 
-// choose finds the requested number of keys that the node at --server owns.
 func (p *grpcTarget) choose(c *config) error {
 	t := p.sdk.Routes()
 	space, _ := t.Space(c.space)
@@ -87,7 +85,7 @@ func (p *grpcTarget) choose(c *config) error {
 		case owned && r.Owner.Addr == c.servers[0]:
 			chosen = append(chosen, probe.uid(i))
 		case !p.ks.names:
-			// The rest of the block has the same owner.
+			// Skip the rest of this block of uids, because a block has a single owner.
 			i += int(terms.BlockSize - 1 - probe.uid(i)%terms.BlockSize)
 		}
 	}
@@ -147,7 +145,6 @@ func (r *requester) request(space string, ks *keyset, keys []int) *seqpb.AllocRe
 
 var errShortReply = errors.New("the reply does not answer every key")
 
-// readReply converts a reply to one result per key.
 func readReply(rep *seqpb.AllocReply, into []number) {
 	if len(rep.First) != len(into) {
 		fail(into, errShortReply, true)

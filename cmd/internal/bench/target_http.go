@@ -34,7 +34,7 @@ type httpAllocRequest struct {
 	RequestID uuid.UUID `json:"request_id,omitzero"`
 }
 
-// httpResult is the reply for one key or, with Results, for several.
+// httpResult is a JSON reply. A reply for several keys lists them in the Results field.
 type httpResult struct {
 	First, Current uint64
 	Discontinuity  bool
@@ -70,7 +70,6 @@ func (h *httpTarget) close() error {
 	return nil
 }
 
-// call returns one result for each of n keys.
 func (h *httpTarget) call(ctx context.Context, method, path string, body []byte, n int) ([]httpResult, error) {
 	req, err := http.NewRequestWithContext(ctx, method, h.base+path, bytes.NewReader(body))
 	if err != nil {

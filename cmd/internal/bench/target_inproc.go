@@ -92,7 +92,7 @@ func (p *inproc) current(_ context.Context, _ []int, into []uint64) error {
 
 func (p *inproc) close() error {
 	if p.cluster != nil {
-		p.cluster.Kill() // the data is discarded, so skip the graceful release
+		p.cluster.Kill() // the data is discarded, so a graceful stop is unnecessary
 	}
 	err := os.RemoveAll(p.dir)
 	if p.shm != "" {
@@ -110,7 +110,6 @@ type inprocCaller struct {
 	requester
 }
 
-// alloc uses the single-key fast path for one key, and the request handler for several.
 func (a *inprocCaller) alloc(keys []int, into []number) {
 	if len(keys) == 1 {
 		r, err := a.p.server.Local().AllocOne(context.Background(), a.p.key(keys[0]), 1, nil)

@@ -7,12 +7,11 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// native is the target that calls through the Go SDK.
 type native struct {
 	ks  *keyset
 	cfg *config
-	// measured is the callers' client, and setup is the client for unmeasured bulk calls. They
-	// differ only in single mode, where the callers' client must not coalesce calls.
+	// The measured client carries the benchmark load, and the setup client prepares the keys. They
+	// are the same client except in single mode, where measured calls must not be batched.
 	measured, setup *client.Client
 }
 

@@ -11,16 +11,15 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// redisTarget is a server that speaks the Redis protocol.
 type redisTarget struct {
 	ks  *keyset
 	rdb *redis.Client
-	// auto pipelines concurrent calls in coalesced mode, and is nil otherwise.
+	// auto combines concurrent calls into Redis pipelines. It is nil unless the mode is coalesced.
 	auto *redis.AutoPipeliner
 }
 
 func openRedis(ctx context.Context, c *config) (target, error) {
-	redis.SetLogger(&logging.VoidLogger{}) // each call returns its own error
+	redis.SetLogger(&logging.VoidLogger{}) // errors are returned to the caller, so they need no logging
 	r := &redisTarget{ks: newKeyset(c)}
 	r.rdb = redis.NewClient(&redis.Options{
 		Addr: c.servers[0], DB: c.db, Password: c.token, TLSConfig: c.tls, PoolSize: max(c.callers, redisWorkers),
@@ -93,7 +92,7 @@ func (a redisCaller) alloc(keys []int, into []number) {
 	for i, k := range keys {
 		cmds[i] = p.Incr(ctx, a.r.ks.text(k))
 	}
-	_, _ = p.Exec(ctx) // each command has its own error
+	_, _ = p.Exec(ctx) // errors are read from the individual commands below
 	for i, c := range cmds {
 		into[i] = incremented(c)
 	}

@@ -25,7 +25,7 @@ type verifier struct {
 	mu sync.Mutex
 	// lenient holds the keys that may have missing numbers.
 	lenient map[int]bool
-	found   []string // the first violationsMax violations
+	found   []string
 	count   int
 }
 
@@ -51,14 +51,14 @@ func (v *verifier) setBase(key int, base uint64) {
 	v.keys[key].highest.Store(base)
 }
 
-// before records the highest received number of each key at the start of a call.
+// before is called at the start of a call, and saves the highest number received so far for each
+// key.
 func (v *verifier) before(keys []int, reached []uint64) {
 	for i, k := range keys {
 		reached[i] = v.keys[k].highest.Load()
 	}
 }
 
-// after checks and records the results of a call.
 func (v *verifier) after(keys []int, reached []uint64, got []number) {
 	for i, k := range keys {
 		n := &got[i]
@@ -115,8 +115,8 @@ func (v *verifier) finish() {
 	}
 }
 
-// hashesOf sums the hashes of base+1 … highest. It runs only after the count has matched, so its
-// cost is bounded by the numbers received.
+// hashesOf sums the hashes of base+1 … highest. The caller first checks that this many numbers
+// were received, so a wrong, huge number cannot make the loop long.
 func hashesOf(base, highest uint64) (sum uint64) {
 	for n := base; n < highest; n++ {
 		sum += hash(n + 1)

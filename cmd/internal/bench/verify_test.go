@@ -8,11 +8,11 @@ import (
 )
 
 func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
-	const at = 40 // the call whose result is altered
+	const at = 40
 	for _, c := range []struct {
 		name string
 		bend func(f *fake) func(call int, keys []int, got []number)
-		// says is text that the violation must contain. If it is empty, no violation is expected.
+		// The says field is a substring of the expected violation, or empty if none is expected.
 		says   string
 		partly int
 		errors int64

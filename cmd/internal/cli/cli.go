@@ -25,7 +25,6 @@ const (
 	ExitUsage  = 2
 )
 
-// usageError reports invalid command-line arguments.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }

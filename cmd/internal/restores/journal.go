@@ -13,23 +13,26 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// journalName is the file, next to the backups, that lists the restores made from them.
-// If a restored cluster is lost before its first backup, nothing else remembers them.
+// journalName is the file, next to the backups, that lists the restores made from them. It is the
+// only record of a restore if the restored cluster is lost before its first backup.
 const journalName = ".seqsvr-restores.json"
 
 // Entry is one restore.
 type Entry struct {
 	TimeMS int64 `json:"time_ms"`
-	// Cluster is the name in the backup, and TargetID the ID of the cluster that received it.
+	// Cluster is the name of the backed-up cluster. TargetID is the ID of the cluster that it was
+	// restored into.
 	Cluster  string `json:"cluster"`
 	TargetID string `json:"target_id"`
-	// Margin excludes what was carried over from other entries.
+	// Margin is how far this restore advanced the counters, not counting the margins that it added
+	// for earlier restores.
 	Margin int64 `json:"margin"`
-	// Reopened is set if a closed Set was opened, so that ID generators withheld capacity.
+	// Reopened is true if the restore opened a closed Set. ID generators then avoid the IDs that
+	// may have been claimed before the restore.
 	Reopened bool `json:"reopened"`
 }
 
-// Journal is the union of the journal files of some backups.
+// Journal lists earlier restores, merged from the journal files in one or more backup directories.
 type Journal struct {
 	Paths   []string
 	entries []Entry

@@ -13,13 +13,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// maxClockSkew is the clock skew that the base margin absorbs.
+// maxClockSkew is the clock error that the minimum restore margin is large enough to cover.
 const maxClockSkew = 10 * time.Second
 
 // Assumption is a restore margin and an explanation of how it was estimated.
 type Assumption struct {
 	Margin int64
-	// Basis is empty for a margin that the operator gave.
+	// Basis explains the estimate. It is empty if the operator specified the margin.
 	Basis string
 }
 
@@ -36,15 +36,16 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 	}
 }
 
-// Announce prints the assumption. Callers print it even with --yes or JSON output.
+// Announce prints the counter growth that the restore assumes. Callers print it even with --yes or
+// JSON output.
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
 }
 
-// AgeOf returns the age of data created at made, according to the latest of the clocks. An
-// overestimate only skips numbers, whereas an underestimate repeats them. AgeOf fails if every
-// clock is well behind made.
+// AgeOf returns the age of a backup according to the latest of the given clock readings, because
+// underestimating the age would make a restore repeat numbers. It fails if the backup's time is
+// well ahead of every clock.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -maxClockSkew {

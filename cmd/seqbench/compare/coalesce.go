@@ -43,7 +43,6 @@ func coalesce(box *sandbox, send bench.Driver) bench.Driver {
 	}
 }
 
-// callSubset calls d for the names at the given indexes.
 func callSubset(d bench.Driver, indexes []int, names []string, numbers []uint64) error {
 	subset, got := make([]string, len(indexes)), make([]uint64, len(indexes))
 	for i, at := range indexes {

@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
-// history records the calls of a kill test by name, in order of completion.
 type history struct {
 	began time.Time
 	mu    sync.Mutex
@@ -22,7 +21,6 @@ type call struct {
 	failed     bool
 }
 
-// span is an inclusive range of numbers.
 type span struct{ from, to uint64 }
 
 type killResult struct {
@@ -30,12 +28,13 @@ type killResult struct {
 	Failed   int `json:"failed_calls"`
 	// Repeated counts replies with a number that another reply for the name already had.
 	Repeated int `json:"repeated"`
-	// Skipped counts the numbers below a name's highest that no caller received.
+	// Skipped counts the numbers that no caller received although a higher number of the same key
+	// was received.
 	Skipped int `json:"skipped"`
 	// Undeclared counts the skipped numbers that the system does not report as a gap.
 	Undeclared int `json:"skipped_undeclared"`
-	// Outage is the longest time from the start of a call to its success or, if it failed,
-	// to the next success for its name.
+	// Outage is the longest time from the start of a call until that call, or a later one for the
+	// same key, succeeded.
 	Outage float64 `json:"outage_seconds"`
 }
 
@@ -68,7 +67,6 @@ func (h *history) servedSince(t time.Duration) (names int) {
 	return names
 }
 
-// result evaluates the history after the last call has returned.
 func (h *history) result(declared map[string][]span) (r killResult) {
 	const never = time.Duration(math.MaxInt64)
 	for name, calls := range h.calls {

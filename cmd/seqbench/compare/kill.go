@@ -86,6 +86,7 @@ func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart 
 		return err
 	}
 	notify.Pause(ctx, killTail)
-	// Wait out any second outage, which would otherwise not be measured.
+	// If the system has failed again, wait until it recovers, so that the second outage is also
+	// measured.
 	return awaitService(h.now())
 }

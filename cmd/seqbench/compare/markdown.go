@@ -61,7 +61,8 @@ func (r *results) metricTable(b *strings.Builder, title string, field func(sampl
 	}
 }
 
-// killTable sums the counts, because a median could hide a round with repeats.
+// killTable writes the results of the kill tests. It shows totals, because a median could hide a
+// round in which numbers were repeated.
 func (r *results) killTable(b *strings.Builder) {
 	fmt.Fprintf(b, "\n## Killing the serving node\n\n%s calls/s on %d names. Counts are totals over all kills.\n\n", commas(killRate), killKeys)
 	b.WriteString("| System | Fault | Kills | Repeated | Skipped | Skipped, undeclared | Median outage (range) |\n|---|---|---:|---:|---:|---:|---:|\n")
@@ -80,7 +81,7 @@ func (r *results) killTable(b *strings.Builder) {
 	}
 }
 
-// figure rounds to at most three significant digits and one decimal.
+// figure formats x with at most three significant digits and one decimal place.
 func figure(x float64) string {
 	if x < 99.95 {
 		return strconv.FormatFloat(x, 'f', 1, 64)

@@ -56,7 +56,6 @@ func startNATS(ctx context.Context, box *sandbox) (deployment, error) {
 	return n, err
 }
 
-// dial connects to the first server that answers.
 func (n *natsCluster) dial(addrs []string, timeout time.Duration) (jetstream.JetStream, error) {
 	conn, err := nats.Connect(strings.Join(addrs, ","), nats.DontRandomize(),
 		nats.RetryOnFailedConnect(true), nats.MaxReconnects(-1), nats.ReconnectWait(awaitEvery))

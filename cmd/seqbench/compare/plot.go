@@ -31,7 +31,6 @@ func (c *canvas) text(x, y int, text string, style ...string) {
 	fmt.Fprintf(c, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, strings.Join(style, " "), html.EscapeString(text))
 }
 
-// bar draws a bar beside text whose baseline is y.
 func (c *canvas) bar(x, y, width int, color string) {
 	fmt.Fprintf(c, `<rect x="%d" y="%d" width="%d" height="15" fill="%s"/>`+"\n", x, y-12, width, color)
 }

@@ -13,9 +13,8 @@ import (
 
 var redisSynced = []string{"--appendonly", "yes", "--appendfsync", "always"}
 
-func init() { redis.SetLogger(&logging.VoidLogger{}) } // Calls return their errors.
+func init() { redis.SetLogger(&logging.VoidLogger{}) } // Errors are returned to the caller, so they need no logging.
 
-// redisServer is one unreplicated Redis.
 type redisServer struct{ box *sandbox }
 
 func startRedisUnsynced(_ context.Context, box *sandbox) (deployment, error) {
@@ -58,7 +57,6 @@ func queueIncrements(ctx context.Context, p redis.Pipeliner, names []string) {
 	}
 }
 
-// execIncrements runs a pipeline that begins with one INCR per number.
 func execIncrements(ctx context.Context, p redis.Pipeliner, numbers []uint64) error {
 	replies, err := p.Exec(ctx)
 	if err != nil {

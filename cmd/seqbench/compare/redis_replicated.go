@@ -55,7 +55,8 @@ func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error)
 	return redisReplicated{box}, nil
 }
 
-// awaitInfo waits until a section of INFO contains text count times.
+// awaitInfo waits until a section of the Redis INFO reply has the given number of occurrences of a
+// string.
 func awaitInfo(ctx context.Context, box *sandbox, c *redis.Client, section, text string, count int) error {
 	return box.await(ctx, "Redis "+section, func() error {
 		info, err := c.Info(ctx, section).Result()
@@ -85,7 +86,7 @@ func (r redisReplicated) connect(ctx context.Context, timeout time.Duration) (be
 	return coalesce(r.box, func(names []string, numbers []uint64) error {
 		p := c.Pipeline()
 		queueIncrements(ctx, p, names)
-		wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // With the primary, one replica is a majority.
+		wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // The primary plus one replica form a majority.
 		if err := execIncrements(ctx, p, numbers); err != nil {
 			return err
 		}

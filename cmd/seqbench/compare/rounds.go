@@ -62,10 +62,9 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 	return nil
 }
 
-// path returns the path by which a binary is run.
 func (o *options) path(program string) string {
 	if o.bin != "" && (program == "seqsvr" || program == "seqctl") {
-		return o.bin + string(filepath.Separator) + program // Join would reduce "./seqsvr" to a PATH lookup.
+		return o.bin + string(filepath.Separator) + program // filepath.Join would drop a leading "./" and cause a PATH lookup.
 	}
 	return program
 }
@@ -82,7 +81,6 @@ func (s *systemResults) readVersions(ctx context.Context, o *options) error {
 	return nil
 }
 
-// runRound starts the system with empty data, runs the workloads and the kill test, and stops it.
 func (s *systemResults) runRound(ctx context.Context, o *options, selected []workload, round int, log func(string)) (err error) {
 	box, err := newSandbox(o)
 	if err != nil {

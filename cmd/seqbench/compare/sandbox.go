@@ -92,7 +92,6 @@ func (b *sandbox) file(names ...string) string {
 
 func nodeName(i int) string { return "n" + strconv.Itoa(i) }
 
-// eachNode returns one string per replica.
 func eachNode(f func(i int) string) (list []string) {
 	for i := range replicas {
 		list = append(list, f(i))
@@ -109,7 +108,6 @@ func (b *sandbox) command(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// output runs a binary to completion and returns its standard output.
 func (b *sandbox) output(program string, args ...string) ([]byte, error) {
 	out, err := b.command(program, args...).Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -118,7 +116,6 @@ func (b *sandbox) output(program string, args ...string) ([]byte, error) {
 	return out, err
 }
 
-// spawn creates the directory b.file(name) and starts a server.
 func (b *sandbox) spawn(name, program string, args ...string) error {
 	if err := os.MkdirAll(b.file(name), 0o700); err != nil {
 		return err
@@ -134,7 +131,7 @@ func (b *sandbox) spawn(name, program string, args ...string) error {
 		return err
 	}
 	go func() {
-		_ = p.cmd.Wait() // checkAlive reports the status.
+		_ = p.cmd.Wait() // The checkAlive method reports the exit status.
 		close(p.exited)
 	}()
 	b.processes = append(b.processes, p)
@@ -178,7 +175,6 @@ func (b *sandbox) checkAlive() error {
 	return nil
 }
 
-// await retries check until it succeeds, a server exits or awaitTimeout passes.
 func (b *sandbox) await(ctx context.Context, what string, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()

@@ -47,7 +47,8 @@ func startSegments(ctx context.Context, box *sandbox) (deployment, error) {
 	config := mysql.NewConfig()
 	config.Net, config.Addr = "unix", box.shm+"/mariadb.sock"
 	config.InterpolateParams, config.ReadTimeout = true, callTimeout
-	// Without grant tables, an empty directory needs no installation. Only this user can reach the socket.
+	// With --skip-grant-tables, MariaDB starts on an empty directory. This is safe because only
+	// this user can reach the socket.
 	args := []string{
 		"--no-defaults", "--datadir=" + box.file("mariadb"), "--socket=" + config.Addr, "--skip-networking", "--skip-grant-tables",
 		"--innodb-flush-log-at-trx-commit=1", "--innodb-buffer-pool-size=1G",
@@ -90,12 +91,14 @@ func (s segments) connect(ctx context.Context, timeout time.Duration) (bench.Dri
 		}
 		return run(names, numbers, starts...)
 	}
-	// Refills have their own queue, so warm names never wait for MariaDB. They run one batch at a
-	// time and check Redis again first, so no segment is reserved needlessly.
+	// Segment refills have their own queue, so keys that still have numbers in Redis never wait for
+	// MariaDB. Refills run one batch at a time and check Redis again first, so no segment is
+	// reserved needlessly.
 	return withFallback(coalesce(s.box, take), coalesce(s.box, withFallback(take, refill))), nil
 }
 
-// withFallback calls first, and then fallback for the names that got 0 until none is left.
+// withFallback returns a driver that tries the first driver, and then repeats the fallback driver
+// for every name whose result is still 0.
 func withFallback(first, fallback bench.Driver) bench.Driver {
 	return func(names []string, numbers []uint64) error {
 		err := first(names, numbers)

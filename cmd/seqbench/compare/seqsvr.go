@@ -30,7 +30,8 @@ func startSeqsvr(ctx context.Context, box *sandbox) (deployment, error) {
 	return s, s.start(ctx)
 }
 
-// startSeqsvrExact makes the space exact. The SDK then gives every call a request ID.
+// startSeqsvrExact starts seqsvr with the benchmark's space in exact mode, in which the SDK gives
+// every call a request ID.
 func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 	s, err := startSeqsvr(ctx, box)
 	if err == nil {

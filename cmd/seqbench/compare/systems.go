@@ -20,7 +20,6 @@ type system struct {
 	start    func(context.Context, *sandbox) (deployment, error)
 }
 
-// deployment is a running system.
 type deployment interface {
 	// connect creates a client, which the sandbox closes.
 	connect(ctx context.Context, timeout time.Duration) (bench.Driver, error)

@@ -82,7 +82,8 @@ func settle(ctx context.Context, box *sandbox) {
 	}
 }
 
-// expectOnes verifies a workload of new names without keeping state per name.
+// expectOnes wraps a driver to check that every result is 1, which verifies a workload that uses
+// each name once.
 func expectOnes(d bench.Driver) bench.Driver {
 	return func(names []string, numbers []uint64) error {
 		if err := d(names, numbers); err != nil {

@@ -17,14 +17,15 @@ const AdminRetry = 200 * time.Millisecond
 
 // AdminCall holds the retry, timeout and error reporting options of an admin call.
 type AdminCall struct {
-	// Repeatable: carrying it out twice does no harm. Ask derives it from the request.
+	// Repeatable is true if the call is idempotent. The Ask function sets it from the request.
 	Repeatable bool
 	// Lasts marks a long-running call, which has no timeout unless the user passes --timeout.
 	Lasts bool
-	// Heard returns when a long-running call last received progress. It is nil if the call reports
-	// no progress.
+	// Heard returns the time of a long-running call's last progress report. It is nil if the call
+	// reports no progress.
 	Heard func() time.Time
-	// See is the command to suggest if an argument is invalid. The default is seqctl nodes.
+	// See names the command that the error message suggests if an argument is invalid. The default
+	// is "seqctl nodes".
 	See string
 	// Interrupted is the message to print if the user interrupts the call.
 	Interrupted string
@@ -33,7 +34,7 @@ type AdminCall struct {
 // Question is the AdminCall for read-only calls.
 var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: run it again"}
 
-// Do makes a call on one node's connection.
+// Do is a function that makes an admin call on a connection to one node.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
@@ -45,8 +46,8 @@ func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call fu
 	return r, err
 }
 
-// AskOnce tries each of addrs once, following redirects to the leader, until one answers. Each
-// attempt is limited to within.
+// AskOnce tries each address once, following redirects to the leader, until one answers. The within
+// parameter is the timeout of each attempt.
 func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()
@@ -68,8 +69,9 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 	return a.At(parent, ctx, servers, how, do)
 }
 
-// At runs a call on the leader that addrs redirect to. While there is no leader, it retries until
-// a.Timeout has passed. ctx bounds the call, and parent is canceled when the user interrupts.
+// At runs a call on the leader, which it finds through the given addresses. While there is no
+// leader, it retries until a.Timeout has passed. The ctx parameter bounds the call, and the parent
+// context is canceled when the user interrupts.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()

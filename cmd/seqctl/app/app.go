@@ -37,7 +37,8 @@ type App struct {
 	TLS              cli.TLS
 	// Dialer connects to nodes. Check configures it from the TLS and relay flags.
 	Dialer rpc.Dialer
-	// cluster pins a command to the first cluster that answers it.
+	// The cluster field remembers the first cluster that answers, so that a command never talks to
+	// two clusters.
 	cluster *rpc.FirstCluster
 	// TimeoutGiven is true if --timeout was passed. The timeout then also bounds commands that have
 	// none by default.

@@ -69,7 +69,6 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, texts)
 }
 
-// shown returns the indexes of the columns to print.
 func (t *Table) shown() []int {
 	var columns []int
 	for i := range t.heads {

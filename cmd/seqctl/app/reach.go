@@ -57,7 +57,6 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 
 var errInterrupted = errors.New("interrupted: nothing was done: run it again")
 
-// unreached returns the error for when no server accepts connections.
 func (a *App) unreached(failures []error) error {
 	at := strings.Join(a.Servers, ", ")
 	var causes []string
@@ -83,7 +82,8 @@ func dialCause(err error) string {
 	return err.Error()
 }
 
-// WithClient connects to the cluster, parses texts as keys, and calls f, all within the timeout.
+// WithClient connects to the cluster, parses the given strings as keys, and calls f, all within the
+// timeout.
 func (a *App) WithClient(ctx context.Context, texts []string, f func(context.Context, *client.Client, []client.Key) error) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()

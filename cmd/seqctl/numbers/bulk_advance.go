@@ -35,8 +35,7 @@ const (
 	advanceBatchSize       = 2048
 	advanceBatchesInFlight = 4
 	// advanceBatchTimeout bounds one batch. It is long enough to outlast a failover.
-	advanceBatchTimeout = time.Minute
-	// reportedRejectionsMax is how many rejected rows are reported individually.
+	advanceBatchTimeout   = time.Minute
 	reportedRejectionsMax = 10
 )
 
@@ -46,13 +45,12 @@ type Raiser struct {
 	*app.App
 	Cl  *client.Client
 	bar *app.Progress
-	// dry selects a dry run, which only reads the counters.
 	dry bool
 	// Total is the expected number of counters, or 0 if it is unknown.
 	Total uint64
 
 	batch []client.Target
-	// earlier holds rounds of advances that must be applied before batch.
+	// r.earlier holds batches that must be applied, in order, before r.batch.
 	earlier [][]client.Target
 	slots   chan struct{}
 	calls   sync.WaitGroup
@@ -181,8 +179,8 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 	return out, nil
 }
 
-// previewRefused reads keys by advancing them to 0, because nodes refuse ordinary reads of keys
-// under cutover.
+// previewRefused retries the reads that were refused because their keys are in a Redis cutover. It
+// uses an advance to 0, which returns the value without raising it.
 func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target
@@ -206,7 +204,6 @@ func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out 
 	return nil
 }
 
-// reject counts an invalid row, and prints the reason for the first reportedRejectionsMax rows.
 func (r *Raiser) reject(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

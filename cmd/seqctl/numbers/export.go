@@ -32,9 +32,8 @@ type exporting struct {
 
 	client *client.Client
 	csv    *counterfile.Writer
-	// rows and batch are the pending rows and their counters.
-	rows  []counterfile.Row
-	batch []client.Key
+	rows   []counterfile.Row
+	batch  []client.Key
 
 	exported, missing int
 	missingSamples    []string
@@ -131,8 +130,8 @@ func (ex *exporting) addListed(c *cobra.Command) error {
 	})
 }
 
-// isListHeader reports whether a row is the header of a key list. It is called only for rows
-// without a counter, so a key named "id" is still exported.
+// isListHeader reports whether a row looks like the header of a key list. The caller first checks
+// that no counter has that name, so a real key named "id" is still exported.
 func isListHeader(row counterfile.Row) bool { return row.Line == 1 && counterfile.IsKeyHeader(row.Key) }
 
 func (ex *exporting) addUIDs(ctx context.Context) error {
@@ -176,7 +175,8 @@ func (ex *exporting) flush(ctx context.Context) error {
 		return err
 	}
 	for i, row := range ex.rows {
-		// An unused key is left out: once imported at 0, it could no longer be seeded.
+		// Omit keys that were never used. Importing one as 0 would create it, and a later import
+		// with --if-missing would skip it.
 		if row.Number = readings[i].Current; row.Number > 0 || readings[i].Exists() {
 			if err := ex.write(row); err != nil {
 				return err

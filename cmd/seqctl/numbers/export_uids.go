@@ -22,7 +22,7 @@ type uidList struct {
 	uids []uint64
 	// others counts the keys of other spaces.
 	others int
-	// floor is the value of keys without a record, which is above 0 after a restore.
+	// floor is the counter value of keys that have no stored record. It is above 0 after a restore.
 	floor terms.Seq
 }
 
@@ -41,7 +41,7 @@ func listUIDs(ctx context.Context, a *app.App, space string) (list uidList, err 
 	if err != nil {
 		return list, err
 	}
-	// A key that moved between two snapshots can be missing from both.
+	// The Sets are read at different times, so a key that migrated in between may have been missed.
 	if !slices.EqualFunc(before, after, func(x, y answers.Set) bool { return slices.Equal(x.Ranges, y.Ranges) }) {
 		return list, errors.New("keys are moving between Sets: retry after the move")
 	}

@@ -149,8 +149,6 @@ func idParseCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// idFailed returns a usage error if the given name or time is invalid for the ID kind, and
-// otherwise a failure.
 func idFailed(err error) error {
 	if errors.Is(err, ids.ErrInvalid) || errors.Is(err, ids.ErrOutOfReach) {
 		return cli.Usage(app.OneLine(err))

@@ -34,8 +34,8 @@ type importing struct {
 	warnedOfPadding bool
 	spool           spool
 	spaces          map[string]*spaceSummary
-	// seen detects conflicting rows for one key under --if-missing, where the first row would
-	// otherwise win silently.
+	// The seen map detects rows that give one key different numbers. With --if-missing, all but the
+	// first would otherwise be ignored silently.
 	seen map[client.Key]int64
 }
 
@@ -131,7 +131,8 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	defer cl.Close()
-	// Renamed keys are not the ones that existing Redis clients use.
+	// With --strip-prefix and --space, the keys differ from those that Redis clients use, so the
+	// database mapping does not apply.
 	ignoreDB := im.ignoreDB || im.redis.rename && fs.Changed("space")
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
@@ -139,7 +140,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
 	defer im.spool.close()
 	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
-	if ctx.Err() != nil { // the signal may also have truncated piped input
+	if ctx.Err() != nil { // Ctrl-C also stops the writer of a pipe, so the input may be incomplete
 		err = errors.New("interrupted")
 	}
 	if err == nil {
@@ -171,7 +172,6 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 	return name + ": " + r.Describe(), nil
 }
 
-// add validates a row, and spools or rejects it.
 func (im *importing) add(row counterfile.Row) error {
 	key, err := im.keys.key(row)
 	if err != nil {
@@ -184,7 +184,7 @@ func (im *importing) add(row counterfile.Row) error {
 			return fmt.Errorf("%s: omit --space, change redis_databases, or pass --ignore-db if there are no such clients", conflict)
 		}
 		warn(im.App, "%s", conflict)
-		im.keys.served = nil // one warning is enough
+		im.keys.served = nil
 	}
 	if !im.warnedOfPadding && !im.fromRedis() && im.keys.isPaddedUID(row, key) {
 		im.warnedOfPadding = true

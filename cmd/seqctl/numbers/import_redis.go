@@ -20,14 +20,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 )
 
-// redisInput holds the options of an import from Redis.
 type redisInput struct {
 	address, user, prefix string
 	useTLS                bool
 	ca, cert, key         string
 	selection             redisscan.Selection
 	source                redisscan.Source
-	// rename is set by --strip-prefix, even by an empty one.
+	// The rename field is true if --strip-prefix was passed, even with an empty value.
 	rename bool
 }
 
@@ -44,10 +43,11 @@ func (in *redisInput) declare(fs *pflag.FlagSet) {
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`)
 
-// endsInsidePassword matches a URL whose host would be read from an unencoded password.
+// endsInsidePassword matches a URL whose password contains an unescaped /, ? or #. A URL parser
+// would mistake part of that password for the host.
 var endsInsidePassword = regexp.MustCompile(`^rediss?://.*[/?#].*@`)
 
-// configure builds the source from the flags. A database in the URL is stored in db.
+// configure sets in.source from the flags. If the URL has a database number, it is stored in *db.
 func (in *redisInput) configure(fs *pflag.FlagSet, db *int) error {
 	address := in.address
 	if !strings.Contains(address, "://") {

@@ -19,15 +19,16 @@ import (
 // nameSpace is the default space for text keys in files.
 const nameSpace = "conv"
 
-// keyMap finds the counter of a row, in the same way for import and export.
+// keyMap maps a row to a seqsvr key, in the same way for import and export.
 type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// served holds the spaces that the Redis port uses for db. It is set only if --space overrides
-	// them.
+	// m.served holds the spaces to which the Redis port maps database m.db. It is set only if
+	// --space overrides that mapping.
 	served *rediskey.Database
-	// larger is a uid space with a higher limit than the default one, if no flag chose the target.
+	// m.larger is a space, if any, that accepts larger uids than the default one. Unless a flag
+	// selects the space, such a uid is ambiguous, because it could also be a name.
 	larger *terms.Space
 	// spaceGiven is true if --space was passed, which allows leading zeros in uids.
 	spaceGiven bool
@@ -92,7 +93,7 @@ func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagS
 	return nil
 }
 
-// spacesOf names a database's spaces as redis_databases does.
+// spacesOf formats a database's spaces in the syntax of the redis_databases setting.
 func spacesOf(db rediskey.Database) string {
 	if db.UIDs != nil && db.Names != nil {
 		return db.UIDs.Name + "+" + db.Names.Name
@@ -125,8 +126,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere returns the space that the Redis port would use for a row if it differs from
-// key's space, and otherwise "".
+// servedElsewhere returns the space in which the Redis port would look up a row's key, or "" if the
+// row is imported into that same space.
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {
@@ -136,7 +137,7 @@ func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	return ""
 }
 
-// isPaddedUID reports whether a row became a name although other protocols would read its key as a uid.
+// isPaddedUID reports whether a row's key is treated as a name only because of its leading zeros.
 func (m *keyMap) isPaddedUID(row counterfile.Row, key client.Key) bool {
 	uids := m.target.UIDs
 	if m.spaceGiven || uids == nil || row.IsField || key.Space() == uids.Name || !strings.HasPrefix(row.Key, "0") {

@@ -68,11 +68,11 @@ func printKeys(ctx context.Context, a *app.App, cl *client.Client, keys []client
 			last[r.Key] = r.Current
 		}
 		if a.Out.Err != nil {
-			cancel() // the output is closed
+			cancel()
 		}
 	})
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return nil // the normal end of a watch
+		return nil
 	}
 	return app.Failed(err)
 }
@@ -88,7 +88,6 @@ func AndMore(n int) string {
 	return fmt.Sprintf("; and %d more keys", n)
 }
 
-// keyLine formats a watched value for humans: the time, the key, its value and the increase.
 func keyLine(now time.Time, r client.Reading, was int64, known, missed bool) string {
 	line := fmt.Sprintf("%s  %s  %d", now.Format("15:04:05.000"), app.KeyText(r.Key.Text()), r.Current)
 	if known {

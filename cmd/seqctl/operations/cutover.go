@@ -54,13 +54,11 @@ The Redis password is read from REDIS_PASSWORD.`,
 const (
 	// cutoverConns is the number of connections to the old Redis server. cutoverTimeout bounds one
 	// call, and is long enough to outlast a failover.
-	cutoverConns   = 4
-	cutoverTimeout = time.Minute
-	// listedClientsMax is how many direct Redis clients the report lists.
+	cutoverConns     = 4
+	cutoverTimeout   = time.Minute
 	listedClientsMax = 10
 )
 
-// cutover is the active cutover and the connection to its old Redis server.
 type cutover struct {
 	*app.App
 	access.Cutover
@@ -68,7 +66,6 @@ type cutover struct {
 	marks *rediscutover.Marks
 }
 
-// cutoverFlags are the flags that the cutover steps share.
 type cutoverFlags struct{ yes, skipUnusable bool }
 
 func (f *cutoverFlags) declare(c *cobra.Command) {
@@ -107,7 +104,6 @@ func withCutover(a *app.App, c *cobra.Command, flags cutoverFlags, do func(*cuto
 	return do(x)
 }
 
-// askCutover returns the cluster's active cutover, or nil if there is none.
 func askCutover(ctx context.Context, a *app.App) (*access.Cutover, error) {
 	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	c := rep.GetCutover()
@@ -127,14 +123,13 @@ func BeginCutover(ctx context.Context, a *app.App, how app.AdminCall, c *access.
 
 var changeOfCutover = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl cutover", See: "seqctl cutover"}
 
-// cutoverJSON is the state of a cutover.
 type cutoverJSON struct {
 	Redis   string `json:"redis"`
 	Pattern string `json:"pattern"`
 	// Counts is the side that allocates: "there" for the old Redis server, or "here" for seqsvr.
 	Counts string `json:"counts"`
-	// Asking lists the nodes that have registered with the old server, and Missing those that have
-	// not yet.
+	// Asking lists the nodes that have registered with the old Redis server. Missing lists the
+	// nodes that have not registered yet.
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
 	// Direct lists the clients that are connected to the old server directly.
@@ -193,9 +188,9 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 // on that.
 const nodesTimeout = 20 * time.Second
 
-// await waits until every node with a Redis port has registered with the old server or, if asking
-// is false, has deregistered. On a timeout, the error lists the remaining nodes, followed by the
-// text in but.
+// await waits until every node with a Redis port has registered with the old Redis server, or has
+// deregistered if the asking parameter is false. On a timeout, the error lists the remaining nodes,
+// followed by the given text.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)

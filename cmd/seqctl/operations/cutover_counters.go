@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// clusterCounters implements rediscutover.Cluster with the SDK.
 type clusterCounters struct{ *client.Client }
 
 func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {

@@ -19,7 +19,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// cutoverStart holds the flags of the start command.
 type cutoverStart struct {
 	cutoverFlags
 	at                                    access.Cutover
@@ -184,7 +183,8 @@ func (s *cutoverStart) preflight(c *cobra.Command, x *cutover, running *access.C
 	return nil
 }
 
-// inspect counts the matching counters, and refuses other matching keys unless they are to be skipped.
+// inspect counts the Redis counters that match the pattern. It fails if a matching key is not a
+// counter, unless x.skipUnusable is set.
 func (x *cutover) inspect(ctx context.Context) (counters int, expiring keyList, err error) {
 	var unusable keyList
 	err = x.marks.Inspect(ctx, func(key string, expires bool, why error) {
@@ -213,7 +213,6 @@ func (s *cutoverStart) checkKeys(ctx context.Context, x *cutover) error {
 	return nil
 }
 
-// keyList counts keys and keeps the first few for a message.
 type keyList struct {
 	count int
 	first []string

@@ -69,7 +69,7 @@ back: any other continues on the Redis port, but starts at 1 for a direct client
 		Example: `  seqctl cutover back`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			// Keys that are not counters never left Redis.
+			// Skip keys that are not counters, because they were never moved out of Redis.
 			return withCutover(a, c, cutoverFlags{skipUnusable: true}, func(x *cutover) error { return x.back(c.Context()) })
 		},
 	}
@@ -85,8 +85,8 @@ func (x *cutover) back(ctx context.Context) error {
 const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
 	"read every key of your database with INCRBY KEY 0 on a Redis port before applications use Redis directly"
 
-// switchSide moves allocation to seqsvr if here is true, and otherwise to Redis. It then hands over
-// all matching keys.
+// switchSide moves allocation to seqsvr if its argument is true, and otherwise to Redis. It then
+// hands over all matching keys.
 func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
 		return err
@@ -100,8 +100,9 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// handOverKeys hands every matching key over to the side that allocates, and records its value in
-// the cluster. A key that is used before handOverKeys reaches it is handed over on that use.
+// handOverKeys hands every matching key over to the system that now allocates, Redis or seqsvr, and
+// records the key's value in seqsvr. A key that a client uses in the meantime is handed over by
+// that request.
 func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

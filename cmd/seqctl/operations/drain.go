@@ -52,20 +52,20 @@ type drain struct {
 	*app.App
 	node    string
 	request *seqpb.DrainRequest
-	// before sums the final reports of earlier leaders. last is the current leader's latest report.
+	// d.before is the total progress that earlier leaders reported. d.last is the current leader's
+	// latest report.
 	before, last answers.Drained
-	// heardAt is when the last progress message arrived.
-	heardAt time.Time
+	heardAt      time.Time
 }
 
 func (d *drain) total() answers.Drained {
 	return answers.Drained{Node: d.node, Moved: d.before.Moved + d.last.Moved, MS: d.before.MS + d.last.MS, Lost: d.before.Lost + d.last.Lost}
 }
 
-// handOverKeys requests the drain and reports its progress until it is done.
 func (d *drain) handOverKeys(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 	d.before, d.last = d.total(), answers.Drained{}
-	// The receiver sets refusal and err, then closes messages. The loop below reads until then.
+	// The goroutine sets the next two variables before it closes the channel, so they are safe to
+	// read once the channel is closed.
 	var refusal *seqpb.Refusal
 	var err error
 	messages := make(chan *seqpb.DrainProgress)

@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
-// AllSets returns the cluster's Sets, or just the one named by only. It waits up to the timeout for
-// each Set to have a leader and be bootstrapped, because a Set that has just started does not yet
-// report whether it will be closed.
+// AllSets returns the status of all Sets, or of one Set if a name is given. It waits up to the
+// timeout for each Set to have a leader and be bootstrapped, because only then does a Set report
+// whether it is closed for a restore.
 func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error) {
 	for began := time.Now(); ; {
 		st, err := askStatus(ctx, a)

@@ -72,7 +72,6 @@ already moved stay with the target.`,
 	return c
 }
 
-// rangesOf parses LO-HI texts as ranges of the selected space.
 func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, error) {
 	var out []*seqpb.Range
 	err := a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
@@ -120,10 +119,8 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	return nil
 }
 
-// movePoll is the interval at which a migration's progress is polled.
 const movePoll = 200 * time.Millisecond
 
-// followMove reports a migration's progress until it ends.
 func followMove(ctx context.Context, a *app.App, m *seqpb.MoveStatus) (*seqpb.MoveStatus, error) {
 	id := m.Id
 	shown := app.NewProgress(a, fmt.Sprintf("move %d", id), "keys")
@@ -294,7 +291,6 @@ func printMoves(a *app.App, moves []answers.Move) {
 	a.PrintTable(t)
 }
 
-// moveLine formats a migration's progress.
 func moveLine(m *answers.Move) string {
 	text := m.State
 	if m.KeysTotal > 0 {

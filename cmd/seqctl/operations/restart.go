@@ -55,7 +55,6 @@ costs callers about half a second of throughput.`,
 	}
 }
 
-// restart sends the restart request to the leader of the node's Set.
 func restart(ctx context.Context, a *app.App, node string) (rep *seqpb.RestartReply, err error) {
 	how := app.AdminCall{Lasts: true, Interrupted: fmt.Sprintf("%s may still restart: see seqctl nodes", node)}
 	err = atSetOf(ctx, a, node, how, adminrpc.Unary(&rep, (*rpc.AdminConn).Restart, &seqpb.RestartRequest{Node: node}))

@@ -33,8 +33,7 @@ if one Set fails, the others keep serving.`,
 
 const (
 	healthOK = "ok"
-	// seeSets is the command suggested when a Set or range argument is invalid.
-	seeSets = "seqctl set list"
+	seeSets  = "seqctl set list"
 )
 
 func setListCommand(a *app.App) *cobra.Command {
@@ -61,7 +60,6 @@ func setListCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// movesFor describes each of a Set's migrations, with its direction and state.
 func movesFor(s *answers.SetSummary, moves []answers.Move) string {
 	var texts []string
 	for _, id := range s.Moves {

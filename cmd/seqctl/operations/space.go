@@ -174,7 +174,6 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 	return s, err
 }
 
-// putSpace adds or changes a space, waits until the nodes know it, and returns it.
 func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
 	if q.Change || q.Space.Exact { // an older server would ignore the exact setting
 		all, err := AllSets(ctx, a, "")
@@ -198,7 +197,8 @@ func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.
 	return spaces[0], awaitSpace(ctx, a, spaces[0])
 }
 
-// awaitSpace ends when every reachable server knows the space, so that the next command can use it.
+// awaitSpace waits until every reachable server knows the space, so that the next command can use
+// it.
 func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 	name := space.Name
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)

@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// askStatus returns the status of all Sets of the cluster.
 func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
 	rep, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
 	if err != nil {
@@ -42,8 +41,9 @@ func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *an
 	return j
 }
 
-// diagnose is askStatus for display. If the server is up but none of its stores
-// answers, it falls back on the server's routing table and returns both a status and the error.
+// diagnose returns the cluster's status for display. If the server is up but none of its stores
+// answers, it builds a status from the server's routing table and returns that together with the
+// error.
 func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	var rep *seqpb.StatusReply
 	storesDown := false
@@ -61,7 +61,7 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	if storesDown {
 		if rep := statusFromRoutes(ctx, a); rep != nil {
 			j := answers.StatusOf(rep, nil)
-			if len(j.Problems) > 0 { // Otherwise the stores are fine and the server is at fault.
+			if len(j.Problems) > 0 { // A status without problems would hide that the server itself failed.
 				return j, err
 			}
 		}
@@ -69,7 +69,8 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	return nil, err
 }
 
-// statusFromRoutes asks the stores in the server's routing table directly. It is nil without a table.
+// statusFromRoutes directly queries the stores listed in the server's routing table. It returns nil
+// if it cannot get the table.
 func statusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
 	dial, cancel := context.WithTimeout(ctx, min(a.Timeout, otherSetTimeout))
 	defer cancel()

@@ -51,22 +51,22 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 		}
 		last = t
 		if a.Out.Err != nil {
-			cancel() // the output is closed
+			cancel()
 		}
 	})
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return nil // the normal end of a watch
+		return nil
 	}
 	return app.Failed(err)
 }
 
 // These are the values of Event.Event.
 const (
-	EventTable  = "table"  // the distribution of a Set's sections
-	eventMap    = "map"    // a new version of the Set map
-	eventJoined = "joined" // a node has joined
-	eventLeft   = "left"   // a node has left
-	EventMoved  = "moved"  // sections have a new owner or a new epoch
+	EventTable  = "table" // the distribution of a Set's sections
+	eventMap    = "map"   // a new version of the Set map
+	eventJoined = "joined"
+	eventLeft   = "left"
+	EventMoved  = "moved" // sections have a new owner or a new epoch
 )
 
 // Event is one line of the output of seqctl watch.
@@ -88,8 +88,8 @@ type Event struct {
 	Sections []uint32 `json:"sections,omitempty"`
 }
 
-// changes returns the events that lead from old to now. If old is nil, it returns each Set's full
-// distribution.
+// changes returns the differences between two routing tables as events. If there is no old table,
+// it returns one summary event per Set.
 func changes(old, now *client.Table) []Event {
 	var events []Event
 	if old != nil && old.Map.Version != now.Map.Version {
@@ -161,7 +161,6 @@ func nodeName(s *router.SetRoutes, session terms.SessionID) string {
 	return ""
 }
 
-// text formats the event for humans.
 func (e *Event) text() string {
 	switch e.Event {
 	case EventTable:
@@ -175,7 +174,6 @@ func (e *Event) text() string {
 	return strings.TrimRight(fmt.Sprintf("set %s  routes %d  %s %s  %s", e.Set, e.Version, e.Node, e.Event, e.Addr), " ")
 }
 
-// spread formats the number of sections per node.
 func (e *Event) spread() string {
 	var parts []string
 	for _, n := range slices.Sorted(maps.Keys(e.Owners)) {
@@ -187,7 +185,6 @@ func (e *Event) spread() string {
 	return strings.Join(parts, ", ")
 }
 
-// sectionsShown limits the section numbers printed on one line.
 const sectionsShown = 8
 
 func sectionText(sections []uint32) string {

@@ -182,7 +182,8 @@ func VerifyCommand(a *app.App) *cobra.Command {
 	}
 }
 
-// verifyDir checks a store's files, then counts its keys with the rest of its log applied.
+// verifyDir checks a store's files and counts its keys, including those in Raft log entries that
+// were not applied yet.
 func verifyDir(dir string) (backupJSON, error) {
 	rep, err := disk.Verify(dir)
 	j := backupJSON{File: dir, Set: rep.Identity.Set, Keys: rep.Keys, Checksum: rep.Checksum}

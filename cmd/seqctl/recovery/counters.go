@@ -41,7 +41,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, pat
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
-		// A closed Set adds the margin when it opens.
+		// Add the restore margin only for open Sets. A closed Set adds it to all counters when it
+		// is reopened.
 		if !r.closed[set] && c.Key != fence {
 			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
 		}
@@ -66,8 +67,8 @@ func locate(table *client.Table, c backup.Counter) (t client.Target, set string,
 	return t, route.Set, err
 }
 
-// replay lists the advances that rebuild a key's history, so that issued numbers do not
-// become a gap and drop out of unread counts.
+// replay returns the advances that recreate a key's issued ranges and gaps. A single advance would
+// record everything as a gap, and unread counts exclude gaps.
 func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
 	step := func(to terms.Seq, isIssued bool) {
 		if int64(to) <= t.To {
@@ -85,7 +86,7 @@ func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []
 	}
 	step(issued, true)
 	step(most, false)
-	if len(steps) == 0 { // the key was seeded with 0
+	if len(steps) == 0 { // the key exists with the value 0
 		t.Issued = true
 		steps = append(steps, t)
 	}

@@ -12,7 +12,6 @@ func reopenRequest(m restores.Assumption, times ...int64) *seqpb.ReopenSetReques
 	return &seqpb.ReopenSetRequest{Margin: uint64(m.Margin), Estimated: m.Basis != "", Details: &seqpb.RestoreDetails{RestoresMs: times}}
 }
 
-// latestClock returns the latest of this machine's clock and the leaders' clocks.
 func latestClock(sets []answers.Set) time.Time {
 	latest := time.Now()
 	for i := range sets {

@@ -13,20 +13,19 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
-// reopens reports whether this restore will open a closed Set.
 func (r *restoring) reopens() bool {
 	return r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 }
 
-// carryEarlier adds the margins of restores made after the backups, so that this restore starts
-// above any number issued after those.
+// carryEarlier increases this restore's margin by the margins of earlier restores that the backups
+// predate, so that numbers issued after those restores are not repeated.
 func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
 	}
 	for _, e := range r.journal.MissedBy(r.files) {
 		if e.TargetID == r.clusterID && !r.reopens() {
-			continue // the cluster still has that restore's counters
+			continue // the cluster's counters already include that margin
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
 			return errors.New("the margins in the restore journal and this one exceed the largest number: nothing was advanced: pass a smaller --margin")
@@ -67,7 +66,7 @@ func (r *restoring) restoreTimes(now time.Time) []int64 {
 	for i := range r.files {
 		f := &r.files[i]
 		times = append(times, f.Meta.Recovery.Restores...)
-		if f.Untouched > f.Meta.Recovery.Floor { // restored at an unknown time before the backup
+		if f.Untouched > f.Meta.Recovery.Floor { // the backup shows an earlier restore without a time, so use the backup's time
 			times = append(times, f.Made.UnixMilli())
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// restoreJSON is the result of a restore.
 type restoreJSON struct {
 	numbers.ImportJSON
 	Keys     uint64 `json:"keys"`
@@ -46,18 +45,19 @@ type restoring struct {
 	sets       []answers.Set
 	closed     map[string]bool
 	files      []backup.Summary
-	// made is the time of the oldest backup file. untouched is the value of keys that have no
-	// record in any file.
+	// r.made is the time of the oldest backup file. r.untouched is the counter value of keys that
+	// have no record in any file.
 	made      time.Time
 	untouched terms.Seq
 	assumed   restores.Assumption
-	// replacement is true if the directory Set was bootstrapped closed, to receive a restore.
+	// r.replacement is true if the cluster was created empty and is waiting for a restore.
 	replacement bool
 	// sameCluster is true if the backup was taken from this cluster.
 	sameCluster bool
 	clusterID   string
 	journal     restores.Journal
-	// earlier lists the restores made after the backups, and carried is the sum of their margins.
+	// r.earlier lists the restores that happened after the backups were made. r.carried is the sum
+	// of their margins.
 	earlier []restores.Entry
 	carried int64
 	restoreJSON
@@ -153,7 +153,6 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	return nil
 }
 
-// incomplete wraps err with a description of the state in which the failure leaves the cluster.
 func (r *restoring) incomplete(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -224,7 +223,6 @@ func (r *restoring) setMargin() error {
 	return nil
 }
 
-// inspectSets finds the cluster's Sets and which of them are closed.
 func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	if r.sets, err = operations.AllSets(ctx, r.App, ""); err != nil {
 		return err
@@ -284,7 +282,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 // openAll opens the closed Sets. The directory Set is last, because its users turn authentication on.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
-	r.record(now) // must happen before any number can be issued
+	r.record(now) // the journal must list the restore before any number is issued
 	times := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}

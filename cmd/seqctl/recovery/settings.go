@@ -41,8 +41,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		// A cluster that stays in service keeps its own exact or ordinary setting for existing
-		// spaces, which may be newer.
+		// Restore exact mode only for a replacement cluster or a newly added space. Otherwise the
+		// cluster's current setting may be newer than the backup's.
 		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
@@ -67,7 +67,7 @@ func (r *restoring) newestSpaces() []terms.Space {
 	return newest.Spaces()
 }
 
-// settings returns the metadata of the backup with the newest users and cutover.
+// settings returns the metadata of the backup file that has the newest user list and cutover state.
 func (r *restoring) settings() *state.Meta {
 	newest := r.files[0].Meta
 	for i := range r.files {
@@ -95,7 +95,6 @@ func (r *restoring) resumeCutover(ctx context.Context) error {
 	return nil
 }
 
-// reportSettings prints which settings were restored and which were not.
 func (r *restoring) reportSettings() {
 	saved := r.settings().Users
 	if len(saved.List) > 0 && r.Users == 0 {

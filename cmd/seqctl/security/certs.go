@@ -127,7 +127,6 @@ func (f *certsFlags) declare(c *cobra.Command) {
 	c.Flags().IntVar(&f.days, "days", certDays, "validity period")
 }
 
-// certify signs a certificate with the CA in --dir, and writes it to that directory.
 func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority) (certs.PEM, error)) error {
 	if strings.ContainsAny(name, "/\\%? ") || name == "" || name == "ca" {
 		return cli.Usagef("%q is not a valid node or user name", name)

@@ -23,9 +23,10 @@ import (
 type pki struct {
 	*certs.Authority
 	caDir string
-	// trusted are the CAs in caDir's ca.crt: two during a rotation.
+	// p.trusted lists the CA certificates in caDir/ca.crt. There are two during a CA rotation.
 	trusted []*x509.Certificate
-	// bundles are the paths of all ca.crt files, caDir's last. issued are the other certificates.
+	// p.bundles lists the paths of all ca.crt files, ending with the one in caDir. p.issued lists
+	// all other certificates.
 	bundles []string
 	issued  []issuedCert
 	written []string
@@ -49,7 +50,7 @@ func openPKI(dir string) (p *pki, err error) {
 		return nil, err
 	}
 	for _, pattern := range []string{"*.crt", "*/*.crt"} {
-		names, _ := fs.Glob(os.DirFS(dir), pattern) // The patterns are valid.
+		names, _ := fs.Glob(os.DirFS(dir), pattern) // Glob fails only for a malformed pattern.
 		for _, name := range names {
 			if err := p.add(filepath.Join(dir, name), own); err != nil {
 				return nil, err
@@ -208,7 +209,8 @@ renew, --finish removes the old CA. Copy the files to all nodes and clients afte
 	return c
 }
 
-// beginRotation writes the key last. Until then the old CA signs, and the command can be repeated.
+// beginRotation creates a new CA. It replaces the CA key last, so that an interrupted run leaves
+// the old CA in use and can be repeated.
 func (p *pki) beginRotation() error {
 	if len(p.trusted) > 1 && p.trusted[0].Equal(p.Certificate()) {
 		return fmt.Errorf("a rotation is under way in %s: run seqctl certs renew, then this command with --finish", p.caDir)

@@ -48,7 +48,7 @@ func TestClusterWorksWhenOnlyHAProxyIsReachable(t *testing.T) {
 		checkEveryProtocol(n, c)
 		checkSeqctl(n)
 
-		// A rolling restart fails no call, whichever node relays it.
+		// No call may fail during a rolling restart, even if the node that relays it restarts.
 		l := n.startLoad(c)
 		for _, p := range n.nodes {
 			stop(p)

@@ -46,8 +46,8 @@ func (s *shell) awaitOwners(c *client.Client, n int) {
 }
 
 // awaitShares waits until each of three nodes owns at least a quarter of the sections, and returns
-// one key per section, grouped by owner. Unlike awaitOwners, it also succeeds under load, when the
-// balancer skips busy sections that have just moved.
+// one key per section, grouped by owner. It accepts an uneven split because, under load, the
+// balancer does not move busy sections that have just moved.
 func (s *shell) awaitShares(c *client.Client) (keys map[string][]client.Key) {
 	s.Helper()
 	const sections = 1024
@@ -112,8 +112,7 @@ func (s *shell) startLoad(c *client.Client) *load {
 	return l
 }
 
-// awaitAll waits until every key has served a call that started after awaitAll was called, and
-// returns the time taken.
+// awaitAll waits until a new call has succeeded for every key, and returns the time taken.
 func (l *load) awaitAll() time.Duration {
 	l.s.Helper()
 	began := time.Now()

@@ -16,7 +16,6 @@ import (
 
 const freePorts = " --listen 127.0.0.1:0 --redis 127.0.0.1:0 --http 127.0.0.1:0"
 
-// addr returns an address from the ready line.
 func (p *process) addr(name string) string {
 	awaitReady(p)
 	return regexp.MustCompile(name + `=(\S+)`).FindStringSubmatch(p.out.String())[1]

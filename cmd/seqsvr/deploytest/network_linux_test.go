@@ -53,12 +53,11 @@ func (n *network) addMachine(i int) {
 		ip -n $h addr add $h/24 dev eth0; ip -n $h link set eth0 up; ip -n $h link set lo up`, i))
 }
 
-// on wraps a command line so that it runs on a machine.
+// on returns a command line that runs the given one in a simulated machine's namespace.
 func on(host, line string) string {
 	return fmt.Sprintf("ip netns exec %[1]s sh -ec 'mount --bind %[1]s/lib /var/lib; mount --bind %[1]s/shm /dev/shm; exec %[2]s'", host, line)
 }
 
-// blocks returns the code blocks under a heading of the deployment page.
 func (n *network) blocks(heading string) []string { return n.blocksOf("deployment", heading) }
 
 func (n *network) blocksOf(name, heading string) (blocks []string) {
@@ -75,7 +74,8 @@ func (n *network) blocksOf(name, heading string) (blocks []string) {
 	return blocks
 }
 
-// follow runs blocks of commands. A line that ends in "# on HOST" starts a server there.
+// follow runs code blocks from the manual. A line that ends in "# on HOST" starts a server on that
+// host.
 func (n *network) follow(blocks []string) (out string) {
 	servers := regexp.MustCompile(`(?m)^(.*?) +# on (\S+)$`)
 	for _, block := range blocks {

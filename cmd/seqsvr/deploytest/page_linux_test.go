@@ -26,7 +26,8 @@ func TestDocumentedDeploymentSurvivesLossOfEachMachine(t *testing.T) {
 		l := n.startLoad(c)
 		l.lossy.Store(true)
 		for i := range n.nodes {
-			// The node may own none of the load's keys, so also check a key that it does own.
+			// The background load may use none of this node's keys, so also check a key that the
+			// node owns.
 			key := n.awaitShares(c)[fmt.Sprint("n", i+1)][0]
 			before := n.allocate(c, key)
 			role := strings.Fields(n.run(asAdmin + fmt.Sprintf("seqctl nodes | grep '^n%d .*store'", i+1)))[4]

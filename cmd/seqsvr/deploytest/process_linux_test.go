@@ -45,11 +45,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// shell runs command lines in a temporary directory.
 type shell struct {
 	*testing.T
-	dir string
-	// prelude is shell code that is prepended to every script.
+	dir     string
 	prelude string
 }
 
@@ -86,7 +84,6 @@ func (s *shell) try(script string) (string, error) {
 	return string(out), err
 }
 
-// run runs a script, and checks that it succeeds and that its output contains each string in want.
 func (s *shell) run(script string, want ...string) string {
 	s.Helper()
 	out, err := s.try(script)
@@ -117,7 +114,6 @@ func (s *shell) await(what string, done func() bool) {
 	}
 }
 
-// eventually repeats a script until it succeeds.
 func (s *shell) eventually(script string) {
 	s.Helper()
 	s.await(script, func() bool {
@@ -146,7 +142,6 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// process is a server that can be started again.
 type process struct {
 	s        *shell
 	line     string

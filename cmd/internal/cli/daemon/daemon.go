@@ -50,8 +50,8 @@ type Running struct {
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
 	// Restarts delivers requests to restart in place, and is nil if the server does not support
-	// that. For a restart, Yield stops the server but leaves its shared memory intact, and the new
-	// process inherits Listeners.
+	// that. During such a restart, the Yield function stops the server but keeps its shared memory,
+	// and the new process inherits the sockets in the Listeners field.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener
@@ -116,7 +116,6 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 	return c
 }
 
-// readyPoll is the interval at which Running.Ready is polled.
 const readyPoll = 5 * time.Millisecond
 
 // ballastBytes is allocated but never touched, so that a server with a small heap does not
@@ -166,9 +165,9 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 }
 
-// startWhenDiskHasSpace starts the server, and retries while the disk is full. A non-nil full is
-// the error with which the previous run ended. The disks of all stores of a Set may fill up
-// together, and the Set should then recover without a manual restart.
+// startWhenDiskHasSpace starts the server, and retries while the disk is full, so that stores whose
+// disks filled up recover without a manual restart. If the previous run ended on a full disk, the
+// caller passes its error, which delays the first attempt.
 func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {
@@ -186,7 +185,7 @@ func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, sta
 	}
 }
 
-// stopGrace is how long stop waits for cleanup after the stop timeout has expired.
+// stopGrace is the extra time allowed for cleanup after the shutdown timeout has expired.
 const stopGrace = 10 * time.Second
 
 func stop(second context.Context, r *Running, timeout time.Duration) error {

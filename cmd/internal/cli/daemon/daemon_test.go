@@ -97,8 +97,8 @@ func TestServerIgnoresSIGHUP(t *testing.T) {
 func TestServerRestartsAfterDiskFillsUp(t *testing.T) { runOnFullDisk(t, 1) }
 func TestServerStartWaitsForDiskSpace(t *testing.T)   { runOnFullDisk(t, 0) }
 
-// runOnFullDisk simulates a disk that is full for a minute. The first runs starts of the server
-// succeed and then fail with ENOSPC.
+// runOnFullDisk simulates a disk that is full for a minute. The runs parameter is how many times
+// the server starts successfully and then fails with ENOSPC.
 func runOnFullDisk(t *testing.T, runs int) {
 	// The first signal.Notify starts process-wide goroutines, which must be created outside the
 	// synctest bubble.

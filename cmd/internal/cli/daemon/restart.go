@@ -29,7 +29,8 @@ import (
 
 const (
 	checkFlag = "check-restart"
-	// versionFlag is unknown to releases that support only cluster version 1, so they fail the check too.
+	// versionFlag asks the new binary whether it supports a cluster version. A binary that supports
+	// only version 1 rejects the flag as unknown, which also fails the check.
 	versionFlag = "check-cluster-version"
 	// exitIncompatible is the exit code of a binary that can start but cannot resume the running
 	// process's shared memory.
@@ -46,8 +47,8 @@ const (
 )
 
 // Restartable adds the flags with which a running server checks a new binary before a restart in
-// place. heritage returns a string that identifies the shared memory that this binary and
-// configuration can resume, or an error if the server would not start.
+// place. The heritage callback returns a compatibility ID for the shared memory that this binary
+// and configuration can use, or an error if the server would not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -88,8 +89,8 @@ type Restarts struct {
 	version     atomic.Pointer[func() uint32]
 }
 
-// NewRestarts returns the Restarts of a server whose shared memory is identified by heritage. See
-// Restartable.
+// NewRestarts returns the restart queue of a server. The argument is the compatibility ID of the
+// server's shared memory; see [Restartable].
 func NewRestarts(heritage string) *Restarts {
 	return &Restarts{compatibilityID: heritage, requests: make(chan bool, 1)}
 }
@@ -97,7 +98,8 @@ func NewRestarts(heritage string) *Restarts {
 // ReleaseIf makes a restart release all keys first whenever condition holds.
 func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
 
-// RequireVersion makes Ask refuse a binary that does not support the current cluster version.
+// RequireVersion makes [Restarts.Ask] refuse a binary that does not support the current cluster
+// version.
 func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&current) }
 
 // Ask checks the installed binary and, if the check passes, schedules a restart in place. It
@@ -151,7 +153,8 @@ func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, 
 	if !handsBack {
 		r.Yield()
 	} else if failure := stop(second, r, timeout); failure != nil {
-		// Only the old binary can read the keys that remain in shared memory.
+		// The keys were not all released, and the new binary may be unable to read those left in
+		// shared memory, so run the old binary again.
 		next, err = self, failure
 	}
 	if second.Err() != nil || handsBack && err == nil && first.Err() != nil {
@@ -214,11 +217,10 @@ func inherit() inherited {
 			in[asked] = append(in[asked], os.NewFile(uintptr(fd), asked))
 		}
 	}
-	_ = os.Unsetenv(socketsVariable) // the next restart sets a new value
+	_ = os.Unsetenv(socketsVariable)
 	return in
 }
 
-// listen takes the inherited socket for an address, or opens one.
 func (in inherited) listen(addr string) (net.Listener, error) {
 	var ln net.Listener
 	var err error

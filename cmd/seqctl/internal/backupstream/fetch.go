@@ -11,7 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Fetch writes the leader's backup stream to w. A refusal can arrive only before any data.
+// Fetch writes the leader's backup stream to w. If the leader refuses the request, nothing is
+// written.
 func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w io.Writer) (*seqpb.Refusal, error) {
 	q.MaxVersion = state.MaxVersion
 	s, err := conn.Backup(ctx, q)
@@ -22,7 +23,7 @@ func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w i
 	for begun := false; ; begun = true {
 		chunk, err := s.Recv()
 		if begun && err != nil && !errors.Is(err, io.EOF) {
-			return nil, errors.New(err.Error()) // drop the error type: data was written, so no retry elsewhere
+			return nil, errors.New(err.Error()) // an untyped error prevents a retry, which would write the data twice
 		}
 		switch {
 		case errors.Is(err, io.EOF):

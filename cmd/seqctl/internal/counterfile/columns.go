@@ -31,14 +31,14 @@ var (
 	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
 	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)
 
-	// limitName matches a column that holds a sequence's upper limit, if another column matches
-	// settingName.
+	// limitName matches names such as max_value. Such a column is a sequence's upper limit instead
+	// of its counter if the table also has sequence settings, such as min_value.
 	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
 	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
-	// clearName matches the subset of valueName that almost always means the last issued number.
+	// clearName matches the counter column names that almost always mean the last issued number.
 	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
-	// counterWord matches unrecognized column names that might hold the counter, even if another
-	// column matches clearName.
+	// counterWord matches words that suggest a counter. An unrecognized numeric column with such a
+	// word in its name makes the choice of column ambiguous.
 	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
@@ -75,7 +75,8 @@ func IsKeyHeader(text string) bool { return roleOf(text) == keyRole }
 
 func isPosition(choice string) bool { return choice != "" && strings.Trim(choice, "0123456789") == "" }
 
-// named returns the columns with the chosen name or, if no name was chosen, with a name of that role.
+// named returns the columns whose name the user chose or, if the user gave no name, those whose
+// name suggests the wanted role.
 func (r record) named(choice string, want role) (columns []int) {
 	byRole := choice == "" || isPosition(choice)
 	for i, c := range r.cells {
@@ -86,7 +87,6 @@ func (r record) named(choice string, want role) (columns []int) {
 	return columns
 }
 
-// chooseColumns finds the key and the value from the options, the header and the first data row.
 func (r *Reader) chooseColumns(first record) (err error) {
 	o := r.options
 	var used []int
@@ -121,7 +121,7 @@ func (r *Reader) chooseColumns(first record) (err error) {
 			values = rest
 		}
 	case o.KeyColumn == "" && len(keys) == 1 && normalize(r.header.at(keys[0]).text) == "id" && isPosition(first.at(keys[0]).text):
-		// A numeric "id" may be a row number next to the real key.
+		// A numeric "id" column may be only a row number, so text columns could also be the key.
 		for _, i := range used {
 			if roleOf(r.header.at(i).text) == unknownRole && letter.MatchString(first.at(i).text) {
 				keys = append(keys, i)
@@ -155,8 +155,8 @@ func (r *Reader) chooseColumns(first record) (err error) {
 	return fmt.Errorf("line %d: %s; if it has the last issued number, pass --value-column %d", r.shape.number, advice, r.value+1)
 }
 
-// possibleCounters returns every column that could be the counter: columns named like a counter,
-// except a sequence's upper limit, and other numeric columns that make the choice ambiguous.
+// possibleCounters returns every column that could hold the counter, judging by its name and its
+// first value. More than one result means that the table is ambiguous.
 func (r *Reader) possibleCounters(named, columns []int, first record) []int {
 	name := func(i int) string { return normalize(r.header.at(i).text) }
 	if slices.ContainsFunc(columns, func(i int) bool { return settingName.MatchString(name(i)) }) {

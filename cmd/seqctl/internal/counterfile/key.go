@@ -19,10 +19,11 @@ var (
 	// reformatted matches an integer ID that a spreadsheet or data frame has reformatted, such as
 	// 42.0 or 1.2E+15.
 	reformatted = regexp.MustCompile(`^-?(\d+[.,]0+|\d[eE]\+\d+|\d[.,]\d+[eE]\+?\d+|[1-9]\d{0,2}([,'\p{Zs}]\d{3})+(\.0+)?|[1-9]\d{0,2}(\.\d{3}){1,2})$`)
-	// artifact matches missing values, and the ways to mark a spreadsheet cell as text.
+	// artifact matches placeholders for missing values, such as NULL, and spreadsheet text markup,
+	// such as ="42".
 	artifact = regexp.MustCompile(`^(NULL|\\N|NaN|#N/A|#[A-Z/0]+[!?]|=".*"|'\d+|'+[-+=@].*)$`)
-	// formula matches the keys that Writer prefixes with an apostrophe, which it does unless the
-	// key is a negative integer.
+	// formula matches keys that a spreadsheet would evaluate as a formula. Writer prefixes them
+	// with an apostrophe, except for negative integers.
 	formula  = regexp.MustCompile(`^'*(\s*[-+=@]|[\t\r])`)
 	negative = regexp.MustCompile(`^-\d+$`)
 
@@ -35,7 +36,7 @@ func isDamage(r rune) bool {
 }
 
 // parseKey returns the key in a cell. It rejects a key that the exporting tool has probably
-// altered, because the real key's counter would then restart at 1.
+// altered: the import would advance the wrong key, and the real one would restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
 	switch {
@@ -72,8 +73,9 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	return key, nil
 }
 
-// explainsQuotes reports whether a key needs its quotes. One with both a delimiter
-// and a line break is more likely two rows between stray quotes.
+// explainsQuotes reports whether a CSV writer would have had to quote the key. It returns false for
+// a key with both a delimiter and a line break, which is more likely two rows joined by stray
+// quotes.
 func (r *Reader) explainsQuotes(key string) bool {
 	if strings.Contains(key, r.delimiter) {
 		return !strings.ContainsAny(key, "\r\n")

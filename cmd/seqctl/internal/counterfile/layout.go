@@ -27,7 +27,7 @@ func delimiterOf(choice string) string {
 	return ""
 }
 
-// chooseDialect takes the delimiter that yields the most plausible rows.
+// chooseDialect selects the delimiter under which the most lines look like valid rows.
 func (r *Reader) chooseDialect(head []line) error {
 	candidates := delimiters
 	if d := delimiterOf(r.options.Delimiter); d != "" {
@@ -52,7 +52,6 @@ func (r *Reader) chooseDialect(head []line) error {
 	return tie
 }
 
-// isHeader reports whether a record names all required columns.
 func (r *Reader) isHeader(rec record) bool {
 	o := r.options
 	if o.KeysOnly {
@@ -71,7 +70,6 @@ func (r *Reader) mayBeHeader(rec record) bool {
 	return rec.width() >= 2 && (rec.named(o.ValueColumn, valueRole) != nil || words && (chosen || rec.named(o.KeyColumn, keyRole) != nil))
 }
 
-// findLayout locates the header, the titles above it and the columns.
 func (r *Reader) findLayout(head []line) error {
 	if len(head) > 0 && r.options.Delimiter == "" {
 		if err := refuseForeignFormat(head[0]); err != nil {
@@ -83,7 +81,7 @@ func (r *Reader) findLayout(head []line) error {
 	}
 	records := r.all(head)
 	if len(records) == 0 {
-		r.next(r.lines) // reports an unclosed quote
+		r.next(r.lines) // sets r.lines.err if a quote is unclosed
 		return cmp.Or(r.lines.err, errNoRows)
 	}
 	data := max(0, slices.IndexFunc(records, record.looksLikeData))
@@ -119,8 +117,8 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// sqlite3 and mysql print quotes in keys literally, whereas a CSV writer quotes either all keys
-	// or only those that need it.
+	// In tab- or pipe-separated input, a quoted key among unquoted ones is suspicious: sqlite3 and
+	// mysql add no quotes, so the quotes may be part of the key.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})

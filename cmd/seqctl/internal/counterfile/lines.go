@@ -20,7 +20,8 @@ const (
 	byteOrderMark  = "\ufeff"
 )
 
-// decode converts the input to UTF-8 and returns the name of its encoding. A byte-order mark overrides name.
+// decode converts the input to UTF-8 and returns the name of its encoding. A byte-order mark
+// overrides the requested encoding.
 func decode(in io.Reader, name string) (io.Reader, string, error) {
 	b := bufio.NewReader(in)
 	peeked, err := b.Peek(4)
@@ -54,7 +55,8 @@ type line struct {
 	text   string
 }
 
-// lines yields the pending lines, then those of the scanner, if there is one.
+// lines is a line reader with lookahead. It returns buffered lines before it reads from the
+// scanner, which may be nil.
 type lines struct {
 	pending []line
 	scanner *bufio.Scanner
@@ -70,7 +72,6 @@ func newLines(in io.Reader, binary bool) *lines {
 	return &lines{scanner: s, binary: binary}
 }
 
-// splitLine ends a line at LF, CRLF or CR.
 func splitLine(data []byte, atEOF bool) (int, []byte, error) {
 	end := bytes.IndexAny(data, "\r\n") + 1
 	switch {
@@ -107,7 +108,6 @@ func (l *lines) next() (line, bool) {
 	return line{l.count, l.scanner.Text()}, true
 }
 
-// peek returns the first lines without consuming them.
 func (l *lines) peek() []line {
 	const maxLines = 200
 	var head []line

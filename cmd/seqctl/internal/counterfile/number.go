@@ -11,7 +11,8 @@ import (
 var (
 	// numberLike matches text that looks like a number, whether or not it is valid.
 	numberLike = regexp.MustCompile(`^[-+]?\p{Nd}[\p{Nd}.,'\p{Zs}]*([eE][-+]?\d+)?$`)
-	// notations capture the whole part, the fraction and the exponent, for each decimal mark.
+	// notations maps each decimal separator to a pattern that captures a number's integer part,
+	// fraction and exponent.
 	notations = map[string]*regexp.Regexp{
 		".": regexp.MustCompile(`^\+?(\d{1,40}|[1-9]\d{0,2}(?:[,'\p{Zs}]\d{3}){1,9})(?:\.(\d{1,40}))?(?:[eE]\+?(\d{1,2}))?$`),
 		",": regexp.MustCompile(`^\+?(\d{1,40}|[1-9]\d{0,2}(?:[.'\p{Zs}]\d{3}){1,9})(?:,(\d{1,40}))?(?:[eE]\+?(\d{1,2}))?$`),

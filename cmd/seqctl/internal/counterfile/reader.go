@@ -72,12 +72,13 @@ type Reader struct {
 	dialect
 
 	titles []line
-	// shape is the header or, without one, the first data row.
+	// r.shape is the row that determines the number of columns: the header, or the first data row
+	// if there is no header.
 	header, shape record
 	// key, field and value are column indexes, or -1.
 	key, field, value int
-	// wide is true if there are more than two columns, and exported if the header is the one that
-	// Writer writes.
+	// r.wide is true if there are more than two columns. r.exported is true if the file has the
+	// header that seqctl export writes.
 	wide, exported, quotesUnusual bool
 	// isNext is true if the value column holds the next number to issue.
 	isNext bool

@@ -13,7 +13,6 @@ import (
 	"unicode/utf8"
 )
 
-// readAll returns the rows of the input, up to the first invalid one.
 func readAll(in io.Reader, o Options) (rows []Row, err error) {
 	r, err := NewReader(in, o)
 	if err != nil {

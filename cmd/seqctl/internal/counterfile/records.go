@@ -21,11 +21,11 @@ type record struct {
 	line
 	cells []cell
 	err   error
-	// stated is the row count if the line is a footer, which has no cells.
+	// The stated field is set only for a footer such as "(3 rows)", and holds its row count. A
+	// footer has no cells.
 	stated string
 }
 
-// at returns an empty cell for a column that the record lacks.
 func (r record) at(column int) cell {
 	if column < 0 || column >= len(r.cells) {
 		return cell{}
@@ -33,7 +33,7 @@ func (r record) at(column int) cell {
 	return r.cells[column]
 }
 
-// width does not count empty cells at the end.
+// width returns the number of cells, excluding trailing empty ones.
 func (r record) width() int {
 	n := len(r.cells)
 	for n > 0 && r.cells[n-1].text == "" {
@@ -62,11 +62,11 @@ type dialect struct {
 	// delimiter is "\n" for a list with a single column.
 	delimiter string
 	quotes    bool
-	// keysOnly makes a lone pair of quotes the empty key, instead of a blank row.
+	// If keysOnly is set, a line that contains only "" is read as the empty key instead of being
+	// skipped.
 	keysOnly bool
 }
 
-// next returns the next non-empty record or footer.
 func (d dialect) next(l *lines) (record, bool) {
 	for {
 		ln, ok := l.next()

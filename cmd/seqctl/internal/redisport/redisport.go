@@ -54,7 +54,7 @@ func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Tab
 			if db != 0 {
 				return nil, err
 			}
-			fmt.Fprintln(a.Err, "warning:", err) // database 0 is rarely remapped, and SDK users may have no access to these ports
+			fmt.Fprintln(a.Err, "warning:", err) // not fatal: database 0 is rarely remapped, and the user may lack access to the Redis ports
 			break
 		}
 		if i > 0 && !slices.Equal(dbs[db], other[db]) {

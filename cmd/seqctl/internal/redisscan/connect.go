@@ -27,10 +27,11 @@ type Source struct {
 	SentinelMaster, SentinelPassword string
 }
 
-// newClient returns a client that needs nothing but basic commands.
+// newClient returns a client with optional Redis features disabled, so that it sends only basic
+// commands.
 func newClient(o redis.Options) *redis.Client {
 	o.Protocol, o.DisableIdentity, o.ContextTimeoutEnabled, o.DialerRetries = 2, true, true, 1
-	o.MaxRetries = -1 // a retry on a pinned connection only hides the first error
+	o.MaxRetries = -1 // a retry would reuse the broken connection and hide the first error
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	return redis.NewClient(&o)
 }
@@ -95,7 +96,7 @@ func (s Source) discover(ctx context.Context) (topology, error) {
 	case info["master_link_status"] != "up":
 		return topology{}, fmt.Errorf("%s is a replica that may be stale (master_link_status: %s): import from the primary", addr, cmp.Or(info["master_link_status"], "unknown"))
 	}
-	// A connected replica can still lag.
+	// Even a connected replica can lag, so read from its primary.
 	primary := net.JoinHostPort(info["master_host"], info["master_port"])
 	if other, err := s.info(ctx, primary); err != nil || other["master_replid"] != info["master_replid"] {
 		return topology{}, fmt.Errorf("%s is a replica that may be stale, and its primary is not reachable at %s: import from the primary", addr, primary)

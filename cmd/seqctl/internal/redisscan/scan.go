@@ -88,7 +88,6 @@ type scanner struct {
 	client  *redis.Conn
 	visit   func(counterfile.Row) error
 	matched int
-	// skipped counts the skipped keys by reason.
 	skipped map[string]int
 }
 

@@ -88,7 +88,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 }
 
 func (p *Plan) advance(st *state.State) error {
-	st.Closed = "" // Close must take effect, to end the sessions and skip their epochs.
+	st.Closed = "" // Mark the Set as open, so that the Close command below runs and invalidates the old sessions and epochs.
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin}
 		if st.ClusterVersion() >= state.RecoveryVersion {
@@ -99,7 +99,7 @@ func (p *Plan) advance(st *state.State) error {
 				return fmt.Errorf("apply a margin of %d: %v: %s", r.Margin, rep.Refusal, rep.Detail)
 			}
 		}
-		if st.ClusterVersion() < state.RoundVersion { // from that version on, Reopen does it
+		if st.ClusterVersion() < state.RoundVersion { // in newer cluster versions, the Reopen command does this
 			st.SkipDirectoryVersions()
 		}
 	}
