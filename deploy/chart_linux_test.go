@@ -196,7 +196,8 @@ func awaitProbes(all []*container, probes ...probe) {
 	}
 }
 
-// release is the Helm release seq, with a workstation that has the administrator's certificate.
+// release is an installed Helm chart, plus an operator's container that has the administrator's
+// certificate.
 type release struct {
 	pods     []*container
 	hosts    []string

@@ -39,7 +39,7 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 		backup, err := newestBackup(operator.dir + "/tmp/" + volume)
 		must(t, err)
 
-		spec := r.install("config.found_closed=true,config.lease_ttl=5s") // A restore waits for one lease.
+		spec := r.install("config.found_closed=true,config.lease_ttl=5s") // A short lease speeds up the restore, which waits for leases to expire.
 		for _, pod := range r.pods {
 			pod.start(spec.Args)
 		}
@@ -60,7 +60,8 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 			t.Fatalf("got %d after %d, with a restore from %s", restored, last, volume)
 		}
 
-		// One pod loses its data, with found_closed still set.
+		// The cluster must keep serving if one pod loses its data while the found_closed setting is
+		// still on.
 		stopAll(r.pods[0])
 		r.pods[0].volume("/var/lib/seqsvr/data")
 		spec.start(r.pods[0])

@@ -13,7 +13,6 @@ import (
 	"testing"
 )
 
-// image is the unpacked container image.
 type image struct {
 	root   string
 	Config struct {
@@ -106,7 +105,8 @@ func stopAll(all ...*container) {
 	}
 }
 
-// expectNext allocates on keys that are spread over all nodes.
+// expectNext allocates from keys spread over all nodes, and checks that each returns the wanted
+// number.
 func (c *container) expectNext(server string, want int) {
 	c.t.Helper()
 	keys := strings.Split("abcdefghijklmnopqrst", "")

@@ -36,7 +36,7 @@ func listen(t *testing.T) net.Listener {
 type prometheus struct {
 	t    *testing.T
 	addr string
-	// load runs before each query.
+	// The load function generates traffic before each query.
 	load func()
 }
 
