@@ -32,7 +32,6 @@ func read(t *testing.T, name string) string {
 	return string(b)
 }
 
-// files lists the repository's files that have one of the extensions.
 func files(t *testing.T, extensions ...string) (names []string) {
 	t.Helper()
 	err := fs.WalkDir(repository, ".", func(name string, d fs.DirEntry, err error) error {
@@ -65,7 +64,8 @@ func links(page, text string) (targets []string) {
 	return targets
 }
 
-// resolve checks that a file exists and has the anchor, named as GitHub does.
+// resolve checks that a link's file exists and has a heading whose GitHub-style anchor matches the
+// link.
 func resolve(root fs.FS, target string) error {
 	name, anchor, _ := strings.Cut(target, "#")
 	if anchor == "" {
