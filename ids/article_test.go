@@ -77,7 +77,7 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		for i := range 300_000 {
 			message := noon.Add(time.Duration(r.Int64N(int64(time.Hour))))
-			if i%2 == 0 { // half of the messages fall into 20 seconds, which overflow
+			if i%2 == 0 { // concentrate half of the messages in 20 distinct seconds, to make those overflow
 				message = noon.Add(time.Duration(r.IntN(20)) * time.Minute)
 			}
 			if got, want := must[int64](t)(g.Next(t.Context(), message)), a.next(message.UnixMilli(), 3); got != want {

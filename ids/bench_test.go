@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. "one second" is the worst
-// case, in which all messages have the same time. In that case the reference algorithm returns
-// wrong IDs from the 18th full second on, and so does less work.
+// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. The "one second" case is the
+// worst one: all messages have the same time. It favors the reference algorithm, which skips work
+// and returns wrong IDs once 17 seconds are full.
 func BenchmarkTimeSlots(b *testing.B) {
 	ctx := context.Background()
 	// Start several days in the past, so that the run does not exceed MessageAheadMax.

@@ -15,7 +15,7 @@ type claims struct {
 	wg     sync.WaitGroup
 
 	mu sync.Mutex
-	// inFlight is nil after close.
+	// The inFlight map is nil once the generator is closed.
 	inFlight map[int64]*claim
 }
 
@@ -34,8 +34,8 @@ func newClaims() *claims {
 	return &claims{ctx: ctx, cancel: cancel, inFlight: map[int64]*claim{}}
 }
 
-// begin starts work in the background to claim a resource, unless a claim for that resource is
-// already in flight.
+// begin starts claiming a resource in the background, unless a claim for that resource is already
+// in flight.
 func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +65,6 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	return cl
 }
 
-// await calls begin and waits until the claim finishes or ctx ends.
 func (c *claims) await(ctx context.Context, thing int64, work func(context.Context) error) error {
 	cl := c.begin(thing, work)
 	select {
@@ -84,7 +83,6 @@ func (c *claims) close() {
 	c.wg.Wait()
 }
 
-// pause waits for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

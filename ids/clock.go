@@ -11,13 +11,14 @@ import (
 type clock struct {
 	// read returns the wall-clock time and the monotonic time, in nanoseconds.
 	read func() (wall, elapsed int64)
-	// lead is the largest wall−elapsed seen so far.
+	// lead is the largest difference between wall-clock time and monotonic time seen so far.
 	lead atomic.Int64
-	// initial is wall−elapsed at the start.
+	// initial is the difference between wall-clock time and monotonic time at startup.
 	initial int64
 }
 
-// jumpMax is the largest forward jump whose correction is ignored, which keeps IDs ascending.
+// jumpMax limits how far the clock may stay ahead after the system time jumps forward and is
+// corrected. Smaller corrections are ignored, so that IDs keep ascending.
 const jumpMax = int64(5 * time.Minute)
 
 func newClock() *clock {
@@ -31,7 +32,7 @@ func newClock() *clock {
 // now returns the time in Unix nanoseconds.
 func (c *clock) now() int64 {
 	for {
-		lead := c.lead.Load() // load before read, or a stale reading could look like a correction
+		lead := c.lead.Load() // load this first, or an outdated time reading could look like a backward correction
 		wall, elapsed := c.read()
 		if corrected := max(wall-elapsed, c.initial); lead-corrected > jumpMax {
 			c.lead.CompareAndSwap(lead, corrected)

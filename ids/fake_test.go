@@ -7,7 +7,6 @@ import (
 	"testing"
 )
 
-// cluster is an in-memory fake of a cluster's counters.
 type cluster struct {
 	mu       sync.Mutex
 	counters map[string]uint64

@@ -30,7 +30,6 @@ func TestSnowflakeIDsSpreadEvenlyOverShardsAtLowRate(t *testing.T) {
 	})
 }
 
-// sharingCluster adds AllocShared to a fake counter.
 type sharingCluster struct {
 	RestorableCounter
 	mu     sync.Mutex

@@ -11,9 +11,9 @@ import (
 // more than 16 processes can generate session IDs of one name.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns a number of the key that Alloc never returns. All callers should receive
-	// the same number for several minutes. Returning a different number wastes capacity but does
-	// not affect uniqueness.
+	// AllocShared returns a number of the key that is never issued by a call to Alloc. All callers
+	// should receive the same number for several minutes. Returning a different number wastes
+	// capacity but does not affect uniqueness.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
@@ -23,19 +23,21 @@ type lane struct {
 	first, last int64
 }
 
-// sessionLanes is the number of processes that share each session ID worker. The first processes
-// get whole workers. The two halves are identical, because a restore withholds the lower half.
+// sessionLanes gives, for each of the 16 worker numbers, how many processes may share it. The first
+// processes to start get a worker number to themselves. The pattern repeats because a restore makes
+// the lower eight unusable.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
 }
 
-// takeLane claims a whole worker or, if the timeline and the counter allow it, part of one.
+// takeLane claims a worker number, or a part of its sequence numbers if workers can be shared.
 func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
 	if !ok || l.lanes == nil {
-		// Every minute's claims start at the first counter, which pool.withheld relies on.
+		// Always start at counter 0, because the handling of restores assumes that the lowest
+		// worker numbers are claimed first.
 		worker, _, err := workers.take(ctx, new(uint32), 1)
 		return lane{worker, 0, sequences - 1}, err
 	}
@@ -49,9 +51,9 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join claims one of a worker's lanes, in a pool with one counter per worker. The processes that
-// share a worker claim its counter as a group, so a process without lane support sees the worker as
-// taken.
+// join claims a part of one worker's sequence numbers. The pool must have one counter per worker.
+// The sharing processes first claim the whole worker as a group, so that a process that cannot
+// share sees it as taken.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

@@ -15,24 +15,24 @@ type Counter interface {
 	Alloc(ctx context.Context, key string, n uint32) (first uint64, err error)
 }
 
-// pool is a finite resource, such as a minute's worker numbers or a second's slots, whose shares 0
-// … size−1 are each claimed at most once. Each share is a number of one of the pool's counters.
-// A pool has several counters, so that a gap after a machine loss wastes only the remaining shares
-// of one counter.
+// pool hands out each index (share) of a finite resource at most once, such as the worker numbers
+// of one minute. A process claims an index by allocating a number from one of the pool's counters.
+// There are several counters, so that a gap after a machine loss wastes only one counter's
+// remaining indexes.
 type pool struct {
 	counter Counter
-	// key is the prefix of the counters' keys. Counter c has the key key/c.
+	// key is the prefix of the counters' keys, which end in /0, /1, and so on.
 	key string
 	// size is the total number of shares, a multiple of perCounter.
 	size, perCounter uint32
 	// earliestClaim is the earliest time at which any process may have claimed a share.
 	earliestClaim time.Time
-	// minute is the start of the message minute in a pool of time slots, and zero in other pools.
+	// minute is the minute that a pool of time slots covers. It is zero in other pools.
 	minute time.Time
 }
 
-// take exclusively claims up to n shares, first … first+count−1. It starts with counter *at,
-// and leaves the last counter that it tried in *at.
+// take exclusively claims up to n consecutive indexes of the pool. The at parameter selects the
+// first counter to try, and is updated to the last one tried.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {
@@ -56,7 +56,6 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 	return 0, 0, ErrUsedUp
 }
 
-// counterKey returns the key prefix of the counters for one name and kind of ID.
 func counterKey(name, kind string) (string, error) {
 	if name == "" || len(name) > nameBytesMax {
 		return "", fmt.Errorf("the name %.80q of ids is %w: want 1 to %d bytes", name, ErrInvalid, nameBytesMax)

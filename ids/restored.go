@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// RestorableCounter is a Counter that may have been restored from a backup. Its
-// unused keys then start above a floor instead of at 1.
+// RestorableCounter is a Counter that may have been restored from a backup. After a restore, new
+// keys start above a value called the floor, instead of at 1.
 type RestorableCounter interface {
 	Counter
 	// Floor returns the number above which an allocated key started, and the times of recent
@@ -16,13 +16,13 @@ type RestorableCounter interface {
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
-// claimLead bounds how long before a minute's start its shares are claimed: one
-// minute, plus one for differences between clocks.
+// claimLead is how long before a minute starts its IDs may be claimed: one minute of prefetching,
+// plus one for clock skew.
 const claimLead = 2 * time.Minute
 
-// withheld returns the number of low shares that are unusable because a restore may have lost their
-// claims. Claims fill a pool from the bottom, so each restore since p.earliestClaim withholds the
-// lower half of the remaining shares.
+// withheld returns how many of the pool's lowest indexes are unusable because a restore may have
+// forgotten that they were claimed. Indexes are claimed in ascending order, and each restore since
+// p.earliestClaim excludes the lower half of those that remain.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -33,10 +33,10 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first message minute that is usable after the restores, which are in
-// ascending order. Any slot of an earlier minute may belong to a lost claim. IDs for those minutes
-// overflow into the returned minute, so the next restore also makes that minute unusable, however
-// soon it follows.
+// slotsLostUntil returns the first minute whose time slots are usable after the given restores,
+// which must be in ascending order. Slots of earlier minutes may have been used before a restore,
+// so their messages get IDs in the returned minute. Each further restore therefore excludes at
+// least one more minute.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -47,24 +47,25 @@ func slotsLostUntil(restores []time.Time) (until time.Time) {
 	return until
 }
 
-// lostMinuteError reports that a restore has made all minutes before until unusable.
+// lostMinuteError reports that a restore has made all time slots before e.until unusable.
 type lostMinuteError struct{ until time.Time }
 
 func (e *lostMinuteError) Error() string {
 	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
-// aboveFloor converts the first of n numbers from counter at into the number that a counter
-// starting at 1 would have returned. A result above p.perCounter means that the counter is
-// exhausted. Withheld shares are consumed, not renumbered, so callers need not agree on the
-// restores.
+// aboveFloor converts a number from a restored counter into the number that a counter starting at 1
+// would have returned. A result above p.perCounter means that the counter is exhausted. Indexes
+// that a restore made unusable are skipped by allocating them, so the conversion is the same even
+// for callers that know of different restores.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
 	if !ok || number <= uint64(p.perCounter) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// If the floor is below p.perCounter, other callers have already used the numbers unconverted.
+	// If the counter restarted below p.perCounter, other callers have used its numbers without
+	// conversion, so this caller must do the same.
 	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
@@ -75,8 +76,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	if skip >= uint64(p.perCounter) {
 		return number, nil
 	}
-	// Skip in small steps, because concurrent callers that each skipped the full amount would
-	// exhaust the counter.
+	// Skip the unusable indexes in small steps. If concurrent callers each skipped all of them,
+	// they would exhaust the counter.
 	for number-floor <= skip {
 		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
 		if extra >= n {
@@ -90,10 +91,10 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	return number - floor, nil
 }
 
-// skipStepsMax bounds the calls that skip one counter's withheld shares.
+// skipStepsMax is the number of steps into which a counter's range is divided when unusable indexes
+// are skipped after a restore.
 const skipStepsMax = 256
 
-// workersUsedUp returns the error for an exhausted pool of worker numbers.
 func (p pool) workersUsedUp(ctx context.Context) error {
 	restores := p.restores(ctx)
 	withheld := p.withheld(restores)
@@ -105,8 +106,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns the times of recent restores, or nil if they cannot be read. It allocates from a
-// separate probe key, because counters that were in the backup have no floor.
+// restores returns the times of recent restores, or nil if they cannot be read. It queries a
+// separate probe key, because only keys created after a restore report those times.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

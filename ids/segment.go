@@ -17,19 +17,18 @@ type Segments struct {
 	counter Counter
 	current atomic.Pointer[segment]
 	claims  *claims
-	// floor is the largest argument of StartAbove.
+	// floor is the largest value passed to StartAbove.
 	floor atomic.Int64
 }
 
-// segment is the range first … first+size−1.
 type segment struct {
 	first, size int64
-	// since is when the range was fetched, and left is how many IDs the previous range still had at
+	// s.since is when the range was fetched. s.left is how many IDs the previous range still had at
 	// that time.
 	since time.Time
 	left  int64
-	// taken counts the calls on this range. It may exceed size, and the excess callers wait for
-	// next.
+	// taken counts the IDs requested from this range. Once it exceeds the range's size, callers
+	// wait for the next range.
 	taken atomic.Int64
 	next  atomic.Pointer[segment]
 }
@@ -59,16 +58,18 @@ func SegmentKey(name string) (string, error) { return counterKey(name, "segment"
 // AdvancingCounter is a Counter that can be advanced, which Segments.StartAbove requires.
 type AdvancingCounter interface {
 	Counter
-	// Advance makes every later number of the key greater than to. It never lowers a counter.
+	// Advance makes every later number of the key exceed the given value. It never lowers a
+	// counter.
 	Advance(ctx context.Context, key string, to uint64) error
 }
 
-// SegmentFloorMax bounds StartAbove, so that a mistake cannot exhaust the counter.
+// SegmentFloorMax is the largest value that StartAbove accepts, so that a mistake cannot exhaust
+// the counter.
 const SegmentFloorMax = 1 << 62
 
-// StartAbove makes all later IDs of this generator, and of new generators with the same name,
-// greater than floor, such as the largest ID of existing rows. Other running generators finish
-// their current ranges unless they also call StartAbove. It is safe to call at every start.
+// StartAbove makes all later IDs exceed the given value, such as the largest ID of existing rows.
+// It affects this generator and new ones with the same name. Other running generators finish their
+// current ranges unless they also call StartAbove. It is safe to call at every start.
 func (g *Segments) StartAbove(ctx context.Context, floor int64) error {
 	counter, ok := g.counter.(AdvancingCounter)
 	switch {
@@ -113,7 +114,6 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 	}
 }
 
-// fetch returns a function that fetches the range that follows s.
 func (g *Segments) fetch(s *segment) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if s.next.Load() != nil {

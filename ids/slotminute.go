@@ -8,16 +8,15 @@ import (
 	"time"
 )
 
-// slotMinute holds the slot indexes that this process has claimed for one minute of message time.
-// The same indexes apply to every second of the minute, and are used in the order in which they
-// were claimed. A further claim replaces the slotMinute with a copy that has the new indexes
-// appended.
+// slotMinute holds the slot indexes that this process has claimed for one minute. Each second of
+// that minute uses the same indexes, in the order in which they were claimed. Claiming more indexes
+// replaces the slotMinute with an extended copy.
 type slotMinute struct {
 	number int64
-	// places is the total number of indexes in runs.
+	// m.places is the total number of claimed indexes.
 	places uint32
 	runs   []placeRun
-	// at is the pool counter that the last claim used.
+	// m.at selects the pool counter that the last claim used.
 	at uint32
 	// full is set when the minute has no more indexes to claim.
 	full bool
@@ -41,7 +40,6 @@ func (m *slotMinute) place(i uint32) int64 {
 	panic("ids: a place beyond those of its minute") // callers check that i < m.places
 }
 
-// with returns a copy of m with another run of indexes appended.
 func (m *slotMinute) with(first, count, at uint32) *slotMinute {
 	next := &slotMinute{number: m.number, places: m.places + count, at: at}
 	next.runs = append(next.runs, m.runs...)
@@ -69,8 +67,9 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim returns a function that claims more slot indexes for a minute. The function does nothing if
-// the minute already has more than seen indexes.
+// claim returns a function that claims more slot indexes for a minute. The seen parameter is the
+// number of indexes that the caller saw; if the minute has gained more since, the function does
+// nothing.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

@@ -14,7 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// maker simulates a process that generates one kind of ID. next returns each ID as a dense number.
+// maker simulates a process that generates one kind of ID. IDs are mapped to closely spaced
+// integers for duplicate detection.
 type maker struct {
 	next  func(context.Context, *rand.Rand) (int64, error)
 	clock *atomic.Int64 // clock offset, or nil if the generator has no adjustable clock
@@ -29,7 +30,7 @@ var makers = map[string]func(testing.TB, Counter) maker{
 	"session": func(t testing.TB, c Counter) maker {
 		g := sessions(t, c)
 		return maker{func(ctx context.Context, _ *rand.Rand) (int64, error) {
-			id, err := g.Next(ctx, 1, 1) // all IDs use the same conversation
+			id, err := g.Next(ctx, 1, 1)
 			return int64(id.high()>>6<<12) | int64(id.spin()), err
 		}, clockOffset(g.line.clock), g.Close}
 	},

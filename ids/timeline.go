@@ -10,9 +10,8 @@ import (
 	"time"
 )
 
-// timeline issues moments. A moment is a time tick, a worker number that this process owns in the
-// tick's minute, and a sequence number within the tick. Moments are unique across processes, and
-// ascending within a process.
+// timeline generates the (time tick, worker number, sequence number) triples from which IDs are
+// built. The triples are unique across processes, and ascending within a process.
 type timeline struct {
 	clock *clock
 	// epoch is tick 0, in nanoseconds since 1970; unit is a tick's length, in nanoseconds.
@@ -24,7 +23,7 @@ type timeline struct {
 	// lanes holds the number of processes that may share each worker, or nil if workers are not
 	// shared. A slice would make the exported generator types incomparable.
 	lanes *[16]uint32
-	// scatter masks the random sequence number with which each tick starts.
+	// scatter is a bit mask that limits the random first sequence number of each tick.
 	scatter int64
 
 	cursor atomic.Pointer[cursor]
@@ -40,13 +39,13 @@ type cursor struct {
 	minute atomic.Pointer[ownedMinute]
 }
 
-// ownedMinute is a minute, covering the ticks [from, to), for which this process permanently owns a
-// worker number or a lane of one.
+// ownedMinute is a minute for which this process owns a worker number, or a part of that worker's
+// sequence numbers. It covers the ticks [from, to).
 type ownedMinute struct {
 	number, from, to int64
 	lane
-	// ahead is the tick at which the next minute is prefetched into next. renewed is set once that
-	// prefetch has started.
+	// m.ahead is the tick at which to prefetch the next minute's worker number. m.renewed is set
+	// once that prefetch has started.
 	ahead   int64
 	renewed atomic.Bool
 	next    atomic.Pointer[ownedMinute]
@@ -100,7 +99,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 		}
 		start := tick << l.sequenceBits
 		if next = max(next, start+m.first); next > start+m.last {
-			c.last.CompareAndSwap(last, start+1<<l.sequenceBits-1) // the rest of the tick belongs to other lanes
+			c.last.CompareAndSwap(last, start+1<<l.sequenceBits-1) // this process has used up its sequence numbers for this tick
 			continue
 		}
 		if !c.last.CompareAndSwap(last, next) {
@@ -113,10 +112,12 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 	}
 }
 
-// rewindMin exceeds the distance by which any burst can move a cursor ahead of the clock.
+// rewindMin is how far a cursor must be ahead of the clock to indicate a clock correction. No burst
+// of IDs can move a cursor that far ahead.
 const rewindMin = 3 * time.Second
 
-// rewind replaces a cursor that a clock correction has left at a future tick.
+// rewind replaces the cursor if a clock correction has left it far in the future, and reports
+// whether it did.
 func (l *timeline) rewind(c *cursor, tick int64) bool {
 	if tick-l.now() <= int64(rewindMin)/l.unit {
 		return false
@@ -150,8 +151,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim returns a function that claims a worker number for a minute. The minute becomes the
-// successor of from, or the cursor's first minute if from is nil.
+// claim returns a function that claims a worker number for a minute. The result is stored in
+// from.next, or in c.minute if there is no previous minute.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
@@ -192,12 +193,10 @@ func (l *timeline) outOfReach(tick int64) error {
 		ErrOutOfReach, l.time(tick), l.time(0), l.time(l.ticks-1))
 }
 
-// now returns the current tick.
 func (l *timeline) now() int64 { return (l.clock.now() - l.epoch) / l.unit }
 
 func (l *timeline) perMinute() int64 { return int64(time.Minute) / l.unit }
 
-// time returns the start time of a tick.
 func (l *timeline) time(tick int64) time.Time { return timeOf(l.epoch, l.unit, tick) }
 
 func timeOf(epoch, unit, tick int64) time.Time {

@@ -13,16 +13,16 @@ import (
 // seconds.
 type TimeSlots struct {
 	node int64
-	// places is the template for each minute's pool of slot indexes. claim appends the minute's
-	// number to its key.
+	// g.places is the template for each minute's pool of slot indexes. The minute's number is
+	// appended to its key.
 	places pool
-	// slots holds the state of each second, and minutes holds this process's claims for each
-	// minute. Both are ring buffers whose entries are reused after reachDays, and only for later
-	// times.
+	// g.slots holds the state of each second, and g.minutes holds the slot indexes claimed for each
+	// minute. Both are ring buffers that span reachDays. An entry is overwritten only by a later
+	// time.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
-	// lost is set once a claim has found that the cluster was restored.
+	// g.lost is set once the generator has detected that the cluster was restored.
 	lost atomic.Pointer[lostMinuteError]
 }
 
@@ -136,8 +136,8 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 
 func (g *TimeSlots) slot(second int64) *atomic.Uint64 { return &g.slots[uint64(second)%reachSeconds] }
 
-// shorten points a full second directly at a later second that has free slots, so that later calls
-// skip the full seconds in between.
+// shorten records, in a full second's slot, the distance to a later second that has free IDs, so
+// that later calls skip the full seconds in between.
 func (g *TimeSlots) shorten(own, second int64) {
 	place := g.slot(own)
 	s := slot(place.Load())
