@@ -23,7 +23,7 @@ import (
 type backend struct {
 	*fleet
 	proxies map[string]*lossyProxy
-	next    uint64 // the next unused uid
+	next    uint64
 }
 
 // Covers the bulk operations that a chat back end needs (fan-out, bulk reads and watches) over each
@@ -60,7 +60,6 @@ const (
 // the keys over all sections.
 const uidStride = 101
 
-// uids returns n unused uids.
 func (b *backend) uids(n int) []uint64 {
 	all := make([]uint64, n)
 	for i := range all {
@@ -84,9 +83,9 @@ func (b *backend) uidsOf(t *testing.T, owner string, n int) []uint64 {
 	return all
 }
 
-// withStableOwners wraps a subtest f that needs its keys to keep their owners. f reports whether
-// they did, and is retried if not: on a machine that stalls for seconds, an owner may lose its
-// lease and regain its sections one by one much later.
+// withStableOwners retries a subtest until it runs without any key changing owner, which the
+// subtest reports by returning true. Owners can change unexpectedly when the test machine stalls
+// for longer than a lease.
 func (b *backend) withStableOwners(f func(t *testing.T) bool) func(t *testing.T) {
 	return func(t *testing.T) {
 		for range maxStableAttempts {
@@ -101,7 +100,6 @@ func (b *backend) withStableOwners(f func(t *testing.T) bool) func(t *testing.T)
 	}
 }
 
-// conn opens a plain gRPC connection.
 func (b *backend) conn(t *testing.T, addr string) *rpc.SeqConn {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Seq(addr)
@@ -110,7 +108,7 @@ func (b *backend) conn(t *testing.T, addr string) *rpc.SeqConn {
 	return conn
 }
 
-// moveAll moves every key to the other AllocSvr and back, which leaves all keys cold.
+// moveAll moves every key to the other AllocSvr and back, which removes all keys from memory.
 func (b *backend) moveAll(t *testing.T) {
 	t.Helper()
 	for _, node := range b.Allocs() {
@@ -119,8 +117,8 @@ func (b *backend) moveAll(t *testing.T) {
 	}
 }
 
-// readMany reads keys with names of the maximum length. A quarter of the keys are warm, a quarter
-// have been released, and half were never used.
+// readMany reads keys with names of the maximum length. A quarter of the keys are in memory, a
+// quarter are only in the stores, and half were never used.
 func (b *backend) readMany(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -248,7 +246,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 		conn := b.conn(t, b.proxies["a1"].addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}}) // establishes the connection
+		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}})
 		must(t, err)
 		var req *seqpb.AllocRequest
 		var asked time.Time
@@ -290,15 +288,15 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	}))
 }
 
-// forgotten reports whether the result shows that the owner's deduplication cache does not reach
-// back to the given time. A key loses its request IDs if it is rebalanced just as its next owner is
-// killed or that owner's replies are dropped.
+// forgotten reports whether the owner's deduplication cache started after the given time, and so
+// could not replay the request. This happens if a key moves to a node just as that node is killed
+// or its replies are dropped.
 func forgotten(r client.Result, asked time.Time) bool {
 	return !r.Replayed && r.WindowSince.Add(time.Millisecond).After(asked)
 }
 
-// repeatFanOut repeats a completed fan-out and reports whether at least 90% of its keys kept their
-// request IDs.
+// repeatFanOut resends a completed multi-key allocation, and reports whether at least 90% of the
+// keys replayed their results.
 func (b *backend) repeatFanOut(t *testing.T, reqs []client.Request, before []client.Result, asked time.Time) (stayed bool) {
 	t.Helper()
 	again, err := b.client.AllocMany(t.Context(), reqs)

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// bitRotCluster is a cluster with a single store, which has no replica to recover from and must
-// answer from its own files. last holds the last number issued for each key.
+// bitRotCluster is a cluster with a single store, so corrupt files cannot be repaired from a
+// replica. The last field holds the last number issued for each key.
 type bitRotCluster struct {
 	*fleet
 	store, alloc *cluster.Process
@@ -64,8 +64,8 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	t.Log(w.outcomes)
 }
 
-// next allocates from every key and fails the test unless each continues at its next number. A
-// declared gap of at most hole numbers is allowed.
+// next allocates from every key, and fails the test unless each key continues at its next number or
+// after a declared gap. The hole parameter is the largest gap allowed.
 func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -92,7 +92,6 @@ func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	return nil
 }
 
-// rotArena flips a bit in the arena of an AllocSvr that was killed.
 func (w *bitRotCluster) rotArena(t *testing.T) {
 	must(t, w.alloc.Kill())
 	what := w.flip(t, w.alloc.ArenaPath)
@@ -136,7 +135,8 @@ func (w *bitRotCluster) rotStore(t *testing.T, good, file string) {
 	}
 }
 
-// serve starts the nodes on the store's current directory and returns the outcome.
+// serve starts the nodes on the store's current directory. It returns "no effect" if they serve
+// correctly, and "refused" if the store exits.
 func (w *bitRotCluster) serve(t *testing.T) string {
 	t.Helper()
 	must(t, w.store.Start())

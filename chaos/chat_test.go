@@ -71,16 +71,15 @@ type chat struct {
 	store   *im.Memory
 	mu      sync.Mutex
 	dropped map[string][]int64   // numbers of the messages that the store lost, by conversation
-	strays  map[string][]im.Span // stray spans that the lost messages reported, by conversation
+	strays  map[string][]im.Span // issued but unused numbers that the lost messages reported, by conversation
 	doomed  map[im.ID]bool       // IDs of the messages that the store lost
 	sent    map[im.ID]string
-	lost    bool // whether the store currently loses messages
+	lost    bool
 	screens []*chatScreen
 	follows sync.WaitGroup
 	end     chan struct{}
 }
 
-// chatScreen is a simulated device and the messages it has displayed.
 type chatScreen struct {
 	*im.Device
 	name   string
@@ -163,7 +162,7 @@ func (c *chat) write(ctx context.Context) {
 		writing.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(p), 7))
 			sender := &im.Sender{Numbers: dialClient(c.t, c.f.p.Addrs()...), Store: c.store, Skew: 50 * time.Millisecond, Push: c.push(rng)}
-			var given []im.Draft // abandoned drafts
+			var given []im.Draft
 			var last im.Draft
 			for {
 				select {
@@ -239,8 +238,8 @@ func (c *chat) push(rng *rand.Rand) func(im.Message) {
 	}
 }
 
-// verify sends a final message to each conversation, which resolves all earlier numbers, and
-// compares each device's view with the stored messages.
+// verify compares each device's view with the stored messages. It first sends a final message to
+// each conversation, so that the devices can account for all earlier numbers.
 func (c *chat) verify(ctx context.Context) {
 	t := c.t
 	c.mu.Lock()
@@ -324,8 +323,8 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 			}
 		}
 	}
-	// Inside a gap, only the following message can distinguish a lost message from a number that
-	// was never issued.
+	// If a lost message's number lies in a gap, a device can learn that the message existed only
+	// from the next message.
 	blanks := s.Blanks(conv)
 	for _, n := range dropped {
 		_, seen := shown[n]

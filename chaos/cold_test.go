@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// Allocates once from each of far more keys than the arena holds, while one warm key is called
-// continuously. It runs only with SEQ_LONG=1; package allocsvr has a short version in simulated
-// time.
+// Allocates once from each of 10 million keys, far more than the arena holds, while another key is
+// allocated from continuously. It runs only with SEQ_LONG=1; package allocsvr has a short version
+// in simulated time.
 func TestArenaForTwoMillionKeysServesTenMillion(t *testing.T) {
 	if long() == 0 {
 		t.Skip("it takes five minutes")
@@ -79,8 +79,8 @@ func arenaOf(mb int) cluster.ProcessOptions {
 	}}
 }
 
-// inParts distributes the parts over concurrent callers until all are done or the test fails. It
-// returns the total time and the time of the slowest part.
+// inParts runs numbered jobs on concurrent callers, until all are done or the test fails. It
+// returns the total time and the time of the slowest job.
 func inParts(t *testing.T, callers, parts int, call func(caller, part int)) (took, longest time.Duration) {
 	began := time.Now()
 	var next atomic.Int64
@@ -99,13 +99,11 @@ func inParts(t *testing.T, callers, parts int, call func(caller, part int)) (too
 	return time.Since(began), slices.Max(each)
 }
 
-// pace formats the throughput and the slowest batch for the log.
 func pace(keys, batch int, took, longest time.Duration) string {
 	return fmt.Sprintf("%d keys in %v, %.0f a second; the longest call of %d took %v",
 		keys, took.Round(time.Millisecond), float64(keys)/took.Seconds(), batch, longest.Round(time.Millisecond))
 }
 
-// takeEach allocates one number from each key and checks that it equals want.
 func takeEach(t *testing.T, c *client.Client, keys []client.Key, want int64) error {
 	reqs := make([]client.Request, len(keys))
 	for i, k := range keys {
@@ -174,7 +172,8 @@ func (f *fleet) keepWarm(t *testing.T) func() latency {
 	}
 }
 
-// mostKeys starts polling the number of warm keys. The returned function reports the maximum seen.
+// mostKeys starts polling how many keys each AllocSvr has in memory. The returned function reports
+// the maximum seen.
 func (f *fleet) mostKeys(t *testing.T) func() uint64 {
 	ctx, stop := context.WithCancel(context.Background())
 	var most atomic.Uint64

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// conversation collects the results that the callers of one key received.
 type conversation struct {
 	key  client.Key
 	mu   sync.Mutex
@@ -53,7 +52,7 @@ func (c *conversation) runCallers(t *testing.T, clients []*client.Client, caller
 	wg.Wait()
 }
 
-// more waits until the callers have received n more results.
+// awaitResults waits until the callers have received n more results.
 func (c *conversation) more(t *testing.T, n int64) {
 	t.Helper()
 	until := c.many.Load() + n
@@ -64,9 +63,9 @@ func (c *conversation) more(t *testing.T, n int64) {
 	}
 }
 
-// chain checks that the results form one chain, in which each result follows its predecessor.
-// Numbers missing between two results are either a gap declared by the second, or stray: issued to
-// a caller that never received the reply.
+// chain sorts the results and checks that they do not overlap. It classifies the numbers missing
+// between two results as declared (the second result reports them as a gap) or stray (they were
+// issued, but the reply was lost).
 func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray []client.Hole) {
 	t.Helper()
 	got := slices.Clone(c.got)

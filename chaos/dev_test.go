@@ -17,7 +17,7 @@ import (
 // on the same directory.
 func TestDevModeNeverRepeatsNumberAcrossKills(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel() // mostly idle, and asserts no time limit
+	t.Parallel() // safe in parallel: the test is mostly idle and has no time limits
 	const kills = 20
 	d := startDev(t, t.TempDir())
 	keys := mixedKeys(20)
@@ -52,7 +52,7 @@ func TestDevModeNeverRepeatsNumberAcrossKills(t *testing.T) {
 // A clean stop releases all unused ranges, so every key continues without a gap.
 func TestDevModeRestartLeavesNoGap(t *testing.T) {
 	testenv.Long(t)
-	t.Parallel() // mostly idle, and asserts no time limit
+	t.Parallel() // safe in parallel: the test is mostly idle and has no time limits
 	d := startDev(t, t.TempDir())
 	keys := mixedKeys(20)
 	want := map[string]int64{}

@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Clients repeatedly allocate from a mix of uids and names, many more than the arena holds, while
-// one warm key is called continuously. The arena has fewer pages than there are sections, so not
-// every section can have a page for its names.
+// Clients repeatedly allocate from many more uids and names than the arena holds, while another key
+// is allocated from continuously. The arena has fewer pages than there are sections, so sections
+// must compete for pages to store their names.
 func TestUndersizedArenaEvictsUIDsAndNamesWithoutGaps(t *testing.T) {
 	testenv.Long(t)
 	// The arena needs one megabyte in addition to its pages.

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// fleet is a cluster of processes under test.
 type fleet struct {
 	faults.Cluster
 	p      *cluster.Processes
@@ -66,7 +65,6 @@ func (f *fleet) process(node string) *cluster.Process {
 	panic(fmt.Sprintf("no node %q", node))
 }
 
-// listenPorts returns the listening addresses of the first AllocSvr and the first store.
 func (f *fleet) listenPorts() []listenPort {
 	a, s := f.p.Allocs[0], f.p.Stores[0]
 	return []listenPort{

@@ -60,7 +60,6 @@ func TestStoreLogsFullDiskAndRecoversWhenSpaceIsFreed(t *testing.T) {
 	}
 }
 
-// logged counts the occurrences of text in a process's log.
 func logged(t *testing.T, p *cluster.Process, text string) int {
 	t.Helper()
 	log, err := os.ReadFile(p.LogPath)
@@ -68,7 +67,6 @@ func logged(t *testing.T, p *cluster.Process, text string) int {
 	return strings.Count(string(log), text)
 }
 
-// fill writes to a file until the file system is full.
 func fill(t *testing.T, path string) {
 	t.Helper()
 	file, err := os.Create(path)

@@ -81,8 +81,8 @@ func TestGuaranteesHoldAfterLeaderAndOwnerAreKilled(t *testing.T) {
 	stop()
 	must(t, <-done)
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))
-	// The design limit is the lease plus half a second. The extra time allows for a busy test
-	// machine.
+	// By design, a key is unavailable for at most the lease plus half a second. The test allows
+	// longer, because the machine may be busy.
 	checkHistory(t, rec.History(), check.Options{Limits: map[string]time.Duration{"kill-alloc": f.LeaseTTL() + 3*time.Second}})
 }
 

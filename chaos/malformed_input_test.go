@@ -22,7 +22,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// listenPort is an address on which a node accepts connections.
 type listenPort struct {
 	name, addr string
 	grpc       bool
@@ -123,7 +122,6 @@ func sendAndExpectClose(t *testing.T, d listenPort, send func(io.Writer)) {
 	}
 }
 
-// callUnknown calls a nonexistent gRPC method and returns the gRPC status.
 func callUnknown(t *testing.T, addr string) string {
 	var p http.Protocols
 	p.SetUnencryptedHTTP2(true)
@@ -183,7 +181,6 @@ func sendInvalidRequests(t *testing.T, f *fleet) {
 	}
 }
 
-// current reads a uid through the SDK.
 func (f *fleet) current(t *testing.T, uid uint64) int64 {
 	n, err := f.client.Current(t.Context(), client.UID(uid))
 	must(t, err)

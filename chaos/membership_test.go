@@ -65,7 +65,6 @@ func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 	logLatencies(t, h)
 }
 
-// addStore starts an empty store and makes it a member.
 func (s *stage) addStore() *cluster.Process {
 	t := s.t
 	t.Helper()

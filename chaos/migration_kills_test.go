@@ -27,7 +27,6 @@ import (
 // neither source nor target.
 var participants = []string{"source leader", "target leader", "directory leader", "source owner", "target owner", "seqctl"}
 
-// seqctlItself names the only participant that is not a cluster process.
 const seqctlItself = "seqctl"
 
 // moveKills kills participants of migrations between s2 and s3 while clients use the migrating
@@ -35,7 +34,7 @@ const seqctlItself = "seqctl"
 type moveKills struct {
 	*stage
 	probe *ownershipProbe
-	// at is the Set that currently owns the keys.
+	// The at field names the Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
 	// starting is the last measured delay between launching seqctl and the start of its migration.
@@ -111,7 +110,7 @@ func (k *moveKills) inStep(who, step string, late bool) {
 	}
 }
 
-// victim is the process to kill; nil for seqctl.
+// victim returns the process that has the given role in the migration, or nil for seqctl.
 func (k *moveKills) victim(who, to string) *cluster.Process {
 	k.t.Helper()
 	switch who {
@@ -189,14 +188,14 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	return hit
 }
 
-// reach waits until the migration is in the given step. For the step "aborting" it requests the
-// abort; abort is the seqctl process that does so, if any.
+// reach waits until the migration is in the given step. To reach the "aborting" step, it aborts the
+// migration itself. If it uses seqctl for that, it also returns the seqctl process.
 func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (was *seqpb.MoveStatus, abort *ctlRun, in bool) {
 	parts := uint32(k.rng.IntN(4))
 	switch {
 	case step == "prepare":
-		// The queries and counts that precede a migration belong to the prepare step, and are the
-		// only part of it that lasts long enough to hit.
+		// Most of the prepare step is too brief to hit with a kill. Aim at the queries that seqctl
+		// makes before it starts the migration.
 		pause(k.t, time.Duration(k.rng.Int64N(int64(k.starting)*3/4)))
 		return &seqpb.MoveStatus{State: step}, nil, true
 	case step != "aborting":
@@ -243,7 +242,6 @@ func (k *moveKills) outcome(ctx context.Context, id uint64, ctl *ctlRun) *seqpb.
 	return m
 }
 
-// lastMove returns the ID of the most recent migration.
 func (k *moveKills) lastMove(ctx context.Context) (id uint64) {
 	k.t.Helper()
 	for {
@@ -290,7 +288,8 @@ func (k *moveKills) note(step string, in, hit bool) {
 	}
 }
 
-// settle completes a partly aborted migration, so that one Set owns all the keys again.
+// settle makes one Set own all the keys again. If the migration was aborted after moving some keys,
+// it migrates the rest too.
 func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.t.Helper()
 	k.at = m.To
@@ -304,7 +303,7 @@ func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.owns(ctx, k.at)
 }
 
-// ctlRun is a seqctl process. A nil ctlRun stands for one that was never started.
+// ctlRun is a seqctl process. It is nil if the process was never started.
 type ctlRun struct {
 	cmd      *exec.Cmd
 	out, err bytes.Buffer
@@ -353,7 +352,6 @@ func (r *ctlRun) over() bool {
 	}
 }
 
-// end kills the process, if any, and waits for it to exit.
 func (r *ctlRun) end() {
 	if r != nil {
 		_ = r.kill()
@@ -383,8 +381,8 @@ func (k *moveKills) checkSeqctlOutput(r *ctlRun, m *seqpb.MoveStatus) {
 	}
 }
 
-// checkStatusCommand checks that `seqctl set status` reports a migration whose original seqctl was
-// killed.
+// checkStatusCommand checks that `seqctl set status` still reports a migration after the seqctl
+// process that started it was killed.
 func (k *moveKills) checkStatusCommand(ctx context.Context, id uint64) {
 	k.t.Helper()
 	r := k.seqctl(ctx, "set", "status", fmt.Sprint(id), "--output", "json")
@@ -395,7 +393,7 @@ func (k *moveKills) checkStatusCommand(ctx context.Context, id uint64) {
 	}
 }
 
-// owns checks that the directory assigns all the migrating keys to the given Set.
+// checkOwner checks that the directory assigns all the migrating keys to the given Set.
 func (k *moveKills) owns(ctx context.Context, set string) {
 	k.t.Helper()
 	must(k.t, k.f.setAdmin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {

@@ -24,10 +24,8 @@ type moveWatch struct {
 	source, target *rpc.SetsConn
 	from, to       string
 	clusterID      string
-	// ctl is the seqctl process that starts the migration.
-	ctl *ctlRun
-	// seen is when the migration was first observed.
-	seen time.Time
+	ctl            *ctlRun
+	seen           time.Time
 }
 
 // watchMove prepares to watch a migration between two Sets. The migration need not have started.
@@ -75,12 +73,12 @@ func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 	return nil, nil
 }
 
-// until polls until the migration is in one of the steps with at least the given number of chunks
-// transferred. It returns false if the migration ends first, or if seqctl exits without starting
-// it.
+// The until method waits for the migration to be in one of the given steps, with at least the given
+// number of chunks transferred. It returns false if the migration ends first, or if seqctl exits
+// without starting it.
 func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m *seqpb.MoveStatus, in bool) {
 	for ; ctx.Err() == nil; pause(w.t, 200*time.Microsecond) {
-		failed := w.ctl.over() // must be read before polling
+		failed := w.ctl.over() // check this first: seqctl may start the migration and exit during the poll
 		m = w.poll(ctx)
 		if m != nil && w.seen.IsZero() {
 			w.seen = time.Now()
@@ -100,9 +98,9 @@ func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m
 
 func isOver(m *seqpb.MoveStatus) bool { return m.State == "done" || m.State == "aborted" }
 
-// stillIn reports whether the migration is still in the step recorded in was. If the directory's
-// leader is down, it infers the step from the two Sets, which cannot distinguish a seal from the
-// commit that follows it.
+// stillIn reports whether the migration is still in the same step as in an earlier status. If the
+// directory's leader is down, the step is inferred from the source and target Sets, whose states
+// look the same in the "sealed" and "committed" steps.
 func (w *moveWatch) stillIn(ctx context.Context, was *seqpb.MoveStatus) bool {
 	if was.State == "done" {
 		return true

@@ -16,12 +16,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Moves 1,000 sections with 1,000 warm keys each (20 in short mode) from one AllocSvr to another
-// while clients use some of the keys.
+// Moves 1,000 sections from one AllocSvr to another while clients use some of the keys. Each
+// section has 1,000 keys in memory, or 20 in short mode.
 //
-// A section's frozen time is read from the logs of its two owners, which share one machine and one
-// clock. It runs from "section shut", when the old owner may begin to reject callers, to "section
-// opened" on the new owner. The clients' latencies show the effect on callers.
+// The test measures each section's downtime from the old owner's "section shut" log line to the new
+// owner's "section opened". Both nodes run on one machine, so their clocks agree.
 func TestPlannedHandoverFreezesSectionsBrieflyWithoutGaps(t *testing.T) {
 	testenv.Long(t)
 	const sections = 1000
@@ -83,7 +82,6 @@ func spread(i, keys int) client.Key {
 	return client.UID(uint64(i/block<<8 | i%block))
 }
 
-// allocAll allocates one number from each key and checks that it equals want.
 func allocAll(t *testing.T, c *client.Client, keys int, want int64) {
 	t.Helper()
 	for from := 0; from < keys; from += moveBatch {

@@ -29,8 +29,6 @@ func TestGuaranteesHoldAcrossOwnerFailures(t *testing.T) {
 	t.Run("a process that slept over its lease issues nothing old", func(t *testing.T) { pausePastLease(t, f, c) })
 }
 
-// during calls act the given number of times. In long mode it keeps calling act for at least a
-// minute.
 func during(times int, act func(i int)) {
 	begin := time.Now()
 	for i := 0; i < times || long() == 1 && time.Since(begin) < time.Minute; i++ {
@@ -48,12 +46,11 @@ func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 // correctness violation is never retried.
 const tries = 3
 
-// killAndRestart checks the median downtime of several kills against the limit, since any single
-// kill may coincide with other work on the machine.
+// killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. It
+// uses the median because other work on the machine may slow any single restart.
 //
-// Long mode applies the limit unchanged. Short mode runs in parallel with other tests, so it also
-// measures the startup time of a binary that exits at once, and extends the limit by the amount
-// that exceeds programStart.
+// In short mode, tests running in parallel slow down process startup. The limit is then extended by
+// however much longer than programStart it takes to run `allocsvr --version`.
 func killAndRestart(t *testing.T, f *fleet, c clients) {
 	const limit, programStart = 300 * time.Millisecond, 100 * time.Millisecond
 	var median, start time.Duration
@@ -120,8 +117,9 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 				pause(t, time.Second)
 			})
 		})
-		// The checker limits each loss to one step per key and requires the first reply to declare
-		// the gap. declaredInLedger checks the recorded gaps.
+		// checkHistory verifies that each key loses at most one reservation step per machine loss,
+		// and that the next reply declares the gap. declaredInLedger verifies that the stores
+		// recorded that gap.
 		r := checkHistory(t, h, check.Options{Settle: time.Second})
 		declaredInLedger(t, h)
 		if r.DeclaredGaps == 0 {
@@ -135,8 +133,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	t.Errorf("a key goes unserved for %v when its owner's machine is lost, %v are allowed", worst, limit)
 }
 
-// declaredInLedger checks that Gaps returns every gap that a reply declared. Because the list of
-// gaps is bounded, a gap may be covered by a merged entry.
+// declaredInLedger checks that the stores recorded every gap that a reply declared. The stores
+// merge gaps to limit their number, so a larger recorded gap also counts.
 func declaredInLedger(t *testing.T, h *history.History) {
 	t.Helper()
 	declared := 0

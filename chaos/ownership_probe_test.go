@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// ownershipProbe continuously allocates the same keys from the AllocSvrs of several Sets. It calls
-// each one directly, so no call is routed to the Set that owns the key.
+// ownershipProbe continuously requests the same keys from the AllocSvrs of several Sets. It
+// bypasses routing, so that it notices a Set that serves a key it does not own.
 type ownershipProbe struct {
 	t    *testing.T
 	mu   sync.Mutex
@@ -22,14 +22,13 @@ type ownershipProbe struct {
 	total map[string]int
 }
 
-// served is a number that a Set issued.
+// A served value records one number that a Set issued.
 type served struct {
 	set         string
 	uid, first  uint64
 	call, reply time.Time
 }
 
-// probeOwnership starts a probe that runs until the test ends.
 func (f *fleet) probeOwnership(t *testing.T, uids []uint64, sets ...string) *ownershipProbe {
 	t.Helper()
 	c := &ownershipProbe{t: t, total: map[string]int{}}
@@ -84,7 +83,6 @@ func (c *ownershipProbe) ask(ctx context.Context, conn *frames.Client, set strin
 	}
 }
 
-// since discards the calls made before begin and returns the rest.
 func (c *ownershipProbe) since(begin time.Time) []served {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,8 +90,9 @@ func (c *ownershipProbe) since(begin time.Time) []served {
 	return slices.Clone(c.seen)
 }
 
-// oneOwner checks the calls made since begin, a period with at most one migration between the two
-// Sets. The source must not serve a key after the target has, and each key's numbers must increase.
+// oneOwner checks that the source Set served no key after the target Set did, and that each key's
+// numbers increased. It covers the calls since the given time, during which at most one migration
+// may have run between the two Sets.
 func (c *ownershipProbe) oneOwner(begin time.Time, from, to string) {
 	c.t.Helper()
 	all := c.since(begin)

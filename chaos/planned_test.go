@@ -51,7 +51,6 @@ func (s *stage) scaleOut() (added *cluster.Process) {
 	return added
 }
 
-// rollingRestart stops each node in turn with SIGTERM and starts it again.
 func (s *stage) rollingRestart() {
 	t, f := s.t, s.f
 	for _, tier := range [][]*cluster.Process{f.p.Stores, f.p.Allocs} {
@@ -77,7 +76,6 @@ func share(set *seqpb.SetStatus, node string) (sections uint32) {
 	return sections
 }
 
-// until waits until the status of the first Set satisfies the condition.
 func (s *stage) until(what string, is func(*seqpb.SetStatus) bool) { s.f.until(s.t, what, is) }
 
 func (f *fleet) until(t *testing.T, what string, is func(*seqpb.SetStatus) bool) {
@@ -131,7 +129,6 @@ func (s *stage) rebalance() {
 	s.until("no section moves", func(set *seqpb.SetStatus) bool { return set.Moving == 0 && set.Unowned == 0 })
 }
 
-// refusedError is a store's refusal.
 type refusedError struct{ *seqpb.Refusal }
 
 func (e *refusedError) Error() string { return "refused: " + e.Message }

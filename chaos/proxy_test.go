@@ -12,10 +12,10 @@ import (
 // that the node has executed the request but the client only sees the connection close.
 type lossyProxy struct {
 	ln net.Listener
-	// ready is closed once the node's address has been stored in the field to.
+	// ready is closed once the destination address has been set.
 	ready chan struct{}
 	to    string
-	// losing makes the proxy close the connection instead of delivering the next reply.
+	// While losing is true, the proxy closes the connection instead of delivering the next reply.
 	losing atomic.Bool
 	lost   atomic.Int32
 
@@ -28,9 +28,9 @@ type lossyProxy struct {
 // requestBytes is a lower bound on the size of a request for a thousand keys with request IDs.
 const requestBytes = 8 << 10
 
-// firstNumbers is a byte pattern that identifies a successful reply to a fan-out over new keys,
-// where every first number is 1. A reply that rejects its keys, for example after a reservation
-// timeout, lacks the pattern; dropping it would lose no number.
+// firstNumbers is the byte pattern of a successful reply for many new keys, which all get the
+// number 1. The proxy drops only such replies, because a reply that rejects its keys carries no
+// numbers to lose.
 var firstNumbers = bytes.Repeat([]byte{1}, 64)
 
 // startProxies starts one proxy for each node. The nodes are started later.
@@ -93,7 +93,7 @@ func (w *lossyProxy) carry(client net.Conn) {
 	}
 	w.keep(node)
 	defer w.drop(node)
-	var asked atomic.Int64 // request bytes received since losing was set
+	var asked atomic.Int64 // request bytes received since the proxy was told to drop a reply
 	w.wg.Go(func() {
 		defer w.drop(node)
 		for buf := make([]byte, 64<<10); ; {
@@ -124,7 +124,6 @@ func (w *lossyProxy) carry(client net.Conn) {
 	}
 }
 
-// end closes all connections and waits for their goroutines.
 func (w *lossyProxy) end() {
 	_ = w.ln.Close()
 	select {

@@ -187,14 +187,13 @@ func redisClient(t *testing.T, at *cluster.Process, db int) *goredis.Client {
 	return r
 }
 
-// redisTarget is a client of a node's Redis port.
 type redisTarget struct {
 	of  map[string]*goredis.Client
 	sdk *client.Client
 }
 
-// redisTarget opens one connection per space. The target reads gaps through the SDK, because Redis
-// has no equivalent.
+// redisTarget returns a load target with one Redis connection per space. It reads gaps through the
+// SDK, because the Redis protocol has no command for that.
 func (f *fleet) redisTarget(t *testing.T, at *cluster.Process) load.Target {
 	return redisTarget{of: map[string]*goredis.Client{"uid": redisClient(t, at, 0), "conv": redisClient(t, at, 1)}, sdk: f.client}
 }

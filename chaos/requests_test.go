@@ -36,7 +36,7 @@ type idResult struct {
 type idProtocol struct {
 	name  string
 	alloc func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error)
-	// wrong reports whether an error is the protocol's invalid-argument error.
+	// isInvalid reports whether an error is the protocol's invalid-argument error.
 	wrong func(error) bool
 }
 
@@ -158,8 +158,9 @@ func race(t *testing.T, f *fleet, d idProtocol) {
 	}
 }
 
-// overfill sends one key more request IDs than the space's deduplication cache holds. The oldest
-// IDs must be evicted, and each reply must report how far back the cache reaches.
+// overfill allocates from one key with more request IDs than the deduplication cache holds. The
+// oldest IDs must be evicted, and each reply must report the time since which the cache is
+// complete.
 func overfill(t *testing.T, f *fleet, d idProtocol) {
 	const sent, batch = 24_000, 1000
 	conv := d.name + "-full"

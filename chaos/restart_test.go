@@ -25,7 +25,6 @@ type binaryLinks struct {
 
 func (in binaryLinks) link(node string) string { return filepath.Join(in.dir, node) }
 
-// install points a node's link at the binary at path.
 func (in binaryLinks) install(node, path string) {
 	in.t.Helper()
 	next := in.link(node) + ".next"
@@ -33,7 +32,6 @@ func (in binaryLinks) install(node, path string) {
 	must(in.t, os.Rename(next, in.link(node)))
 }
 
-// copyOf copies the binary at path to a new file and returns the copy's path.
 func (in binaryLinks) copyOf(path, name string) string {
 	in.t.Helper()
 	content, err := os.ReadFile(path)
@@ -56,7 +54,6 @@ func startUpgradable(t *testing.T) (*fleet, binaryLinks) {
 	}}), in
 }
 
-// executableOf returns the path of the binary that a process is running.
 func executableOf(t *testing.T, p *cluster.Process) string {
 	t.Helper()
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", p.PID()))
@@ -74,8 +71,8 @@ func (f *fleet) restart(t *testing.T, node string) (rep *seqpb.RestartReply, err
 	return rep, err
 }
 
-// restartInPlace restarts a node, and checks that the same process then runs the binary next and
-// that no section moved.
+// restartInPlace restarts a node, and checks that it keeps its process ID and sections and runs the
+// given binary.
 func (s *stage) restartInPlace(p *cluster.Process, next string) {
 	t, pid := s.t, p.PID()
 	s.planned("restart", p.ID, func() {

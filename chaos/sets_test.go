@@ -77,7 +77,6 @@ func (f *fleet) startMove(ctx context.Context, from, to string, ranges []*seqpb.
 	return m, err
 }
 
-// awaitMove waits until a migration is done or aborted.
 func (f *fleet) awaitMove(ctx context.Context, id uint64) (*seqpb.MoveStatus, error) {
 	var last error
 	for {
@@ -179,7 +178,6 @@ func (f *fleet) frozenChunks(t *testing.T) (out []frozenChunk) {
 	return out
 }
 
-// logChunks logs the average time that the chunks spent in each phase.
 func logChunks(t *testing.T, which string, parts []frozenChunk) {
 	t.Helper()
 	var sum frozenChunk
@@ -277,7 +275,6 @@ func reason(m *seqpb.MoveStatus) string {
 	return ": " + m.Reason
 }
 
-// leaderOf waits for a Set to have a leader.
 func (f *fleet) leaderOf(t *testing.T, set string) *cluster.Process {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -167,7 +167,6 @@ func long() int {
 	return 0
 }
 
-// dial returns n independent clients.
 func dial(t *testing.T, n int, servers ...string) []load.Target {
 	t.Helper()
 	var out []load.Target

@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// startProcesses is like startFleet, but takes the full cluster options.
 func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	for _, name := range []string{"storesvr", "allocsvr"} {
@@ -45,11 +44,11 @@ type stage struct {
 	f   *fleet
 	rec *history.Recorder
 	ctx context.Context // canceled when the test ends
-	// no is the stage's number, from which freshKeys derives its keys.
+	// The stage's number determines which keys it uses; see freshKeys.
 	no uint64
 }
 
-// clients configures the load of a stage.
+// The clients type configures the load that runs during a test scenario.
 type clients struct {
 	targets []load.Target
 	// keys is the number of keys; 0 means 200.
@@ -61,8 +60,8 @@ type clients struct {
 
 const calm = 300 * time.Millisecond
 
-// stages numbers the stages so that each gets unused keys. The checker expects every key to start
-// at 1.
+// stages counts the test scenarios, so that each can use new keys. The checker expects every key to
+// start at 1.
 var stages atomic.Uint64
 
 // freshKeys returns a new stage number and n unused keys. Half are uids, both adjacent and distant,
@@ -83,8 +82,9 @@ func freshKeys(n int) (no uint64, keys []string) {
 	return no, keys
 }
 
-// underLoad warms new keys and runs the clients while act runs. It then records a final allocation,
-// a read and the gaps of each key, and returns the history.
+// underLoad allocates once from each of a set of new keys, and then runs the clients on them until
+// the act function returns. It finishes with a final allocation, read and gap query for each key,
+// and returns the history.
 func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.History {
 	t.Helper()
 	rec := history.NewRecorder()
@@ -122,7 +122,6 @@ func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.Hi
 	return rec.History()
 }
 
-// inject records a fault that lasts while do runs.
 func (s *stage) inject(f history.Fault, do func()) {
 	s.t.Helper()
 	end := s.rec.Fault(f)
@@ -149,7 +148,6 @@ func lossless(t *testing.T, r *check.Report) {
 	}
 }
 
-// latency summarizes the durations of a group of calls.
 type latency struct {
 	calls         int
 	p50, p99, max time.Duration

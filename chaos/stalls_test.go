@@ -7,9 +7,9 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// noteStalls records, until ctx ends, each stall of the test machine that is long enough to expire
-// leases. A stall is recorded as a fault that may lose the memory of every owner. The cluster is
-// not to blame for it, since a paused virtual machine also pauses the clients.
+// noteStalls watches, until ctx ends, for stalls of the test machine that are long enough to expire
+// leases. It records each as a fault in which every owner may have lost its memory, so that the
+// checker accepts the resulting gaps and downtime.
 func noteStalls(ctx context.Context, rec *history.Recorder, owners int, ttl time.Duration) {
 	const every = 20 * time.Millisecond
 	tick := time.NewTicker(every)

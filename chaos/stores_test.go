@@ -140,7 +140,6 @@ func (s *stage) oldDisk(p *cluster.Process) {
 	s.killStore("kill-other", other)
 }
 
-// caughtUp waits until a store has applied what the leader has.
 func (f *fleet) caughtUp(t *testing.T, p *cluster.Process) {
 	t.Helper()
 	f.until(t, p.ID+" has caught up", func(set *seqpb.SetStatus) bool {
@@ -235,7 +234,8 @@ func (s *stage) wantFatalExit(p *cluster.Process, word string) {
 	}
 }
 
-// lead restarts leaders until the store is, or is not, the leader.
+// lead restarts the current leader repeatedly, until store p is the leader (if want is true) or a
+// follower (if want is false).
 func (f *fleet) lead(t *testing.T, p *cluster.Process, want bool) {
 	t.Helper()
 	for range 20 {

@@ -71,15 +71,14 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 	return r
 }
 
-// inject records a fault that lasts while do runs.
 func (r *traceRun) inject(f history.Fault, do func()) {
 	end := r.rec.Fault(f)
 	do()
 	end()
 }
 
-// kill kills a node and restarts it at once. A restart that takes most of the lease is recorded as
-// a possible machine loss.
+// kill kills a node and restarts it at once. If the restart takes most of the lease duration, the
+// lease may have expired, so a possible machine loss is recorded.
 func (r *traceRun) kill(node string) {
 	begin, stamp := time.Now(), r.rec.Stamp()
 	r.inject(history.Fault{Name: "kill-alloc", Node: node}, func() {
@@ -142,8 +141,9 @@ func (r *traceRun) send(ctx context.Context, log *history.Log, target load.Targe
 	}
 }
 
-// verify runs the checker, which requires declared gaps and one number per message within the
-// guarantees of request IDs. It then counts the replays and the messages that got two numbers.
+// verify checks the history: every gap must be declared, and each message must have one number
+// unless the server lost its request ID. It then counts the replays and the messages that got two
+// numbers.
 func (r *traceRun) verify() {
 	t := r.t
 	h := r.rec.History()

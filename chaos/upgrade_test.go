@@ -30,7 +30,8 @@ func TestRollingUpgrade(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", newBin, "../cmd/storesvr", "../cmd/allocsvr", "../cmd/seqctl", "./internal/upgradeload").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	// The clusters mostly wait, so those of different releases run side by side.
+	// The test clusters are mostly idle, so the upgrades from different old versions run in
+	// parallel.
 	for _, oldBin := range releases {
 		t.Run(fmt.Sprintf("from %.7s", filepath.Base(filepath.Dir(oldBin))), func(t *testing.T) {
 			t.Parallel()
@@ -123,7 +124,8 @@ func (r *upgradeRig) startLoad(bin string) func() string {
 
 func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	t, ctx := r.t, r.t.Context()
-	// The working tree keeps the cluster version of the latest release until it changes a format.
+	// The old and new binaries have the same cluster version unless a format has changed since the
+	// old release.
 	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
 	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
 	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)

@@ -23,7 +23,6 @@ type watcher struct {
 	hold chan struct{}
 }
 
-// watch subscribes to the keys until the test ends.
 func (b *backend) watch(t *testing.T, keys []client.Key) *watcher {
 	w := &watcher{t: t, told: map[client.Key]int64{}}
 	ctx, stop := context.WithCancel(context.Background())
@@ -66,7 +65,7 @@ func (w *watcher) locked(f func()) {
 	f()
 }
 
-// reaches waits until the watcher has seen at least the current number of each key.
+// awaitAtLeastCurrent waits until the watcher has seen at least the current number of each key.
 func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []client.Reading) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -91,8 +90,8 @@ func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []cl
 	return now
 }
 
-// newest waits until the watcher has seen exactly the current number of each key. No allocations
-// may be running.
+// awaitCurrent waits until the watcher has seen exactly the current number of each key. No
+// allocations may be running.
 func (b *backend) newest(t *testing.T, w *watcher, keys []client.Key) {
 	t.Helper()
 	now := b.reaches(t, w, keys)

@@ -15,17 +15,17 @@ import (
 // Target asks for a key's counter to be advanced to at least To.
 type Target struct {
 	Key Key
-	// To is treated as the last number issued.
+	// To is the new counter value, so the key's next number is above it.
 	To int64
 	// IfNone advances the key only if it has no number yet. The check and the advance are atomic.
-	// The seeded numbers are not a gap.
+	// The skipped numbers are not recorded as a gap.
 	IfNone bool
 	// Hash, if not zero, identifies a named key by the hash of its name, as stored in backups. Only
 	// the space of Key is then used.
 	Hash [16]byte
-	// Issued means that another system issued the numbers up to To, so they are not a gap. A
-	// missing key is created, even if To is 0. With IfNone, a key that exists at 0 is also left
-	// alone.
+	// Issued means that another system issued the numbers up to To, so they are not recorded as a
+	// gap. A missing key is created, even if To is 0. If IfNone is also set, an existing key is
+	// left unchanged even if its counter is 0.
 	Issued bool
 }
 
@@ -41,7 +41,8 @@ type Advanced struct {
 	presence terms.Presence
 }
 
-// Existed reports whether the key existed before the call. It applies to Targets with Issued set.
+// Existed reports whether the key existed before the call. It is valid only if Target.Issued was
+// set.
 func (a *Advanced) Existed() bool { return a.presence.Exists(terms.Seq(a.Before)) }
 
 // Raised reports whether this call advanced the key.
@@ -109,15 +110,12 @@ func (t *Target) resolve(table *Table) (terms.Key, *terms.Space, error) {
 	return terms.Key{}, nil, invalid(t.Key, "the cluster has no space of names %q, only %s", t.Key.space, spaceNames(table))
 }
 
-// advanceBatchMax is the maximum number of keys in one Advance request.
 const advanceBatchMax = 4096
 
-// advancingConn is a Conn that can advance counters.
 type advancingConn interface {
 	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
 }
 
-// sendAdvance makes one request for a batch of the targets, and stores its results in out.
 func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, targets []Target, out []Advanced) error {
 	raising, ok := conn.(advancingConn)
 	if !ok {

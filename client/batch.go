@@ -19,20 +19,22 @@ type sentBatch struct {
 	l     *lane
 	set   string // Set that the batch was routed to
 	since time.Time
-	// last is the latest deadline of the batch's callers. After it, nobody waits for the reply.
+	// The last field is the latest deadline among the batch's callers. After that time, nobody
+	// waits for the reply.
 	last time.Time
-	// silent is when an exact-space batch is retried on another node. It is zero for other batches.
+	// silent is the time at which an unanswered batch for an exact space is retried on another
+	// node. It is zero for other batches.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
-	// rest holds the remaining pieces of a rejected batch that was split. They are sent after this
-	// batch.
+	// If the server rejected a batch and the client split it, rest holds the pieces to send after
+	// this one.
 	rest [][]*op
 
 	// batch holds the ops in request order; answered ops are set to nil. The node's mutex guards
 	// this field and those below.
 	batch []*op
-	// replied is set after the first reply or a failure, when the worker moves on to its next
-	// batch.
+	// replied is set after the first reply or a failure. From then on, the batch does not count
+	// toward the in-flight limit.
 	replied bool
 	started Started // nil until StartAlloc or StartCurrent has returned
 	gaveUp  bool
@@ -40,20 +42,22 @@ type sentBatch struct {
 }
 
 const (
-	// stalledAfter is how long a batch may be unanswered before the client refreshes the routes. A
-	// node can vanish without closing its connections, and may be the node that serves the route
-	// subscription. The refresh is repeated while the stall lasts.
+	// stalledAfter is how long a batch may be unanswered before the client fetches the routes, and
+	// how often it then fetches them again. The route subscription is not enough, because the node
+	// that serves it may have died without closing its connections.
 	stalledAfter = 150 * time.Millisecond
 	// lateAfter is how long a batch may be unanswered before a second, partly filled batch is sent
 	// concurrently. The first reply usually takes a fraction of this time.
 	lateAfter = 2 * time.Millisecond
 	// serverWaitMax limits how long a server keeps a key waiting before the client retries. Older
-	// servers answer a batch only as a whole, so it must be below strandedAfter.
+	// servers answer only whole batches, so one waiting key delays all results. The limit must be
+	// below strandedAfter, so that the client does not give up on those results.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked appends the lanes that should send another batch, and adds a worker to each. For
-// a lane that must wait until its last batch is late, it sets the timer.
+// startableLocked appends the queues that should send another batch now, and takes an in-flight
+// slot for each. If a queue may send only after lateAfter has passed, it sets the timer for that
+// time.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -78,16 +82,16 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends the lane's next batch without blocking. The caller must hold one of the lane's worker
-// slots, which is released if there is nothing to send.
+// drive sends a queue's next batch without blocking. The caller must hold one of the queue's
+// in-flight slots, which is released if there is nothing to send.
 func (n *node) drive(l *lane) {
 	if t := n.nextBatch(l); t != nil {
 		n.start(t)
 	}
 }
 
-// nextBatch takes the next batch from a lane. If the lane is empty, it releases the worker slot and
-// returns nil.
+// nextBatch takes the next batch from a queue. If the queue is empty, it releases the caller's
+// in-flight slot and returns nil.
 func (n *node) nextBatch(l *lane) *sentBatch {
 	n.mu.Lock()
 	if l.last > 1 {
@@ -145,8 +149,8 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 	return t
 }
 
-// workerEnds undoes holdLocked. It may run on the connection's reader, so it closes the connection
-// in another goroutine.
+// workerEnds drops the references taken by holdLocked. It may run on the goroutine that reads the
+// connection, so it closes the connection in a new goroutine.
 func (n *node) workerEnds() {
 	conn := n.unref()
 	if conn == nil {
@@ -185,7 +189,6 @@ func (n *node) start(t *sentBatch) {
 	}
 }
 
-// batchReply is the reply to Alloc or Current.
 type batchReply interface {
 	GetIndex() []uint32
 	GetMore() bool
@@ -194,8 +197,8 @@ type batchReply interface {
 	GetSetVersion() uint64
 }
 
-// receive delivers the ops that a reply answers, using fill to write their results. It does not
-// block.
+// receive completes the operations that a reply answers, after the fill function has written their
+// results. It does not block.
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		n.end(t, err)
@@ -284,8 +287,8 @@ func failAll(ops []*op, err error) {
 	}
 }
 
-// next sends a worker's next batch: the next piece of a split batch if there is one, and otherwise
-// the queued ops.
+// The next method sends the next piece of a split batch if there is one, and otherwise a batch of
+// queued operations.
 func (n *node) next(l *lane, parts [][]*op) {
 	if len(parts) == 0 {
 		n.drive(l)
@@ -298,7 +301,7 @@ func (n *node) next(l *lane, parts [][]*op) {
 	n.start(t)
 }
 
-// holdLocked keeps the connection and the client open until workerEnds.
+// holdLocked keeps the connection and the client open until workerEnds is called.
 func (n *node) holdLocked() {
 	n.refs++
 	n.pool.workers.Add(1)
@@ -378,7 +381,6 @@ func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
 	return append(to, t)
 }
 
-// giveUpAll cancels all batches in flight when the client closes.
 func (n *node) giveUpAll() {
 	var over []*sentBatch
 	n.mu.Lock()

@@ -10,12 +10,13 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// call is one API call: its ops, and the loop that drives each of them to completion. The loop runs
-// in the caller's goroutine, and only the loop may touch ops in state opIdle.
+// A call is one API call. It has one op per key, and a loop that retries each op until it
+// completes. The loop runs in the caller's goroutine, and only the loop may access ops in state
+// opIdle.
 type call struct {
 	c   *Client
 	ctx context.Context
-	// deadline is the context's deadline or, if it has none, the end of the budget.
+	// deadline is the context's deadline or, if it has none, the time limit set by WithBudget.
 	deadline time.Time
 	// ownTimer is set if the context has no deadline, so that the call must enforce deadline
 	// itself.
@@ -34,9 +35,9 @@ type call struct {
 	// All other entries are nil.
 	outstanding    []*op
 	numOutstanding int
-	unfinished     int // number of unfinished ops
-	// strandedAt is when to check for unanswered ops that were sent to a node that has since lost
-	// their key. It is zero if there are no such ops.
+	unfinished     int
+	// strandedAt is the next time to check for unanswered requests to nodes that no longer own the
+	// requested key. It is zero if there are no such requests.
 	strandedAt time.Time
 	// dirty is set once an op has been abandoned. Neither the op nor the call may then be reused.
 	dirty bool
@@ -56,7 +57,7 @@ type setBacklog struct {
 	held        []*op // in submission order
 }
 
-// backlog returns the setBacklog of a Set. The pointer is valid until backlog is called again.
+// The returned pointer is valid only until the next call of this method.
 func (k *call) backlog(set string) *setBacklog {
 	for i := range k.backlogs {
 		if k.backlogs[i].set == set {
@@ -67,7 +68,6 @@ func (k *call) backlog(set string) *setBacklog {
 	return &k.backlogs[len(k.backlogs)-1]
 }
 
-// capacity returns how many more ops may be submitted.
 func (k *call) capacity() int { return cap(k.completed) - k.numOutstanding }
 
 func (k *call) begin(ctx context.Context) {
@@ -79,7 +79,6 @@ func (k *call) begin(ctx context.Context) {
 	k.deadline, k.ownTimer = d, !ok
 }
 
-// run returns when every op is finished.
 func (k *call) run() {
 	if err := k.ctx.Err(); err != nil {
 		k.abandon(err)
@@ -112,8 +111,8 @@ func (k *call) run() {
 	}
 }
 
-// submit groups the ready ops by node and enqueues them. Held ops go first, but are not sent after
-// the deadline, when the caller could no longer receive their result.
+// submit queues the ready ops at their nodes. Ops deferred by the per-Set limit go first, unless
+// the deadline has passed and the caller could no longer receive their results.
 func (k *call) submit() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
@@ -140,8 +139,8 @@ func (k *call) submit() {
 	}
 }
 
-// hold defers an op, and returns true, if its Set has reached outstandingMax or already has held
-// ops.
+// hold defers an op and returns true if the op's Set has reached outstandingMax, or if earlier ops
+// for that Set are still deferred.
 func (k *call) hold(o *op) bool {
 	c := k.backlog(o.set)
 	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
@@ -152,7 +151,8 @@ func (k *call) hold(o *op) bool {
 }
 
 // submitMany enqueues ops, grouped by node. Nodes are served in order of their first op, and each
-// node's ops keep their order. If turn is set, the ops were held before and are not held again.
+// node's ops keep their order. The turn parameter is true for ops that the per-Set limit already
+// deferred once, and exempts them from that limit.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node
@@ -191,7 +191,6 @@ func (k *call) submitMany(batch []*op, turn bool) {
 	}
 }
 
-// track records an op as outstanding; untrack reverses that.
 func (k *call) track(o *op) {
 	k.outstanding[o.index] = o
 	k.numOutstanding++
@@ -243,8 +242,8 @@ func (k *call) route(o *op, prev *node) *node {
 	return o.node
 }
 
-// collect settles a list of completed ops, and any others that are already in the completed
-// channel.
+// collect finishes or retries a linked list of ops whose attempts have ended, and then any others
+// that are waiting in k.completed.
 func (k *call) collect(o *op) {
 	for {
 		for o != nil {
@@ -300,8 +299,8 @@ func (k *call) settle(o *op, r *reply) {
 	}
 }
 
-// fail finishes an op with its last failure. giveUp, if not nil, is a further reason for not
-// retrying, such as the deadline.
+// fail finishes an op with the error of its last attempt. The giveUp error, if not nil, explains
+// why the op is not retried, such as an expired deadline.
 func (k *call) fail(o *op, giveUp error) {
 	kind, cause := Kind(o.code), o.cause
 	if o.code == 0 {

@@ -22,7 +22,8 @@ type Client struct {
 	routes *routes
 	pool   *pool
 
-	// mu guards closed. Once closed is set, new calls are rejected; calls counts those in flight.
+	// mu guards the closed flag, after which new calls are rejected. The WaitGroup counts the calls
+	// in flight.
 	mu     sync.RWMutex
 	closed bool
 	calls  sync.WaitGroup
@@ -38,8 +39,9 @@ type Client struct {
 
 // Dial returns a client for the cluster that the servers belong to. Each server is the host:port of
 // an AllocSvr. One reachable server is enough, because the client discovers the others from it.
-// Unless the route cache has a table, Dial waits for the first route table until ctx ends, or for
-// the budget if ctx has no deadline.
+//
+// Unless the route cache has a table, Dial waits for the first route table until ctx ends. If ctx
+// has no deadline, the timeout set by WithBudget applies.
 func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error) {
 	o := defaults()
 	for _, opt := range opts {
@@ -237,7 +239,6 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func
 	return failed, nil
 }
 
-// partial returns a *PartialError, or nil if no key failed.
 func partial(failed, total int, errOf func(int) error) error {
 	if failed == 0 {
 		return nil

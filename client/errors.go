@@ -179,7 +179,6 @@ func kindOfRead(code seqpb.Code) Kind {
 	return Kind(code)
 }
 
-// asReadError marks err as the error of a read-only call.
 func asReadError(err error) error {
 	//nolint:errorlint // one of this call, so that nothing is around it
 	if e, ok := err.(*Error); ok {

@@ -18,8 +18,9 @@ const (
 	// allow for slow disks, it doubles with each retry, up to silentDoublings times.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// A node is avoided for avoidFailed if it did not reply at all, and for avoidSlow if it replied
-	// but could not commit. During a leader election, no node can commit.
+	// The client avoids a node for the duration avoidFailed if the node did not reply at all. If
+	// the node replied but could not commit, the shorter avoidSlow applies, because the cause may
+	// be a leader election that affects all nodes.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
@@ -39,7 +40,8 @@ func newExactNodes() *exactNodes {
 	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}}
 }
 
-// of returns the Set's node, or the zero Node if the table lists none.
+// nodeFor returns the node chosen for a Set's exact spaces, or the zero Node if the Set has no
+// nodes.
 func (e *exactNodes) of(set *router.SetRoutes, random *lockedRand) router.Node {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -90,7 +92,6 @@ func (e *exactNodes) prefer(set, addr string) {
 	}
 }
 
-// spaceOf returns the table's version of a key's space, or nil.
 func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	for i := range t.Spaces {
 		if t.Spaces[i].ID == k.Space {
@@ -100,9 +101,9 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	return nil
 }
 
-// lookup is Table.Lookup, except that in an exact space the Owner is the Set's chosen node. Shortly
-// after a space becomes exact, a call with a caller-supplied request ID still goes to the section's
-// owner, which may have the ID in its deduplication cache.
+// lookup is like Table.Lookup, but routes all keys of an exact space to one node per Set. There is
+// one exception: shortly after a space becomes exact, a call with a caller-supplied request ID
+// still goes to the section's owner, which may have the ID in its deduplication cache.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)

@@ -37,7 +37,7 @@ type fakeNode struct {
 	held        chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
 	silent      bool          // subscriptions stay open but send nothing after the first message
 	latency     time.Duration
-	// fail fails a key by returning a code other than OK.
+	// If the fail function returns a code other than OK for a key, the node reports that code.
 	fail func(key string) seqpb.Code
 	// cold reports whether a key is waiting for the stores. Such a key waits until the request
 	// times out.
@@ -45,7 +45,7 @@ type fakeNode struct {
 	// wholeBatches makes the node answer each batch as a whole, like an older server, so that one
 	// cold key delays the rest.
 	wholeBatches bool
-	// refuse rejects a whole request by returning an error.
+	// If the refuse function returns an error, the node rejects the whole request.
 	refuse func(keys []string) error
 	// deny makes the node answer NOT_OWNER for every key.
 	deny bool
@@ -62,12 +62,11 @@ type fakeNode struct {
 	gapsAsked  int
 	keyWatches int
 	keysOpen   int
-	open       int // number of open connections
+	open       int
 	// streams holds the cancel function of each open stream.
 	streams map[*context.CancelCauseFunc]struct{}
 }
 
-// newFake returns a cluster whose sections are spread over the given nodes.
 func newFake(addrs ...string) *fakeCluster {
 	c := &fakeCluster{fake.New("demo", fakeSections), map[string]*fakeNode{}}
 	c.ID = "id-1"
@@ -142,10 +141,8 @@ func (c *fakeCluster) remove(addr string) {
 	c.nodes[addr].Session = 0
 }
 
-// inSection returns a uid that belongs to section s.
 func inSection(s terms.Section) uint64 { return uint64(s) * terms.BlockSize }
 
-// Dial implements client.Transport.
 func (c *fakeCluster) Dial(addr string) (client.Conn, error) {
 	n := c.nodes[addr]
 	if n == nil {
@@ -157,7 +154,6 @@ func (c *fakeCluster) Dial(addr string) (client.Conn, error) {
 
 const stillCold = "there is no leader"
 
-// fails returns the failure that the node reports for a key, or nil.
 func (n *fakeNode) fails(key string, f *seqpb.Failure) *seqpb.Failure {
 	_, key, _ = strings.Cut(key, "/")
 	if n.fail != nil {
@@ -209,7 +205,6 @@ func (f *fakeConn) arrive(ctx context.Context) error {
 	return pause(ctx, n.latency)
 }
 
-// await waits until c is closed. It returns immediately if c is nil.
 func await(ctx context.Context, c chan struct{}) error {
 	if c == nil {
 		return nil
@@ -297,8 +292,8 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 	})
 }
 
-// answerLater sends the answers in rep as a partial reply, and retries the cold keys every
-// millisecond until the request times out.
+// answerLater sends a partial reply for the keys that succeeded, and retries the keys that are
+// waiting for the stores every millisecond until the request times out.
 func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep *seqpb.AllocReply, told func(*seqpb.AllocReply, error)) (*seqpb.AllocReply, error) {
 	index, uids := make([]uint32, len(req.Uids)), req.Uids
 	for i := range index {
@@ -418,7 +413,7 @@ func (f *fakeConn) WatchKeys(ctx context.Context, req *seqpb.WatchKeysRequest) (
 	return s, nil
 }
 
-// fakeStream is both ends of a subscription.
+// fakeStream implements both the client side and the server side of a subscription.
 type fakeStream[M any] struct {
 	n      *fakeNode
 	ctx    context.Context
@@ -526,7 +521,6 @@ func (n *fakeNode) rpcs() (made int) {
 	return made
 }
 
-// fixedReplyTransport answers every Alloc with the same reply.
 type fixedReplyTransport struct {
 	*fakeCluster
 	rep *seqpb.AllocReply

@@ -55,10 +55,10 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
 }
 
-// gapsTimeout limits the wait for one node, after which the key may have another owner.
+// gapsTimeout limits the wait for one node's reply, so that the client can retry if the key has
+// changed owner.
 const gapsTimeout = time.Second
 
-// sendGaps makes one request, and stores its results in out.
 func sendGaps(ctx context.Context, conn Conn, batch []*retryKey, out []KeyGaps) error {
 	req := &seqpb.GapsRequest{Space: batch[0].space.Name}
 	for _, k := range batch {
@@ -121,9 +121,9 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports whether the cluster has no record of the key being used, although a restore has
-// put Current above 0. Missing still counts that gap, because the key may have been used after the
-// backup.
+// Unused reports whether Current is above 0 only because a restore added its margin to a key that
+// the backup did not contain. Missing still counts those numbers, because the key may have been
+// used after the backup.
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread is how many of the missing numbers are known to have been issued: those outside
@@ -184,7 +184,7 @@ func (c *Client) countInGaps(ctx context.Context, ds []Difference) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
-	found, _ := c.GapsMany(ctx, keys) // a key that fails stays at -1
+	found, _ := c.GapsMany(ctx, keys) // InHoles stays at -1 for a key whose gaps cannot be read
 	for i, g := range found {
 		if g.Err == nil {
 			behind[i].InHoles = behind[i].within(g.Gaps)
@@ -192,7 +192,6 @@ func (c *Client) countInGaps(ctx context.Context, ds []Difference) {
 	}
 }
 
-// within returns how many of the missing numbers lie in the given gaps.
 func (d *Difference) within(holes []Gap) (n int64) {
 	for _, g := range holes {
 		n += max(0, min(g.To, d.Current)-max(g.From, d.Last+1)+1)

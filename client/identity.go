@@ -35,7 +35,7 @@ func (o *options) pinnedID() string {
 	return o.clusterID()
 }
 
-// expectedID returns the ID of the cluster in which calls must run. Unless the ID is pinned, it is
+// expectedID returns the ID of the cluster in which calls must run. Without WithClusterID, it is
 // empty until the first route table arrives.
 func (r *routes) expectedID() string {
 	if id := r.opts.pinnedID(); id != "" {
@@ -44,7 +44,6 @@ func (r *routes) expectedID() string {
 	return r.hub.Load().ClusterID
 }
 
-// foreignError reports that a node belongs to a cluster with an unexpected ID.
 type foreignError struct {
 	addr     string
 	table    *router.Table
@@ -55,12 +54,12 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor returns the routes of the cluster that has replaced the client's, or nil. The caller
-// has queried every known node, and none has answered for the old cluster.
+// successor returns the routes of a cluster that has replaced the client's cluster, or nil. It is
+// called after no known node has answered for the old cluster.
 //
-// That could also be a network fault while an unrelated cluster has taken over one address. The new
-// cluster must therefore have been restored more recently than the old one, or hold a majority of
-// the addresses given to Dial.
+// The old cluster may merely be unreachable, while an unrelated cluster has taken over one of its
+// addresses. A new cluster is therefore accepted only if it was restored more recently than the old
+// one, or answers at a majority of the addresses given to Dial.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil
@@ -89,7 +88,6 @@ func lastRestore(t *router.Table) (ms int64) {
 	return ms
 }
 
-// switchTo replaces the routes with those of another cluster.
 func (r *routes) switchTo(t *router.Table) {
 	r.opts.logger.Warn("the cluster has a new id, as after a restore; routes replaced",
 		"cluster", t.Cluster, "held", r.hub.Load().ClusterID, "got", t.ClusterID)

@@ -25,9 +25,9 @@ type form uint8
 
 const (
 	formNone form = iota
-	formUID       // uid is set
-	formName      // text is a name
-	formText      // text is a uid or a name, depending on the space's kind
+	formUID       // the key is in the uid field
+	formName      // the text field is a name
+	formText      // the text field is a uid or a name, depending on the kind of space
 )
 
 // UID returns the key of a uid in the default space.
@@ -154,8 +154,9 @@ type Reading struct {
 	presence terms.Presence
 }
 
-// Exists reports whether the key was ever used or seeded. In readings of CurrentMany that differs from
-// Current > 0 for a key seeded with 0, and after a restore for keys that the backup did not contain.
+// Exists reports whether the key was ever used or seeded. For results of CurrentMany, this is more
+// accurate than testing Current > 0: a key seeded with 0 exists, and a key whose counter was only
+// increased by a restore does not.
 func (r Reading) Exists() bool { return r.presence.Exists(terms.Seq(r.Current)) }
 
 // Gap is a recorded gap in a key's history: the numbers From to To (inclusive) may never have been

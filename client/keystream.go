@@ -29,7 +29,8 @@ type keyStream struct {
 	left int   // number of keys still attached to this stream
 }
 
-// start opens a stream for keys that have none. The caller must hold w.mu.
+// start opens one stream for the given keys, which must not have a stream yet. The caller must hold
+// w.mu.
 func (w *keyWatch) start(to streamTarget, keys []int) {
 	s := &keyStream{streamTarget: to, w: w, node: w.c.pool.get(to.addr), keys: keys, left: len(keys)}
 	s.ctx, s.stop = context.WithCancel(w.ctx)
@@ -43,7 +44,6 @@ func (w *keyWatch) start(to streamTarget, keys []int) {
 	w.wg.Go(func() { s.run(req) })
 }
 
-// run receives messages until the stream ends, and then detaches the stream's keys.
 func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 	defer s.stop()
 	silent := time.AfterFunc(silentMax, s.stop)

@@ -39,8 +39,8 @@ type node struct {
 	// retired is set once the node has left the pool. The connection then closes with the last
 	// reference.
 	retired bool
-	// batches holds the batches in flight. timer runs checkBatches at due; due is zero while the
-	// timer is not set.
+	// batches holds the batches in flight. The timer runs checkBatches at the time in the due
+	// field, which is zero while the timer is not set.
 	batches []*sentBatch
 	timer   *time.Timer
 	due     time.Time
@@ -100,7 +100,6 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	return refused, false
 }
 
-// accepts reports whether the op has the lane's method and space.
 func (l *lane) accepts(o *op) bool {
 	return l.method == o.method && l.space.ID == o.space.ID
 }
@@ -115,7 +114,7 @@ func (n *node) lane(o *op) *lane {
 	return l
 }
 
-// bounce removes the queued ops for which elsewhere is true, and returns them to their calls for
+// bounce removes the queued ops that match the predicate, and returns them to their calls for
 // rerouting.
 func (n *node) bounce(elsewhere func(*op) bool) {
 	n.mu.Lock()
@@ -181,7 +180,7 @@ func (n *node) retire() {
 	n.mu.Lock()
 	n.retired = true
 	n.bounceLocked(func(*op) bool { return true })
-	n.refs++ // the release below closes the connection if this is the last reference
+	n.refs++ // take a reference, so that n.release closes the connection if no other remains
 	n.mu.Unlock()
 	n.release()
 }
@@ -197,7 +196,6 @@ func (n *node) acquire() bool {
 	return true
 }
 
-// release drops a reference.
 func (n *node) release() {
 	if conn := n.unref(); conn != nil {
 		_ = conn.Close() // nothing is in flight, and no caller could act on the error
@@ -226,8 +224,7 @@ type pool struct {
 	base   context.Context // canceled by Close after all calls have ended
 	opts   *options
 	routes *routes
-	// workers counts the workers that have a batch in flight. It reaches zero once the queues are
-	// empty and all RPCs have ended.
+	// workers lets Close wait until the queues are empty and all RPCs have ended.
 	workers sync.WaitGroup
 
 	mu    sync.Mutex
@@ -265,7 +262,7 @@ func (p *pool) stalls(addr string) int {
 // use runs f with the connection to an address, outside any queue.
 func (p *pool) use(addr string, f func(Conn) error) error {
 	n := p.get(addr)
-	for !n.acquire() { // retired between get and acquire
+	for !n.acquire() { // the node left the pool after the lookup, so look it up again
 		n = p.get(addr)
 	}
 	defer n.release()

@@ -38,7 +38,7 @@ const (
 // op tracks one key of a call across all its attempts.
 type op struct {
 	call  *call
-	index int // position of the key in the call
+	index int
 	// The following fields describe the request, and do not change between attempts.
 	key    Key
 	id     terms.Key
@@ -54,7 +54,8 @@ type op struct {
 	state atomic.Uint32
 	// next links the ops of one call that are delivered together.
 	next *op
-	// reply is written by the worker in state opSent, and read by the call's loop in state opIdle.
+	// reply is written by the goroutine that receives the response, in state opSent. The calling
+	// goroutine reads it in state opIdle.
 	reply reply
 
 	attempt
@@ -108,10 +109,10 @@ type attempt struct {
 
 // history records an op's failed attempts. It is zero if nothing has gone wrong.
 type history struct {
-	// hint is the owner named in a node's rejection; see attempt.route.
+	// hint is the redirect target from a node's rejection; see attempt.route.
 	hint      hint
 	redirects int // redirects followed since the last back-off
-	waits     int // number of back-offs
+	waits     int
 	denied    int // NOT_OWNER replies since the last forced refresh of the routes
 	// unknown counts the attempts with an unknown outcome.
 	unknown int
@@ -123,7 +124,8 @@ type history struct {
 	cause error
 	// due is when a delayed op is retried.
 	due time.Time
-	// moved is when the client learned that the key of a sent op has another owner.
+	// moved is the time at which the client learned that the key changed owner while this op was in
+	// flight.
 	moved time.Time
 }
 

@@ -84,7 +84,6 @@ func WithTLS(c *tls.Config) Option {
 	}
 }
 
-// tlsTimeout bounds the handshake of a connection.
 const tlsTimeout = 2 * time.Second
 
 // WithCluster refuses servers whose cluster has another name. Names need not be
@@ -233,7 +232,6 @@ type KeyStream interface {
 // server reported that it did not accept the call.
 type NotSent = status.NotSent
 
-// framesTransport is the default Transport.
 type framesTransport struct {
 	dialer *relay.Dialer
 	// secure performs the TLS handshake on a new connection, and is nil without TLS. It is a

@@ -15,17 +15,17 @@ const codeBounced seqpb.Code = -1
 const (
 	// redirectsMax is how many redirects are followed without back-off.
 	redirectsMax = 3
-	// deniedMax is the number of NOT_OWNER replies for a key after which the client suspects that
-	// route versions went backwards, and fetches a table to replace its own.
+	// deniedMax is the number of NOT_OWNER replies for a key after which the client replaces its
+	// route table, even with one of a lower version. This lets it recover when the cluster's route
+	// versions have gone backward.
 	deniedMax = 8
 )
 
-// outcome describes a failed attempt, as input to decide.
 type outcome struct {
 	code seqpb.Code
 	// idempotent is set if the call is safe to execute twice: it is a read, or has a request ID.
 	idempotent bool
-	// elsewhere is set if the owner is now known to be a different node than the one that answered.
+	// The elsewhere field is set if the key's owner is known to differ from the node that answered.
 	elsewhere bool
 	// redirects counts the redirects followed since the last back-off.
 	redirects int
@@ -89,26 +89,25 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	return d/2 + time.Duration(jitter*float64(d/2))
 }
 
-// waitsForRoutes reports whether a route change may resolve the failure, and should therefore end
+// waitsForRoutes reports whether a new route table may resolve the failure. If so, a new table ends
 // the back-off early.
 func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY }
 
-// hint is the owner that a node named when it rejected a key. Each Set has its own epochs, so they
-// are compared only within one Set.
+// hint is a redirect: the owner that a node named when it rejected a key. Epochs from different
+// Sets are not comparable.
 type hint struct {
 	// owner is the owner's address, or "" if there is no hint.
 	owner string
 	// set is the owner's Set, and epoch is the section's epoch in that Set.
 	set   string
 	epoch terms.Epoch
-	// over and overEpoch identify the route that the hint overrides when the key has moved to
-	// another Set. They are the Set and the epoch in the client's table at the time when the old
-	// owner reported the move.
+	// If the key has moved to another Set, the fields over and overEpoch identify the stale route
+	// that this redirect overrides. They hold the Set and the epoch that the client's table had
+	// when the redirect arrived.
 	over      string
 	overEpoch terms.Epoch
 }
 
-// supersedes reports whether the hint is newer than a route.
 func (h *hint) supersedes(r *router.Route) bool {
 	if h.owner == "" {
 		return false
@@ -119,9 +118,9 @@ func (h *hint) supersedes(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// relativeTo prepares a hint from the node at address asked for comparison with a route. The result
-// supersedes the route if the hint has a later epoch, or if the route names no owner or names the
-// node that rejected the key.
+// relativeTo adjusts a redirect so that it can be compared with the client's route. The asked
+// parameter is the address of the node that sent the redirect. The result supersedes the route if
+// it has a later epoch, if the route has no owner, or if the route points to that same node.
 func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
 		h.set = askedSet // an empty Set means the node's own Set
@@ -179,8 +178,9 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *rep
 	return route.Owned() && route.Owner.Addr != asked
 }
 
-// strandedAfter is how long to wait for an answer after the key has moved away from the node that
-// was called. A live node would reject the call immediately.
+// strandedAfter is how long the client keeps waiting for a reply from a node after learning that
+// the node no longer owns the key. It is short, because a live node would have rejected the call
+// immediately.
 const strandedAfter = 500 * time.Millisecond
 
 var (
@@ -188,8 +188,8 @@ var (
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
 
-// wake handles the expired timers of a call: delayed ops become ready, and stranded ops are retried
-// or fail.
+// wake handles a call's expired timers. Ops whose back-off has ended become ready to send. Ops that
+// have waited for strandedAfter on a former owner are retried if idempotent, and otherwise fail.
 func (k *call) wake() {
 	now := time.Now()
 	rest := k.delayed[:0]
@@ -223,8 +223,8 @@ func (k *call) wake() {
 	}
 }
 
-// arm sets the timer for the next retry or stranded-op check, or for the deadline if the context
-// has none. It returns nil if no timer is needed.
+// arm sets the call's timer for its next event: a retry, a check for ops stuck on a former owner,
+// or the deadline if the context has none. It returns nil if no timer is needed.
 func (k *call) arm() <-chan time.Time {
 	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
 		return nil
@@ -246,13 +246,15 @@ func (k *call) arm() <-chan time.Time {
 	return k.timer.C
 }
 
-// reroute handles a new route table. It ends the back-offs that were waiting for one. Reads in
-// flight to a former owner are retried on the new owner, and allocations get strandedAfter to
-// complete. That applies even with a request ID: in a planned move, the reply is already on its way
-// with a number that the new owner's deduplication cache may not contain.
+// reroute handles a new route table. It ends the back-offs that were waiting for new routes, and
+// retries reads that are in flight to a former owner.
+//
+// Allocations in flight to a former owner are given the duration strandedAfter to complete, even if
+// they have a request ID. In a planned move their reply is usually on its way, and an early retry
+// could get a second number because the new owner may not have the ID yet.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
-		k.release() // held ops may now belong to other Sets
+		k.release() // ops deferred by the per-Set limit may now belong to other Sets
 	}
 	k.seen = t
 	rest := k.delayed[:0]
@@ -330,7 +332,8 @@ func (k *call) abandon(why error) {
 	}
 }
 
-// release makes the held ops ready, so that they are routed again.
+// release moves the ops that were deferred by the per-Set limit to the ready list, so that they are
+// routed again.
 func (k *call) release() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]

@@ -19,10 +19,10 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 func TestHintsAreComparedWithinTheirSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint
-		// table is the client's route when the node rejects the key; later is the route after an
-		// update.
+		// The table field is the client's route when the node rejects the key. The later field is
+		// the route after an update.
 		table, later router.Route
-		// now and then are the expected destinations under the two routes.
+		// These are the expected destinations before and after the route update.
 		now, then string
 	}{
 		"a later epoch of the same set": {

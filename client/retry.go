@@ -15,12 +15,11 @@ import (
 
 // retryKey is one key of an idempotent call that is not coalesced with other calls.
 type retryKey struct {
-	// index is the key's position in the call.
 	index int
 	key   Key
 	id    terms.Key
 	space *terms.Space
-	// variant separates keys that cannot share a request.
+	// variant holds per-request flags. Only keys with equal flags can share a request.
 	variant [3]bool
 	// set, addr and cause describe the last attempt. cause is nil after a success.
 	set, addr string
@@ -37,8 +36,7 @@ func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), c
 // failed temporarily.
 type retrier struct {
 	// anyNode is set if every node of a key's Set can answer, not only the key's owner.
-	anyNode bool
-	// batchMax is the maximum number of keys in one request.
+	anyNode  bool
 	batchMax int
 	// send makes one request. It fails single keys with retryKey.fail, or all by returning an error.
 	send func(ctx context.Context, conn Conn, batch []*retryKey) error
@@ -105,7 +103,7 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
 		route, exact, err := c.routes.lookup(table, k.id, false)
-		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the owner still holds a reservation from before the space became exact
+		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // ask the owner, which still holds a range reserved before the space became exact
 			route, err = table.Lookup(k.id)
 		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil

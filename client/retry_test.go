@@ -212,8 +212,8 @@ func TestRequestTimeoutFollowsEarliestCallerDeadline(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }
 		c := dial(t, f)
-		// ask makes one call for a cold key per timeout, and returns the timeouts that the server
-		// received, in milliseconds.
+		// ask makes one call with each of the given timeouts, and returns the timeouts that the
+		// server received, in milliseconds.
 		ask := func(timeouts ...time.Duration) (told []uint32) {
 			synctest.Wait()
 			f.change(func() { f.nodes["a:1"].timeouts = nil })

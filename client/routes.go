@@ -18,7 +18,6 @@ import (
 const (
 	// refreshEvery is the minimum interval between fetches of the route table.
 	refreshEvery = 200 * time.Millisecond
-	// fetchTimeout limits the wait for one server's route table.
 	fetchTimeout = 500 * time.Millisecond
 )
 
@@ -40,8 +39,8 @@ type routes struct {
 	mu sync.Mutex // guards the fields below
 	// ending is set when the client is closing. No goroutine may be started after that.
 	ending bool
-	// wants holds a refresh signal for each Set, and one under "" for the whole table. Each channel
-	// has capacity 1, so repeated requests are coalesced.
+	// wants holds one channel per Set for requesting a route refresh. The key "" requests the whole
+	// table. Each channel has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
 	// watched is the address of the current subscription, and stopWatch cancels that subscription.
 	watched   string
@@ -60,7 +59,6 @@ func (r *routes) cluster() string {
 	return r.hub.Load().Cluster
 }
 
-// versions returns the versions of the directory and of the given Set in the current table.
 func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	t := r.hub.Load()
 	if s := t.Set(set); s != nil {
@@ -92,7 +90,7 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	var conflict *router.ConflictError
 	switch {
 	case err == nil:
-	case errors.As(err, &conflict): // the client's table is wrong
+	case errors.As(err, &conflict): // the update contradicts the client's table, so replace the table
 		r.refreshReplacing()
 	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, router.NeedsWhole(err):
 		r.refresh("")
@@ -205,7 +203,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		if id := r.expectedID(); id != "" && t.ClusterID != id {
 			return &foreignError{addr: addr, table: t, expected: id}
 		}
-		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The pinned ID has changed.
+		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The ID from WithClusterIDSource has changed.
 			r.switchTo(t)
 			return nil
 		}
@@ -283,7 +281,6 @@ func (r *routes) runWatch(ctx context.Context) {
 	}
 }
 
-// watch runs one route subscription until it ends.
 func (r *routes) watch(ctx context.Context, addr string) (messages int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -320,7 +317,8 @@ func (r *routes) setWatched(addr string, stop context.CancelFunc) {
 	r.watched, r.stopWatch = addr, stop
 }
 
-// runFollow updates the pool and the subscription for each table that is newer than last.
+// runFollow waits for new route tables. For each, it updates the connection pool, and ends the
+// route subscription if its node has left the cluster.
 func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 	for {
 		t, err := r.hub.Wait(ctx, last)

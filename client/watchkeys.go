@@ -21,9 +21,9 @@ type KeyNews struct {
 	// Missed is set if some values were replaced by newer ones before they could be delivered,
 	// because the previous callback was slow or the node could not send them in time.
 	Missed bool
-	// Unwatched lists, with the reason, the keys that no node has served or accepted for as long as
-	// the budget. Each is reported once. The client keeps retrying, and lists the key in Readings
-	// once it is watched again, even if its value has not changed.
+	// Unwatched lists the keys that the client has been unable to watch for the duration set by
+	// WithBudget, with the reasons. Each is reported once. The client keeps retrying, and lists the
+	// key in Readings once it is watched again, even if its value has not changed.
 	Unwatched []KeyFailure
 }
 
@@ -87,8 +87,9 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	}
 }
 
-// keyWatch is the state of one WatchKeys call. Its streams write received values into keys, the
-// caller's goroutine collects the changes, and follow assigns every key to a stream.
+// keyWatch is the state of one WatchKeys call. Each stream's goroutine stores the values it
+// receives, the caller's goroutine collects the changes, and a background goroutine
+// (keyWatch.follow) assigns every key to a stream.
 type keyWatch struct {
 	c    *Client
 	ctx  context.Context
@@ -100,7 +101,8 @@ type keyWatch struct {
 	keys   []watchedKey
 	dirty  []int
 	missed bool
-	// unwatched holds the indices of the keys that have failureDue set.
+	// unwatched holds the indices of the keys whose failure has not been reported to the caller
+	// yet.
 	unwatched []int
 	streams   map[*keyStream]struct{}
 	fatal     error
@@ -113,14 +115,15 @@ type watchedKey struct {
 	id    terms.Key
 	space terms.Space
 	value int64
-	// seen is set once value is valid. dirty is set while the key is listed in keyWatch.dirty.
+	// The seen flag is set once a value has been received. The dirty flag is set while the key is
+	// listed in keyWatch.dirty.
 	seen, dirty bool
 	stream      *keyStream
 	// lost is when the key lost its working stream. It is zero while a stream reports the key's
 	// value.
 	lost time.Time
-	// failure is set once the key has been lost for as long as the budget. failureDue is set until
-	// the failure has been reported to the caller.
+	// failure is set once the key has had no working stream for the duration set by WithBudget.
+	// failureDue is true until the failure has been reported to the caller.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -145,7 +148,6 @@ func (w *keyWatch) collect() (KeyNews, error) {
 	return n, w.fatal
 }
 
-// follow gives every key a stream to its owner, until the watch ends.
 func (w *keyWatch) follow() {
 	var seen *router.Table
 	timer := time.NewTimer(time.Hour)
@@ -191,7 +193,7 @@ func (w *keyWatch) reroute(t *router.Table) {
 	}
 }
 
-// mergeAt is the number of small streams to one node at which they are merged.
+// mergeAt is how many small streams to one node may accumulate before the client merges them.
 const mergeAt = 4
 
 // streamTarget identifies the keys that can share a stream.
@@ -206,8 +208,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	// A node accepts all keys of a stream or none, so keys that keep being rejected are grouped
-	// separately.
+	// A node accepts all keys of a stream or none. Give repeatedly rejected keys their own streams,
+	// so that they do not cause other keys to be rejected.
 	type group struct {
 		streamTarget
 		failing bool

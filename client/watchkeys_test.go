@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// watched records the updates that a WatchKeys callback has received.
 type watched struct {
 	t      *testing.T
 	mu     sync.Mutex // the test reads the fields concurrently with the callback

@@ -31,7 +31,6 @@ func (s *Session) Execute(ctx context.Context, ops []state.Op) ([]state.OpResult
 	}
 }
 
-// depth implements pipeline.
 func (s *Session) depth() (int, <-chan struct{}) {
 	l, changed := s.linkNow()
 	switch {
@@ -43,16 +42,16 @@ func (s *Session) depth() (int, <-chan struct{}) {
 	return 1, changed
 }
 
-// streams reports whether the link's batches use a commit stream, which older stores do not
-// support.
+// streams reports whether batches on this connection are sent over a commit stream. Older stores do
+// not support commit streams.
 func (s *Session) streams(l *link) bool {
 	_, ok := l.conn.(commitstream.Dialer)
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
-// start implements pipeline. It records the batch's sequence number in the arena before sending.
-// Once the link is abandoned no further numbers are assigned, so the next Hello reports exactly
-// what was sent.
+// start sends a batch, after recording its sequence number in the arena. No sequence number is
+// assigned while there is no leader connection, so the next Hello reports exactly the last batch
+// that was sent.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -71,7 +70,8 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	stream := l.stream
 	s.mu.Unlock()
 	if s.clusterVersion.Load() < 2 {
-		// Cluster version 1 does not support these flags, so seeded numbers are recorded as a gap.
+		// Cluster version 1 supports neither Issued nor IfAbsent. Without them, the stores record a
+		// seeded key's skipped numbers as a gap.
 		for i := range ops {
 			ops[i].Issued, ops[i].IfAbsent = false, false
 		}
@@ -89,7 +89,6 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	})
 }
 
-// outcome decodes the leader's reply to a batch, and acts on a refusal.
 func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]state.OpResult, error) {
 	if err := s.checkRefusal(l, rep.Refusal); err != nil {
 		return nil, err
@@ -112,8 +111,8 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		// The stores have already seen a later batch. A retry gets a higher sequence number.
 		return nil, fmt.Errorf("store %s: batch %d was superseded by a later batch", l.addr, b.Seq)
 	}
-	// The session has ended, or another incarnation holds it. The reply to the next Hello shows
-	// which.
+	// Either the session has ended or a restarted process has taken it over. Reconnect, so that the
+	// leader's reply to the Hello shows which is the case.
 	s.giveUp(l, fmt.Errorf("batch refused: %v", out.Refusal))
 	return nil, fmt.Errorf("store %s: batch refused: %v", l.addr, out.Refusal)
 }
@@ -190,7 +189,6 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 	})
 }
 
-// unaryCalls sends each batch as a call of Store.Execute.
 type unaryCalls struct {
 	ctx  context.Context
 	conn StoreConn

@@ -26,7 +26,7 @@ const (
 	bootstrapPollTimeout = 300 * time.Millisecond
 )
 
-// bootstrapIDs maps each reported bootstrap ID to the addresses of the stores that reported it.
+// bootstrapIDs maps each bootstrap ID to the addresses of the stores that reported it.
 type bootstrapIDs map[string][]string
 
 // nameOf returns the bootstrap ID, or the cluster ID for a Set that has none.
@@ -40,7 +40,6 @@ func (f bootstrapIDs) String() string {
 	return strings.Join(out, "; ")
 }
 
-// watchBootstrapIDs polls the stores' bootstrap IDs until ctx ends.
 func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	for ctx.Err() == nil {
 		f, all := s.pollBootstrapIDs(ctx)
@@ -104,10 +103,12 @@ func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.Fou
 	return conn.Founding(ctx, &seqpb.FoundingRequest{})
 }
 
-// handleBootstrapIDs processes the bootstrap IDs that the stores reported. The machine connects to
-// a leader only after this check passes. A process without a bootstrap ID requires all replies to
-// agree. For any other process, a majority of stores with its own ID is also enough, so that one
-// misconfigured store does not stop the Set.
+// handleBootstrapIDs checks the bootstrap IDs that the stores reported. The session connects to a
+// leader only after this check passes.
+//
+// A process that has no bootstrap ID yet requires all replies to agree. A process that has an ID
+// also continues if a majority of the stores report that ID, so that one misconfigured store does
+// not stop the Set.
 func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil
@@ -136,7 +137,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	return out
 }
 
-// bar revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
+// suspend revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
 func (m *machine) bar(now time.Duration, why string) []action {
 	m.revoke()
 	m.barred = true
@@ -144,8 +145,8 @@ func (m *machine) bar(now time.Duration, why string) []action {
 	return append([]action{refused{err: err}}, m.leaveStream(now)...)
 }
 
-// forget discards a session from an earlier bootstrap that has no state worth keeping, and
-// registers again.
+// forget discards the session and registers a new one. It is used when the Set was bootstrapped
+// again and the old session has no state worth keeping.
 func (m *machine) forget(now time.Duration, why string) []action {
 	out := m.lose(why)
 	m.id, m.barred = Identity{}, false

@@ -10,7 +10,7 @@ func TestNoRegistrationWhileBootstrapIDsDiffer(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.expect(p.handleBootstrapIDs("one", "two", ""), "refused, disconnect")
 	at, _ := p.m.wake()
-	p.expect(p.tick(at-p.now), "") // The machine keeps backing off.
+	p.expect(p.tick(at-p.now), "")
 	p.expect(p.handleBootstrapIDs("one", "two", "two"), "refused, disconnect")
 	p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")
 	p.expect(p.handleBootstrapIDs("one", "one", "one"), "")

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// stream is one attempt to open and use a session stream.
 type stream struct {
 	gen    uint64
 	addr   string
@@ -22,20 +21,20 @@ type stream struct {
 	out    chan *seqpb.SessionUp
 	ctx    context.Context
 	cancel context.CancelFunc
-	// routed is true once routes received on this stream have been applied.
+	// routed is true once a route table from this stream has been applied.
 	routed bool
 }
 
 // event is an input to the state machine. Apart from gen, exactly one field is set.
 type event struct {
-	gen    uint64
-	opened StoreConn
-	broken error
-	down   *seqpb.SessionDown
-	leave  string
-	// abandon is the reason for abandoning the session.
+	gen     uint64
+	opened  StoreConn
+	broken  error
+	down    *seqpb.SessionDown
+	leave   string
 	abandon string
-	// foundings is non-nil, though possibly empty, in an event that reports bootstrap IDs.
+	// foundings holds the stores' bootstrap IDs. It is non-nil in every event that reports a poll,
+	// even if no store replied.
 	foundings bootstrapIDs
 }
 
@@ -50,7 +49,6 @@ func (s *Session) post(ctx context.Context, e event) {
 	}
 }
 
-// run feeds events to the state machine and executes the resulting actions.
 func (s *Session) run(ctx context.Context) {
 	defer close(s.done)
 	m := newMachine(s.cfg.Peer, s.cfg.Stores, s.cfg.Resume, s.cfg.Bugs, s.cfg.Jitter)
@@ -86,7 +84,8 @@ type loop struct {
 	m   *machine
 	ctx context.Context
 	cur *stream
-	// quietUntil limits the log lines about each unreachable store.
+	// quietUntil rate-limits logging: it holds, per unreachable store, the earliest time of the
+	// next log line.
 	quietUntil map[string]time.Duration
 }
 
@@ -213,7 +212,8 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	}
 }
 
-// welcomed lets the Handler persist the identity, and only then makes the link available.
+// welcomed handles the leader's Welcome. The Handler must persist the session's identity before any
+// batch can use the connection.
 func (l *loop) welcomed(a welcomed) bool {
 	if l.cur == nil || l.cur.gen != a.gen {
 		return false
@@ -227,8 +227,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.log.Info("session attached", zap.Uint64("session", w.Session), zap.Uint32("incarnation", w.Incarnation),
 		zap.Bool("resumed", w.Resumed), zap.String("store", a.addr))
 	l.s.mu.Lock()
-	// Skip one sequence number, so that even a session that sends no batch records a nonzero value.
-	// In a Hello, 0 means unknown.
+	// Skip one batch sequence number, so that the arena records a nonzero value even if the session
+	// never sends a batch. A Hello uses 0 to mean "unknown".
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
@@ -264,7 +264,6 @@ func (l *loop) finish() {
 
 var errStreamEnded = errors.New("the store ended the stream")
 
-// serve opens a stream and reads from it until the stream breaks or is abandoned.
 func (s *Session) serve(st *stream) {
 	defer st.cancel()
 	conn, err := s.cfg.Dial(st.addr)

@@ -28,51 +28,51 @@ type Peer struct {
 type action any
 
 type (
-	// connect opens a stream to addr, identified by gen.
 	connect struct {
 		gen  uint64
 		addr string
 	}
-	// disconnect abandons a stream.
 	disconnect struct{ gen uint64 }
-	// send sends a message on a stream.
-	send struct {
+	send       struct {
 		gen uint64
 		up  *seqpb.SessionUp
 	}
-	// beat sends a heartbeat with the given number and the current load.
 	beat struct {
 		gen    uint64
 		number uint64
 	}
-	// welcomed persists the identity and then uses it on this stream.
+	// The welcomed action persists the session's identity, and then starts using it on this stream.
 	welcomed struct {
 		gen     uint64
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// leased publishes the lease holder, which the machine renews and revokes from then on.
+	// The leased action makes the lease visible to callers. The state machine keeps renewing and
+	// revoking it through the same Holder.
 	leased struct{ holder *lease.Holder }
-	// lost stops serving immediately and drops all sections.
+	// The lost action stops serving immediately and drops all sections.
 	lost struct{ reason string }
-	// outdated sets aside the stale arena of the session that was lost.
+	// The outdated action sets aside an arena that is a stale copy. It follows the loss of the
+	// session.
 	outdated struct{ reason string }
-	// renewed reports that the stream's first heartbeat was acknowledged, so the lease is valid.
+	// The renewed action reports that the stream's first heartbeat was acknowledged, so the lease
+	// is valid.
 	renewed  struct{}
 	directed struct{ directive *seqpb.Directive }
 	routed   struct{ routes *seqpb.RouteTable }
-	// held delivers the keys that the previous owner of some sections held.
+	// The held action delivers the keys that a failed previous owner had in memory.
 	held struct{ keys []*seqpb.KeyRef }
-	// admitted delivers an updated user list.
+	// The admitted action delivers an updated user list.
 	admitted struct{ users []byte }
-	// ended reports that all sections are released and the session is over.
+	// The ended action reports that the node has given up all its sections and the session is over.
 	ended struct{}
-	// refused reports that a store rejected this process's configuration.
+	// The refused action reports that a store rejected this process's configuration.
 	refused struct{ err *RefusedError }
-	// doubtful triggers a poll of all stores' bootstrap IDs, after one store reported a cluster or
-	// bootstrap ID mismatch.
+	// The doubtful action polls all stores for their bootstrap IDs, after one store has reported a
+	// mismatch of the cluster ID or bootstrap ID.
 	doubtful struct{}
-	// outlived reports that all responding stores have a different bootstrap ID than the session.
+	// The outlived action reports that all responding stores have a different bootstrap ID than the
+	// session.
 	outlived struct{ foundings bootstrapIDs }
 )
 
@@ -96,15 +96,15 @@ type phase uint8
 
 const (
 	checkingBootstrap phase = iota // waiting for the stores' bootstrap IDs
-	backingOff                     // backing off before the next attempt
-	opening                        // a stream is being opened
-	handshaking                    // Hello sent, waiting for the reply
-	attached                       // Welcome received
-	finished                       // ended or closed
+	backingOff
+	opening
+	handshaking // Hello sent, waiting for the reply
+	attached    // Welcome received
+	finished    // ended or closed
 )
 
 // backOffMin is the first pause after all stores have been tried without success. The pause doubles
-// only every backOffRepeats pauses, so that it is still short when an election ends.
+// only after backOffRepeats pauses, so that the session reconnects quickly after a leader election.
 const (
 	backOffMin     = 20 * time.Millisecond
 	backOffRepeats = 16
@@ -120,8 +120,8 @@ type machine struct {
 	leaving string   // reason for leaving, or empty
 	// barred is true while the stores' bootstrap IDs differ from each other or from the session's.
 	barred bool
-	// contested holds one store's rejection of the session's cluster or bootstrap ID until all
-	// stores have been polled.
+	// contested is the error of a store that rejected the session's cluster ID or bootstrap ID. It
+	// is reported only after all stores have been polled.
 	contested *RefusedError
 
 	phase phase
@@ -131,9 +131,9 @@ type machine struct {
 	// until is when the current backoff, connection attempt or handshake times out.
 	until time.Duration
 
-	// The next store to try is hint if it is set, and otherwise stores[next]. tries counts the
-	// attempts since the last Welcome or backoff. rests and timeouts count the backoffs and
-	// timeouts since the last Welcome.
+	// The hint field, if set, is the store to try next; otherwise that is stores[next]. The tries
+	// field counts connection attempts since the last Welcome or backoff. The rests and timeouts
+	// fields count backoffs and timeouts since the last Welcome.
 	hint     string
 	next     int
 	tries    int
@@ -145,8 +145,8 @@ type machine struct {
 	lease      *lease.Holder // nil until the first Welcome
 	number     uint64        // number of the last heartbeat sent on any stream
 	nextBeat   time.Duration
-	// unacked holds the send times of this stream's unacknowledged heartbeats. The last entry
-	// belongs to heartbeat number.
+	// unacked holds the send times of this stream's unacknowledged heartbeats, oldest first. The
+	// last entry is for the most recently sent heartbeat.
 	unacked []time.Duration
 	// renewed is true once a heartbeat on this stream has been acknowledged.
 	renewed bool
@@ -181,7 +181,6 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 // replyTimeout is how long to wait for a store's reply before trying another store.
 func (m *machine) replyTimeout() time.Duration { return m.ttl / 4 }
 
-// tick handles the timeouts and heartbeats that are due.
 func (m *machine) tick(now time.Duration) []action {
 	switch {
 	case m.phase == backingOff && now >= m.until:
@@ -222,13 +221,11 @@ func (m *machine) try(now time.Duration) []action {
 	return []action{connect{gen: m.gen, addr: addr}}
 }
 
-// leaveStream abandons the current stream and tries the next store.
 func (m *machine) leaveStream(now time.Duration) []action {
-	left := disconnect{gen: m.gen} // Read gen before try increments it.
+	left := disconnect{gen: m.gen} // Read m.gen first, because m.try increments it.
 	return append([]action{left}, m.try(now)...)
 }
 
-// opened sends the Hello on a newly opened stream.
 func (m *machine) opened(gen uint64) []action {
 	if gen != m.gen || m.phase != opening {
 		return nil
@@ -253,7 +250,6 @@ func (m *machine) opened(gen uint64) []action {
 	}}}}
 }
 
-// broken handles a stream that ended, failed to open or became unusable.
 func (m *machine) broken(now time.Duration, gen uint64) []action {
 	if gen != m.gen || m.phase != opening && m.phase != handshaking && m.phase != attached {
 		return nil
@@ -299,7 +295,6 @@ func (m *machine) close() []action {
 	return []action{disconnect{gen: m.gen}}
 }
 
-// down handles a message from a store.
 func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []action {
 	if gen != m.gen || m.phase != handshaking && m.phase != attached {
 		return nil
@@ -384,7 +379,8 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 	return out
 }
 
-// heartbeat records the next heartbeat. now must have been read before the heartbeat is sent.
+// heartbeat returns the action that sends the next heartbeat. The caller must read the clock before
+// the heartbeat is sent, because the lease runs from that time.
 func (m *machine) heartbeat(now time.Duration) action {
 	m.number++
 	m.unacked = append(m.unacked, now)
@@ -412,7 +408,6 @@ func (m *machine) revoke() {
 	}
 }
 
-// lose discards the session and revokes its lease.
 func (m *machine) lose(reason string) []action {
 	m.id = Identity{ClusterID: m.id.ClusterID, Founding: m.id.Founding}
 	m.revoke()

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// harness drives a machine with a manual clock.
 type harness struct {
 	t   *testing.T
 	m   *machine
@@ -56,10 +55,11 @@ func (p *harness) expect(acts []action, want string) {
 	}
 }
 
-// start has all stores report the bootstrap ID that the harness's Welcomes use.
+// start simulates a successful bootstrap ID check, in which all stores agree.
 func (p *harness) start() []action { return p.handleBootstrapIDs("one", "one", "one") }
 
-// handleBootstrapIDs has each store report the given bootstrap ID. An empty ID means no reply.
+// handleBootstrapIDs simulates a poll in which each store reports the given bootstrap ID. An empty
+// ID means no reply.
 func (p *harness) handleBootstrapIDs(names ...string) []action {
 	f := bootstrapIDs{}
 	for i, name := range names {
@@ -281,7 +281,7 @@ func TestOlderDirectiveIsIgnored(t *testing.T) {
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 5}}), "directed")
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 4}}), "")
-	// A new leader restarts the directive versions.
+	// A new leader numbers its directives from 1 again.
 	p.broken()
 	p.opened()
 	p.welcome(7, 2)

@@ -16,7 +16,7 @@ import (
 
 var (
 	// ErrFull means that the queue is at capacity, because the stores cannot keep up with the
-	// demand for cold keys. The caller should back off and retry.
+	// requests for keys that are not in memory. The caller should back off and retry.
 	ErrFull = errors.New("reservation queue is full")
 	// ErrClosed is the result of every unfinished item when the queue closes.
 	ErrClosed = errors.New("reservation queue is closed")
@@ -69,7 +69,8 @@ type QueueConfig struct {
 	RetryMin, RetryMax time.Duration
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
-	// Settled, if set, is called after each group of items has been settled. It must not block.
+	// Settled, if set, is called after the queue has processed a group of batch replies. It must
+	// not block.
 	Settled func()
 }
 
@@ -86,7 +87,7 @@ const (
 // Stats holds a Queue's cumulative statistics.
 type Stats struct {
 	Batches, Ops, Retries, Refused uint64
-	// Queued is how many items wait or are in flight now.
+	// Queued is the number of items that are waiting or in flight.
 	Queued int
 	// Took is the smoothed time to commit a batch, including retries. It is 0 before the first
 	// batch.
@@ -156,8 +157,8 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 		q.oldest = time.Now()
 	}
 	q.lane[l] = append(q.lane[l], items...)
-	// The goroutine already knows about a non-empty lane, so wake it again only when a batch of
-	// prefetches is full.
+	// The queue's goroutine was already woken for the lane's first item. Wake it again only when
+	// enough prefetches are queued to fill a batch.
 	wake := first || len(q.lane[l]) >= q.cfg.PrefetchKeys
 	q.mu.Unlock()
 	if wake {
@@ -196,8 +197,8 @@ func (q *Queue) Close() {
 	<-q.done
 }
 
-// due reports whether a batch should be sent now, and otherwise how long to wait (0 means until
-// woken). releases is true if the HandBack lane has items.
+// due reports whether a batch should be sent now, and whether any release operations are queued. If
+// no batch is due, it also returns how long to wait, where 0 means indefinitely.
 func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -212,7 +213,8 @@ func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	return wait <= 0, false, wait
 }
 
-// settle completes items that have left their lanes. results is nil if err is not.
+// settle calls Done on items that have been removed from the queue. If err is not nil, results is
+// nil.
 func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	if len(items) == 0 {
 		return
@@ -229,8 +231,9 @@ func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	}
 }
 
-// take adds up to n items to a batch. Urgent items have priority, but every lane is guaranteed an
-// eighth of the batch so that none starves. Releases are taken only if releases is true.
+// take adds up to n items to a batch. Urgent items go first, but each priority class is guaranteed
+// an eighth of the batch, so that none starves. The releases parameter controls whether release
+// operations may be added.
 func (q *Queue) take(b *batch, n int, releases bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -257,16 +260,16 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 		q.flying += k
 		q.lane[l] = q.lane[l][k:]
 		if len(q.lane[l]) == 0 {
-			q.lane[l] = nil // Free the backing array.
+			q.lane[l] = nil
 		} else if Lane(l) == Prefetch {
 			q.oldest = time.Time{} // Send the remaining prefetches without further delay.
 		}
 	}
-	// A full batch may end between two items of one key, which must keep their order.
+	// A full batch may leave a later item for the same key in the queue. Send no other batch
+	// concurrently, so that the key's items stay in order.
 	b.alone = b.alone || left == 0
 }
 
-// abandon completes the remaining items with ErrClosed.
 func (q *Queue) abandon() {
 	for {
 		q.mu.Lock()

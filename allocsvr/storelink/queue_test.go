@@ -71,7 +71,6 @@ func (i *item) Done(res state.OpResult, err error) {
 	}
 }
 
-// inBubble runs f with a queue over s, and closes the queue after it.
 func inBubble(t *testing.T, s *store, cfg QueueConfig, f func(q *Queue)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -147,7 +146,7 @@ func TestPrefetchesAreBatchedByDelayOrCount(t *testing.T) {
 func TestHurrySendsQueuedPrefetchesImmediately(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
-		q.Hurry() // This has no effect on items submitted later.
+		q.Hurry() // Hurry must not affect items that are submitted later.
 		start := time.Now()
 		submit(t, q, Prefetch, &item{}, &item{})
 		time.Sleep(time.Millisecond)

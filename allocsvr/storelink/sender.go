@@ -15,15 +15,15 @@ import (
 
 // pipeline is an Executor that can have several batches in flight. Session implements it.
 type pipeline interface {
-	// depth returns how many batches may be in flight now, or 0 without a leader. changed is closed
-	// when the depth may have changed.
+	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
+	// channel is closed when that number may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch; callers is the number of its operations that a caller is waiting for. It
-	// calls done once, from any goroutine. The queue then calls outcome, which may block briefly.
+	// start sends a batch. The callers argument counts the operations that a caller is waiting for.
+	// The done callback is called once, from any goroutine, with a function that returns the
+	// batch's outcome and may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
-// serial adapts a plain Executor to a pipeline of depth 1.
 type serial struct {
 	ctx context.Context
 	Executor
@@ -36,28 +36,26 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 	done(func() ([]state.OpResult, error) { return results, err })
 }
 
-// batch is a group of items that is sent as one request.
 type batch struct {
 	items   []Item
 	callers int
-	// alone is true if no other batch may be sent while this one is in flight. A batch with
-	// releases, which lower bounds and depend on earlier operations, also waits until no other
-	// batch is in flight.
+	// alone is true if no other batch may be sent while this one is in flight. A batch that
+	// releases unused ranges must also wait for all earlier batches, because it lowers bounds that
+	// they may have increased.
 	alone bool
-	// begun is when the first attempt was sent, and order is the batch's position among first
-	// attempts.
+	// begun is when the batch was first sent. The order field numbers the batches in the order in
+	// which they were first sent.
 	begun time.Time
 	order uint64
-	// outcome is set before the batch enters Queue.answered.
+	// outcome is set before the batch is appended to Queue.answered.
 	outcome func() ([]state.OpResult, error)
 }
 
-// sender is the state of the queue's goroutine.
 type sender struct {
 	*Queue
 	leader pipeline
-	// inFlight and failed are ordered by first attempt. While failed is not empty, only its oldest
-	// batch is sent, with no other in flight and not before retryAt.
+	// Both lists are in the order in which the batches were first sent. Failed batches take
+	// precedence: the oldest is retried once retryAt has passed and no batch is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	backoff          time.Duration
@@ -102,7 +100,8 @@ func (s *sender) run(ctx context.Context) {
 	s.cfg.Settled()
 }
 
-// next returns the batch to send now, or else how long to wait (0: until woken).
+// next returns the batch to send now. If there is none, it returns how long to wait, where 0 means
+// indefinitely.
 func (s *sender) next(depth int) (*batch, time.Duration) {
 	idle := len(s.inFlight) == 0
 	if len(s.inFlight) >= depth || !idle && (s.inFlight[len(s.inFlight)-1].alone || len(s.failed) > 0) {
@@ -160,7 +159,6 @@ func (s *sender) send(b *batch) {
 	})
 }
 
-// collect settles the batches that were committed, and keeps those that failed for a retry.
 func (s *sender) collect() {
 	s.mu.Lock()
 	answered := s.answered

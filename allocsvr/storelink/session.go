@@ -73,7 +73,8 @@ type Handler interface {
 	// Routed receives the full route table at the start of a stream, and deltas afterwards. It
 	// returns an error if it cannot apply the update.
 	Routed(t *seqpb.RouteTable) error
-	// Held receives the keys that a failed previous owner held in some of the session's sections.
+	// Held receives the keys that were in memory on a failed node whose sections this session now
+	// owns.
 	Held(keys []*seqpb.KeyRef)
 	// Admitted receives the user list whenever it changes after the Welcome.
 	Admitted(users []byte)
@@ -82,9 +83,9 @@ type Handler interface {
 	// Lost is called when the session has ended and owns nothing. It must stop serving before it
 	// returns. A new session follows.
 	Lost(reason string)
-	// Outdated is called after Lost if the arena is a stale copy, which means that the stores have
-	// seen more of the session than the arena records. It must set the arena aside. A new session
-	// follows.
+	// Outdated is called after Lost if the arena is a stale copy: the stores have seen later
+	// activity from this session than the arena records. The Handler must set the arena aside. A
+	// new session follows.
 	Outdated(reason string)
 	// Ended is called after Leave, once the leader has confirmed or the session was already lost.
 	Ended()
@@ -93,7 +94,7 @@ type Handler interface {
 	Outlived(foundings string) error
 	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
-	// Load fills in what a heartbeat reports.
+	// Load fills in the load figures of a heartbeat.
 	Load(hb *seqpb.Heartbeat)
 }
 
@@ -102,19 +103,18 @@ type Session struct {
 	cfg Config
 	log *zap.Logger
 
-	// lease is nil until the first Welcome. The machine renews it, callers read it.
+	// lease is nil until the first Welcome. Only the session's state machine renews it.
 	lease atomic.Pointer[lease.Holder]
 	// heartbeat is the round-trip time of the last acknowledged heartbeat.
 	heartbeat atomic.Int64
 	// clusterVersion is the Set's cluster version, as the leader reported it; 0 means 1.
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
-	// requestsSince is the last state.Reply.RequestsSinceMS.
-	requestsSince atomic.Int64
+	requestsSince  atomic.Int64
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
-	changed chan struct{}  // closed when link changes, and replaced
+	changed chan struct{}  // closed and replaced whenever the link field changes
 	seq     terms.BatchSeq // sequence number of the last batch sent
 
 	events chan event
@@ -122,7 +122,7 @@ type Session struct {
 	recheckBootstrap chan struct{}
 	cancel           context.CancelFunc
 	done             chan struct{}
-	wg               sync.WaitGroup // stream goroutines
+	wg               sync.WaitGroup
 }
 
 // link is the connection to the current leader, with the identity from its Welcome.
@@ -209,7 +209,7 @@ func (s *Session) Remaining() time.Duration {
 // Heartbeat returns the round-trip time of the last acknowledged heartbeat.
 func (s *Session) Heartbeat() time.Duration { return time.Duration(s.heartbeat.Load()) }
 
-// Leader is the address of the leader that the session is attached to; "" for none.
+// Leader returns the address of the current leader, or "" if the session is not connected to one.
 func (s *Session) Leader() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -227,8 +227,9 @@ func (s *Session) LeaderNode() string {
 	return ""
 }
 
-// RequestsSince is the time (Unix ms) from which the stores know all request IDs of exact
-// spaces, as of the last allocation in one.
+// RequestsSince returns the time, in Unix milliseconds, since which the stores have retained all
+// request IDs of exact spaces. The value comes from the latest reply to an allocation in an exact
+// space.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
 
 func (s *Session) setLink(k *link) {
@@ -251,7 +252,6 @@ func (s *Session) linkNow() (*link, <-chan struct{}) {
 	return s.link, s.changed
 }
 
-// await waits until there is a leader.
 func (s *Session) await(ctx context.Context) (*link, error) {
 	for {
 		l, changed := s.linkNow()
@@ -273,20 +273,21 @@ func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// Read returns the keys' values from the stores. away lists the indexes of the keys that the Set
-// cannot answer for now. Read does not wait for a leader.
+// Read returns the keys' values from the stores, without waiting for a leader. The away result
+// holds the indexes of the keys that this Set cannot currently read.
 func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
 	vals, _, away, err = s.Lookup(ctx, keys)
 	return vals, away, err
 }
 
-// Lookup is Read, and also returns a list for terms.PresenceAt.
+// Lookup is like Read, but also returns whether each key exists. Use terms.PresenceAt to read that
+// list.
 func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	return s.lookup(ctx, keys, false)
 }
 
-// LookupExact is Lookup for a caller who need not own the keys. away also lists those
-// that their owner has reserved.
+// LookupExact is like Lookup, but the caller need not own the keys. The away result also includes
+// the keys for which the owner holds a reserved range.
 func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	return s.lookup(ctx, keys, true)
 }
@@ -377,5 +378,6 @@ func (s *Session) giveUp(l *link, err error) {
 	s.post(l.ctx, event{gen: l.gen, broken: err})
 }
 
-// Growth is the Set's total counter growth as of the last batch. It outlives the session.
+// Growth returns the total increase of the Set's counters, as reported in the latest batch reply.
+// The value is kept when the session ends.
 func (s *Session) Growth() uint64 { return s.growth.Load() }

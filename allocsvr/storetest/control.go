@@ -40,8 +40,8 @@ func (s *Store) Assign(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Move revokes the sections from their owners, with node as the next owner. An empty node leaves
-// them unassigned.
+// Move takes the sections from their owners and gives them to the named node. If the name is empty,
+// they stay unassigned.
 func (s *Store) Move(node string, secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,7 +55,8 @@ func (s *Store) Move(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Keep cancels a Move, which a real leader must never do.
+// Keep cancels a call to Move, so that the sections stay with their owners. A real leader must
+// never do this.
 func (s *Store) Keep(secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +122,7 @@ func (s *Store) Expire(node string) {
 	}
 }
 
-// Held sends a node the list of keys that the previous owner of its sections held.
+// Held sends a node the list of keys that the previous owner of its sections had in memory.
 func (s *Store) Held(node string, keys ...terms.Key) {
 	var refs []*seqpb.KeyRef
 	for _, k := range keys {

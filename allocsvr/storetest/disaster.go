@@ -35,7 +35,8 @@ func (s *Store) Refound(founding string) {
 	})
 }
 
-// restart applies change, clears the leader's in-memory state and breaks every stream.
+// restart simulates a store restart: it calls the change function, clears the leader's in-memory
+// state and breaks every stream.
 func (s *Store) restart(change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,14 +62,15 @@ func (l *leader) endAll() {
 	}
 }
 
-// Closed returns the reason why the Set is closed, or "" if it is open.
+// Closed returns the reason why the Set has stopped serving, or "" if it is serving.
 func (s *Store) Closed() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state.Meta.Closed
 }
 
-// Found makes the store at addr report a different bootstrap ID. An empty ID restores the default.
+// Found overrides the bootstrap ID that the store at addr reports. An empty ID restores the
+// default.
 func (s *Store) Found(addr, founding string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

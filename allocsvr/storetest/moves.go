@@ -25,7 +25,6 @@ type Part struct {
 
 func (p Part) String() string { return fmt.Sprintf("part %d of move %d", p.part, p.move) }
 
-// must applies a command and panics if it is rejected.
 func (l *leader) must(c state.Command) {
 	if rep := l.apply(c); rep.Refusal != state.OK {
 		panic(fmt.Sprintf("storetest: %T refused: %v %s", c, rep.Refusal, rep.Detail))
@@ -76,8 +75,9 @@ func (p Part) Waiting() int {
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate applies, on a node's behalf, one batch that releases key k at cur and then the whole
-// chunk, as older AllocSvrs do. The node gets no reply.
+// Vacate applies a batch on a node's behalf, without replying to the node. As in older AllocSvrs,
+// one batch both releases the unused range of key k, whose counter is cur, and gives up the whole
+// migration chunk.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()
@@ -104,8 +104,8 @@ func (p Part) Seal() state.Refusal {
 	return rep.Refusal
 }
 
-// Commit assigns the range to OtherSet in the directory and then drops it. If quiet is true, nodes
-// are not notified until the next change.
+// Commit assigns the range to OtherSet in the directory, and then deletes it from this Set. If the
+// quiet parameter is true, nodes are not notified until the next change.
 func (p Part) Commit(quiet bool) {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -117,8 +117,8 @@ func (p Part) Commit(quiet bool) {
 	}
 }
 
-// Back migrates a range from OtherSet to this Set. If early is true, the directory is updated but
-// the range stays inactive until the caller calls activate.
+// Back migrates a range from OtherSet to this Set. If the early parameter is true, only the
+// directory is updated, and the range stays inactive until the returned function is called.
 func (s *Store) Back(r sets.Range, early bool, records ...state.KeyedRecord) (activate func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,7 +146,6 @@ func (l *leader) activate(m sets.MoveID) {
 	l.changed()
 }
 
-// frozen returns the frozen chunks, which every directive lists.
 func (l *leader) frozen() (all []*seqpb.FrozenRange) {
 	for id := sets.MoveID(1); l.state.Meta.Directory != nil && id <= l.state.Meta.Directory.LastMove; id++ {
 		o := l.state.Meta.Out[id]
@@ -162,8 +161,8 @@ func rangePB(r sets.Range) *seqpb.Range {
 	return &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)}
 }
 
-// otherSets returns the routes of all Sets in the directory. Only this Set's entry, own, lists
-// section owners.
+// otherSets returns the routes of all Sets in the directory. Section owners are included only for
+// the local Set, whose routes the caller passes in.
 func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.SetRoutes {
 	all := make([]*seqpb.SetRoutes, 0, len(p.Sets))
 	for _, info := range p.Sets {

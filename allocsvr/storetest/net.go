@@ -16,7 +16,6 @@ type Net struct {
 	// delay is the one-way latency of each message.
 	delay time.Duration
 	cut   bool
-	// fates holds the outcomes of the next Execute calls, in order.
 	fates []Fate
 	conns map[*conn]bool
 	late  []*seqpb.ExecuteRequest
@@ -164,7 +163,8 @@ func (c *conn) Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.E
 	return rep, err
 }
 
-// Redeliver delivers the kept requests now and returns their replies.
+// Redeliver delivers the requests that the network saved for the fates Hold and Copy, and returns
+// their replies.
 func (s *Store) Redeliver(n *Net) []*seqpb.ExecuteReply {
 	n.mu.Lock()
 	late := n.late
@@ -190,7 +190,7 @@ func (c *conn) Founding(ctx context.Context, req *seqpb.FoundingRequest) (*seqpb
 	return call(ctx, c, req, func(*seqpb.FoundingRequest) *seqpb.FoundingReply { return c.s.founding(c.addr) })
 }
 
-// Session opens a stream; the store serves it from a goroutine of its own.
+// Session opens a stream, which the store serves in a new goroutine.
 func (c *conn) Session(ctx context.Context) (storelink.SessionStream, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	st := &clientStream{c: c, ctx: ctx, up: newPipe[*seqpb.SessionUp](), down: newPipe[*seqpb.SessionDown]()}
@@ -230,7 +230,6 @@ func (st *clientStream) CloseSend() error {
 	return nil
 }
 
-// push sends a message from the store to the client.
 func (st *clientStream) push(m *seqpb.SessionDown) {
 	delay, cut := st.c.n.now()
 	if cut {

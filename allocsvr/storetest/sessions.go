@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// serve is the store's side of one session stream.
 func (l *leader) serve(c *conn, st *clientStream) {
 	defer st.down.close(errEOF)
 	var me terms.SessionID

@@ -28,8 +28,8 @@ type Config struct {
 // Store is a store leader that a test controls. Its methods are safe for concurrent use.
 type Store struct{ leader }
 
-// leader serves the sessions. Its message handlers lock mu; its other methods require the caller to
-// hold it.
+// leader serves the sessions. Its message handlers lock mu themselves. Its other methods must be
+// called with mu held.
 type leader struct {
 	cfg   Config
 	clock clock.Clock
@@ -43,7 +43,7 @@ type leader struct {
 	heard    map[terms.SessionID]time.Duration
 	streams  map[terms.SessionID]*clientStream
 	revoking map[terms.Section]terms.SessionID // next owner, or 0 for none
-	version  uint64                            // version of the latest directive
+	version  uint64
 	executed []state.Batch
 	refused  string // if set, every Hello is rejected as WRONG_CLUSTER with this text
 	unready  bool
@@ -81,7 +81,6 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// bootstrap initializes the state of a new Set with the given bootstrap ID.
 func (l *leader) bootstrap(founding string) {
 	l.state.Bugs = l.cfg.Bugs
 	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", Founding: founding, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
@@ -171,7 +170,6 @@ func (l *leader) readGaps(req *seqpb.ReadGapsRequest) *seqpb.ReadGapsReply {
 	return rep
 }
 
-// expireLoop ends sessions that were not heard from for a TTL.
 func (l *leader) expireLoop() {
 	t := time.NewTicker(l.cfg.TTL / 20)
 	defer t.Stop()
@@ -209,8 +207,8 @@ func (l *leader) expire(id terms.SessionID) {
 	}
 }
 
-// changed assigns unowned sections if Config.Auto is set, and sends every session its directive and
-// the routes.
+// changed notifies all sessions of their sections and the current routes. If Config.Auto is set, it
+// first assigns the unowned sections.
 func (l *leader) changed() {
 	if l.cfg.Auto {
 		l.place()

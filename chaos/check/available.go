@@ -68,7 +68,8 @@ func (c *checker) unserved(k *keyOps, f *history.Fault, w wait) {
 	}
 }
 
-// waits lists the key's waits in time order, keeping the longest wait for each success.
+// waits returns the intervals in which callers waited for the key, in time order. Of the intervals
+// that end with the same successful reply, only the longest is kept.
 func (c *checker) waits(k *keyOps) []wait {
 	var calls, successes []int
 	for _, i := range k.ops {

@@ -55,7 +55,6 @@ func Check(h *history.History, o Options) *Report {
 	return r
 }
 
-// keyOps holds the operations and recorded gaps of one key.
 type keyOps struct {
 	key  string
 	ops  []int // indices into History.Ops

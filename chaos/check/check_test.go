@@ -253,14 +253,14 @@ func TestBadHistoriesAreRejectedByTheRightGuarantee(t *testing.T) {
 	}
 }
 
-// The search for a combination of counts that fills the missing range exactly must stop at its
-// bound.
+// The checker searches for lost calls whose counts add up to the missing numbers. That search must
+// stop at its step limit.
 func TestSubsetSumSearchForUnknownOutcomesIsBounded(t *testing.T) {
 	var text strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&text, "%d-? alloc n=%d\n", i+1, 100+2*i)
 	}
-	text.WriteString("50-51 alloc 1002\n") // 1001 numbers are missing, but all counts are even
+	text.WriteString("50-51 alloc 1002\n") // 1001 numbers are missing, which no sum of even counts explains
 	r := Check(script(t, text.String()), Options{})
 	if !r.OK || r.Unproven != 1 {
 		t.Fatalf("unproven %d, %v", r.Unproven, r.Err())
@@ -286,7 +286,7 @@ func TestUnavailabilityIsMeasuredPerFaultAndLimited(t *testing.T) {
 	failed("a", 990, 1100)
 	failed("a", 1200, 1300)
 	ok("a", 1400, 1690, 2) // 700 ms after the first failed call
-	ok("a", 3001, 5001, 3) // attributed to lose-alloc, despite the recent kill
+	ok("a", 3001, 5001, 3) // counts toward the lose-alloc fault, not the earlier kill
 	ok("a", 20_005, 20_015, 4)
 	ok("b", 900, 901, 1) // key b gets no calls during the faults
 	ok("b", 9_000, 9_001, 2)

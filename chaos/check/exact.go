@@ -9,8 +9,8 @@ import (
 )
 
 // checkExact verifies that the requests for a key in an exact space got the numbers 1..n, with one
-// result per request. Declared gaps and evicted request IDs are violations too. Numbers that no
-// request ID accounts for count as missing.
+// result per request ID. Any recorded gap is a violation, and so is a second result after an ID was
+// evicted. Results without a request ID are ignored, so their numbers count as missing.
 func (c *checker) checkExact(k *keyOps) {
 	// A restore margin, which an operator adds after data loss, creates gaps on purpose.
 	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {

@@ -11,9 +11,10 @@ import (
 // missingRange is a run of numbers that no client received and no gap declares.
 type missingRange struct {
 	from, to int64
-	// before is the index of the next higher item, which reveals that the numbers are missing.
+	// The before field is the index of the first result above the range.
 	before int
-	// tail is set if only reads follow the range, so no allocation has declared a gap there yet.
+	// tail is set if only reads follow the range, so no allocation has had a chance to declare it
+	// as a gap.
 	tail bool
 }
 
@@ -33,8 +34,8 @@ func (c *checker) checkGaps(l *numberLine) {
 		}
 		it := &l.items[p.before]
 		if p.tail {
-			// The read may have returned a lost owner's bound. The next allocation would declare
-			// the gap.
+			// After a machine loss, a read may return the end of the lost owner's reserved range.
+			// Only the next allocation declares that gap.
 			tail += p.to - p.from + 1
 			if c.lossesBetween(l, 0, it.ret) > 0 && tail <= c.lossAllowed(l, it.ret) {
 				continue
@@ -68,10 +69,10 @@ func (c *checker) checkAnnounced(l *numberLine) {
 	}
 }
 
-// declaredLater reports whether the gap may have been recorded only after the item returned. This
-// happens if the stores were later restored to an earlier state, in which they treat the numbers up
-// to the item as lost. Calls with unknown outcomes must account for the unreceived numbers above
-// high.
+// declaredLater reports whether a gap may have been created only after the allocation that follows
+// it had returned. This happens when the stores are rolled back, and then record numbers that were
+// already issued as a gap. The gap's numbers above the high parameter, which no client received,
+// must be explained by calls with unknown outcomes.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -86,7 +87,8 @@ func (l *numberLine) gapEndingAt(at int64) (declaredGap, bool) {
 	return l.gaps[i], true
 }
 
-// missing returns, in ascending order, the ranges that lie between items and outside all gaps.
+// missing returns, in ascending order, the ranges of numbers that no client received and no gap
+// explains.
 func (c *checker) missing(l *numberLine) []missingRange {
 	lastAlloc := -1
 	for i := range l.items {
@@ -108,10 +110,11 @@ func (c *checker) missing(l *numberLine) []missingRange {
 	return out
 }
 
-// outsideGaps returns the numbers between from and the item that no gap explains. A gap that ends
-// above the item does not count: allocation resumes only after a gap's end, so numbers missing
-// below a known number inside the gap must have another cause. The exception is a gap that spans
-// several losses, which explains its whole range.
+// outsideGaps returns the ranges that no gap explains, starting at the from parameter and ending
+// just below the given result.
+//
+// A gap that contains the result normally explains nothing below it: the result was issued before
+// the loss, when numbers were still contiguous. The exception is a gap that covers several losses.
 func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
 	var out []declaredGap
 	to := it.below()
@@ -132,32 +135,33 @@ func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap
 	return append(out, declaredGap{from: from, to: to})
 }
 
-// spansSeveralLosses reports whether a gap that contains the item may result from more than one
-// loss. That is so if the gap is longer than a step, or if the item falls between two losses and
-// shows where the first one ended. Such an item is a read, or an allocation that follows one whose
-// reply declared the first gap but was lost. The gap declared after the second loss then covers
-// both.
+// spansSeveralLosses reports whether a gap that contains the given result may cover more than one
+// machine loss. That is the case if:
+//   - the gap is longer than one reservation step; or
+//   - the result was returned between two losses, and no client had been told of the first gap. The
+//     result is then a read, or an allocation that follows a lost reply.
 func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasGap && l.unknownBefore(it)) &&
 			c.lossesBetween(l, 0, it.ret) > 0 && c.lossesBetween(l, it.call, h.declared) > 0 && c.lossesBetween(l, 0, h.declared) > 1
 }
 
-// unknownBefore reports whether an allocation with an unknown outcome may have preceded the item.
 func (l *numberLine) unknownBefore(it *item) bool {
 	return len(l.unknown) > 0 && l.unknown[0].call < it.ret
 }
 
-// searchSteps bounds the search of a filler.
+// searchSteps limits the search for calls that explain the missing numbers.
 const searchSteps = 100_000
 
-// filler decides whether operations with unknown outcomes can account exactly for the missing
-// ranges. Each operation consumed all of its n numbers or none, and must have been called before
-// the deadline of the range it fills. Deadlines increase with the ranges, so an operation that is
-// eligible for one range is eligible for all later ones, and it suffices to count operations by n.
+// filler decides whether calls with unknown outcomes can account exactly for the ranges of missing
+// numbers. Each call consumed all the numbers it requested or none, and can explain a range only if
+// it started before that range's deadline.
+//
+// Higher ranges have later deadlines, so a call that is eligible for one range is eligible for all
+// higher ones. The search therefore only needs to count the calls of each size.
 type filler struct {
 	unknown []unknown
-	sizes   []int64 // the distinct values of n, descending
+	sizes   []int64 // the distinct counts that the calls requested, descending
 	pieces  []need
 	// unproven is set if the search hit its bound and the ranges were accepted without proof.
 	unproven bool
@@ -165,7 +169,7 @@ type filler struct {
 
 type need struct {
 	length   int64
-	eligible []int64 // per size, the operations called before the deadline
+	eligible []int64 // for each requested count, how many calls started before the deadline
 }
 
 func newFiller(u []unknown) *filler {
@@ -179,8 +183,8 @@ func newFiller(u []unknown) *filler {
 	return f
 }
 
-// add reports whether one more range can be filled in addition to those already accepted. A range
-// that cannot be filled is discarded.
+// add reports whether calls with unknown outcomes can explain one more missing range, in addition
+// to the ranges already added. If they cannot, the range is not added.
 func (f *filler) add(length, deadline int64) bool {
 	n := need{length: length, eligible: make([]int64, len(f.sizes))}
 	for _, u := range f.unknown {
@@ -203,8 +207,9 @@ func (f *filler) add(length, deadline int64) bool {
 	return false
 }
 
-// fill searches recursively for an assignment. Range p has left numbers still to fill, and the
-// sizes before index s are already decided for it.
+// fill searches recursively for calls whose counts add up to each missing range. The parameter p is
+// the current range, left is how many of its numbers are still unexplained, and s is the index of
+// the next call size to try.
 func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	if *steps--; *steps <= 0 {
 		return false
@@ -221,7 +226,7 @@ func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	size := f.sizes[s]
 	most := min(f.pieces[p].eligible[s]-used[s], left/size)
 	least := int64(0)
-	if s+1 == len(f.sizes) { // the last size must fill the rest
+	if s+1 == len(f.sizes) { // calls of the smallest size must cover the remainder exactly
 		if left%size != 0 || left/size > most {
 			return false
 		}

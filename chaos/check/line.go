@@ -18,7 +18,7 @@ type numberLine struct {
 	// deadline[i] is the earliest return time in items[i:]. Any operation ordered before items[i]
 	// must have been called before that time.
 	deadline []int64
-	// unknown lists the operations that may have consumed numbers without returning them.
+	// The unknown field lists the operations that may have consumed numbers without returning them.
 	unknown []unknown
 	// gaps are the distinct declared gaps, sorted by last number.
 	gaps []declaredGap
@@ -35,7 +35,8 @@ type item struct {
 	hasGap    bool
 }
 
-// below returns the highest number that must be accounted for before the item.
+// below returns the highest number that must already have been consumed when this operation took
+// effect.
 func (it *item) below() int64 {
 	if it.read {
 		return it.hi
@@ -43,7 +44,8 @@ func (it *item) below() int64 {
 	return it.lo - 1
 }
 
-// unknown is an operation that consumed either n numbers or none, at some time after call.
+// The unknown type describes an operation with an unknown outcome. At some time after it was
+// called, it consumed either n numbers or none.
 type unknown struct {
 	n    int64
 	call int64
@@ -52,8 +54,8 @@ type unknown struct {
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type declaredGap struct {
 	from, to int64
-	// declared is when a reply first declared the gap, or forever if it appears only in
-	// History.Ledger.
+	// declared is the time at which a reply first reported the gap. It is the constant forever if
+	// the gap appears only in History.Ledger.
 	declared int64
 	// lossless is set if an operator's advance caused the gap, so it does not count as a loss.
 	lossless bool
@@ -67,8 +69,8 @@ type declaredGap struct {
 func (c *checker) line(k *keyOps) *numberLine {
 	l := &numberLine{key: k.key}
 	var requests map[history.RequestID][]int
-	// refused holds the time of each request ID's first failed call. A delayed copy of that call
-	// may take effect later, as the ID's only allocation.
+	// refused holds the time of each request ID's first failed call. A delayed duplicate of that
+	// call may still be executed later, and be the request's only allocation.
 	refused := map[history.RequestID]int64{}
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]

@@ -27,8 +27,8 @@ func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	return allowed
 }
 
-// largestWaiting returns the largest count among the calls that may have been waiting for a
-// reservation when the fault hit the owner, or that had already failed.
+// largestWaiting returns the largest count requested by a call that may have enlarged the lost
+// owner's reservation: a call that was in flight during the fault, or one that failed.
 func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {
@@ -59,7 +59,8 @@ func (c *checker) checkLoss(l *numberLine) {
 			continue
 		}
 		done = h.to
-		// Numbers issued before the loss lie inside the gap but are not lost.
+		// A gap may include numbers that clients received before the machine loss. Do not count
+		// those as lost.
 		lost := h.to - from + 1
 		for ; i < len(l.items) && l.items[i].hi <= h.to; i++ {
 			if it := &l.items[i]; !it.read && it.hi >= from {

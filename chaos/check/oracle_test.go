@@ -51,7 +51,6 @@ type oracleParams struct {
 // tick advances the clock by more than the precision of WindowSince.
 func (o *oracle) tick() int64 { o.now += 10 * millisecond; return o.now }
 
-// generate draws a history that a correct service can produce.
 func generate(t *rapid.T, p oracleParams) *history.History {
 	o := &oracle{t: t, step: 20, reportsSince: rapid.Bool().Draw(t, "says since"), keys: map[string]*oracleKey{}, finished: map[string]bool{}}
 	o.h.Step = o.step
@@ -214,8 +213,8 @@ func (o *oracle) answer() {
 	}
 }
 
-// reserveFor may reserve a range for a waiting operation that then consumes nothing. The bound
-// grows by the requested count plus up to one step.
+// reserveFor sometimes simulates a reservation made for a call that then allocates nothing. The
+// key's bound grows by the requested count plus up to one step.
 func (o *oracle) reserveFor(op *history.Op) {
 	k := o.key(op.Key)
 	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {

@@ -14,7 +14,7 @@ import (
 // counter is the state of porcupine's model of one key.
 type counter struct {
 	at int64
-	// known is set if a client is known to have received the number at.
+	// known is set if a client received the counter's current value.
 	known bool
 }
 
@@ -70,7 +70,8 @@ func porcupineAccepts(h *history.History) bool {
 		case o.Outcome == history.Failed, o.Outcome == history.Unknown && o.Kind == history.Current:
 			continue
 		case o.Outcome == history.Unknown:
-			// The operation may be linearized last, where it affects no other.
+			// The operation may never have taken effect. With an infinite return time, Porcupine
+			// can order it after all others.
 			ret = math.MaxInt64
 		}
 		ops = append(ops, porcupine.Operation{ClientId: i, Input: o, Call: o.Call, Output: o, Return: ret})

@@ -45,7 +45,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 		},
 		{
 			name: "two answers exchanged", params: everything,
-			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // the kind depends on which pair is found first
+			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // the violation's kind depends on which two operations are compared first
 		},
 		{
 			name: "a stale read", params: everything,
@@ -234,8 +234,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory makes a request's second, different result claim that the deduplication cache is
-// complete.
+// claimMemory finds a request that got two different results, and edits the second reply to claim
+// that the deduplication cache never lost an ID.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {

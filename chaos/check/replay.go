@@ -8,10 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// joinRequest merges all operations with one request ID into one item. They are a single allocation
-// that took effect between the first call and the first reply. Two different results are allowed
-// only if the deduplication cache may have lost the ID in between (see mayHaveForgotten). asked is
-// the time of the ID's first failed call, or forever if there was none.
+// joinRequest merges all operations with one request ID into a single allocation, which took effect
+// between the first call and the first reply. Two different results are allowed only if the
+// deduplication cache may have lost the ID in between (see mayHaveForgotten). The asked parameter
+// is the time of the ID's first failed call, or the constant forever if none failed.
 func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
@@ -27,9 +27,9 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 			end = forever
 		}
 	}
-	// Each loss of the deduplication cache may have let one copy of the request consume numbers
-	// that no client saw. A reply whose cache reaches back to the first call rules out any loss
-	// before that reply.
+	// Each time the deduplication cache was lost, a retry may have consumed numbers that no client
+	// saw. If a reply shows that the cache predates the first call, the cache was not lost before
+	// that reply.
 	remembered, lost := call, 0
 	for _, i := range answered {
 		o := &c.h.Ops[i]
@@ -87,13 +87,13 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 // millisecond is the precision of WindowSince, in nanoseconds.
 const millisecond = 1_000_000
 
-// mayHaveForgotten reports whether the server that sent answer may have lacked the result of the
-// same request, first called at the given time. Numbers increase, so of two different results the
-// caller passes the higher one; its replays come from the same cache.
+// mayHaveForgotten reports whether a server may have lost the earlier result of a request before it
+// sent the given reply. The call parameter is the time of the request's first call. Of two
+// different results, pass the higher one, which was allocated later.
 //
-// If the reply has a WindowSince, that alone decides, and no fault excuses a second result.
-// Otherwise any loss between the call and the reply is an excuse, because clients do not know which
-// node owned the key.
+// If the reply reports when its deduplication cache started, that time decides. Otherwise any
+// machine loss between the call and the reply counts, because clients do not know which node owned
+// the key.
 func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0
@@ -101,8 +101,8 @@ func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64
 	return cacheStartsAfter(answer, call)
 }
 
-// cacheStartsAfter reports whether the reply's deduplication cache may not reach back to the given
-// call time.
+// cacheStartsAfter reports whether, according to the reply, the server's deduplication cache may
+// have started after the given call time.
 func cacheStartsAfter(answer *history.Op, call int64) bool {
 	return answer.WindowSince != 0 && answer.WindowSince+millisecond > call
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// fakeCluster is a Cluster that records the calls made to it.
 type fakeCluster struct {
 	did     []string
 	startup time.Duration

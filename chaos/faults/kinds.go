@@ -10,20 +10,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// kind is one type of fault.
 type kind struct {
-	name string
-	// losses and planned are copied to history.Fault.
+	name    string
 	losses  int
 	planned bool
-	// target picks the node to inject the fault into.
-	target func(*run) (string, error)
-	// inject injects the fault and then ends it.
+	target  func(*run) (string, error)
+	// inject starts the fault and returns after ending it.
 	inject func(*run, string) error
-	// sets is true if the fault needs more than one Set.
+	// The sets field is true if the fault needs more than one Set.
 	sets bool
-	// skip is why a Cluster that does not implement Machines cannot support the fault, or empty if
-	// it can.
+	// skip is the reason reported when the fault is skipped because the Cluster does not implement
+	// Machines. It is empty if every Cluster supports the fault.
 	skip string
 }
 
@@ -45,8 +42,8 @@ var kinds = []kind{
 	{name: "migrate", planned: true, sets: true, target: migrationSource, inject: migrate},
 }
 
-// SlowRestart is recorded in addition to kill-alloc if the process restarted too late to be sure of
-// its lease. Its sections may have been reassigned, as after a machine loss.
+// SlowRestart names a fault that is recorded when a killed AllocSvr restarts so late that its lease
+// may have expired. Its sections may have been reassigned, as after a machine loss.
 const SlowRestart = "slow-restart"
 
 // Names returns the names of all kinds of fault.
@@ -87,7 +84,6 @@ func pick(rng *rand.Rand, nodes []string) (string, error) {
 func anAlloc(r *run) (string, error) { return pick(r.rng, r.c.Allocs()) }
 func aStore(r *run) (string, error)  { return pick(r.rng, r.c.Stores()) }
 
-// theLeader picks the leader of a random Set.
 func theLeader(r *run) (string, error) {
 	if all := r.c.Sets(); len(all) > 1 {
 		return r.c.LeaderOf(r.ctx, all[r.rng.IntN(len(all))])

@@ -25,7 +25,8 @@ type Machines interface {
 
 const needsMachines = "needs a network link and a disk for each node"
 
-// NeedsMachines reports whether Run accepts a fault only for a Cluster that implements Machines.
+// NeedsMachines reports whether the named fault requires a Cluster that implements the Machines
+// interface.
 func NeedsMachines(name string) bool {
 	return slices.ContainsFunc(kinds, func(k kind) bool { return k.name == name && k.skip == needsMachines })
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// movePollInterval is how often Move polls for the end of a migration.
 const movePollInterval = 20 * time.Millisecond
 
 // Move starts a migration through any running node, and polls until it ends.

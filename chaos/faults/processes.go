@@ -45,7 +45,6 @@ func names(ps []*cluster.Process) (out []string) {
 	return out
 }
 
-// with calls do on the process with the given node name.
 func (c processes) with(node string, do func(*cluster.Process) error) error {
 	for _, ps := range [][]*cluster.Process{c.p.Allocs, c.p.Stores} {
 		for _, p := range ps {

@@ -30,17 +30,16 @@ type Config struct {
 // durations.
 const liftTimeout = 30 * time.Second
 
-// run is the state of one call to Run.
 type run struct {
-	// running is canceled when the run ends. ctx outlives it, so that the active fault can still be
-	// ended.
+	// The running context is canceled when the run ends. The ctx context lasts longer, so that the
+	// active fault can still be ended.
 	running, ctx context.Context
 	c            Cluster
 	rec          *history.Recorder
 	rng          *rand.Rand
 	// half is the index of the Set that owns the migrating half of the keys.
 	half int
-	// machines is c as a Machines, or nil if c does not implement that interface.
+	// machines is nil unless the cluster implements the Machines interface.
 	machines   Machines
 	partitions int
 }

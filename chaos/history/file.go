@@ -14,7 +14,6 @@ import (
 // the last line holds the number of lines in between.
 const Version = 1
 
-// lineBytesMax bounds a line of a history file.
 const lineBytesMax = 1 << 20
 
 type header struct {

@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	finishers = 8
-	// finishRetryDelay is the pause before Finish retries a failed call.
+	finishers        = 8
 	finishRetryDelay = 20 * time.Millisecond
 )
 

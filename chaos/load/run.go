@@ -79,7 +79,6 @@ func Run(ctx context.Context, cfg Config, rec *history.Recorder, target func(cli
 	return nil
 }
 
-// worker is one client.
 type worker struct {
 	cfg    Config
 	log    *history.Log
@@ -92,7 +91,6 @@ type worker struct {
 	sent []Request
 }
 
-// sentMax limits how many requests a client keeps for resending.
 const sentMax = 64
 
 // afterFailure is how long a closed-loop client pauses after a failed call, so that it does not
@@ -161,7 +159,6 @@ func (w *worker) key() string {
 	return w.cfg.Keys[w.rng.IntN(len(w.cfg.Keys))]
 }
 
-// distinctKeys draws up to ManyMax different keys.
 func (w *worker) distinctKeys() []string {
 	n := 1 + w.rng.IntN(w.cfg.ManyMax)
 	keys := make([]string, 0, n)
@@ -175,7 +172,7 @@ func (w *worker) distinctKeys() []string {
 	return keys
 }
 
-// request draws a new request, or one that was sent before.
+// request returns a new random request or, sometimes, an earlier request to resend.
 func (w *worker) request(nMax uint32) Request {
 	if len(w.sent) > 0 && w.rng.Float64() < w.cfg.WithID*w.cfg.Repeat {
 		return w.sent[w.rng.IntN(len(w.sent))]
@@ -198,7 +195,6 @@ func (w *worker) newID() (id history.RequestID) {
 	return id
 }
 
-// allocOne makes and records a single allocation.
 func allocOne(ctx context.Context, log *history.Log, target Target, r Request) bool {
 	id := log.Call(history.Op{Kind: history.Alloc, Key: r.Key, N: r.N, Request: r.ID})
 	a := target.Alloc(ctx, r)

@@ -39,7 +39,7 @@ const (
 
 // Cluster is a whole cluster inside one bubble of simulated time.
 type Cluster struct {
-	evicted  atomic.Uint64 // keys that AllocSvrs have evicted
+	evicted  atomic.Uint64
 	opt      Options
 	net      *network.Network
 	events   *journal.Ring
@@ -47,14 +47,13 @@ type Cluster struct {
 	monitor  *monitor
 	begun    time.Time
 
-	// drives counts the disks created so far.
 	drives int
 	// sets holds one or two Sets, of which the first keeps the directory. storeIDs lists the stores
 	// of all Sets, including spares that are not yet members.
 	sets      []*simSet
 	storeIDs  []string
 	ownership *ownershipChecker // nil with one Set
-	owners    *owners           // nil in scripted scenarios, which may inject any fault into owners
+	owners    *owners           // nil in scripted scenarios, which do not check why an owner lost its sections
 	mu        sync.Mutex
 	stores    map[string]*storeHost
 	allocs    map[string]*allocHost
@@ -69,7 +68,7 @@ type allocHost struct {
 	boot   int
 	proc   *network.Process
 	server *allocsvr.Server
-	// running is set from start until crash or stop begins.
+	// running is true from the start of the process until it begins to crash or stop.
 	running bool
 	ended   chan struct{}
 }
@@ -214,7 +213,6 @@ func (c *Cluster) crashAlloc(id string, lose bool) {
 	}
 }
 
-// stopAlloc stops an AllocSvr gracefully and waits for it.
 func (c *Cluster) stopAlloc(id string) {
 	c.endAlloc(id, func(h *allocHost) {
 		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -246,7 +244,6 @@ func (c *Cluster) endAlloc(id string, end func(*allocHost)) {
 	}()
 }
 
-// copyArena returns a snapshot of the machine's shared memory.
 func (c *Cluster) copyArena(id string) *region.Heap {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -266,8 +263,8 @@ func (c *Cluster) replaceArena(id string, region *region.Heap, reboot bool) {
 	}
 }
 
-// flipBit flips a bit in one nonzero word of a machine's shared memory. The fraction at selects the
-// word.
+// flipBit flips a bit in one nonzero word of a machine's shared memory. The at parameter, between 0
+// and 1, selects the word.
 func (c *Cluster) flipBit(id string, at float64, bit int) {
 	h := c.allocs[id]
 	<-h.ended
@@ -286,7 +283,7 @@ func (c *Cluster) flipBit(id string, at float64, bit int) {
 	}
 }
 
-// pageBytes is a size of which every region of an arena is a multiple.
+// pageBytes is the page size. An arena's size is always a multiple of it.
 const pageBytes = 4096
 
 type allocStoreConn struct{ network.StoreConn }
@@ -300,7 +297,8 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
-	// base is the clock's reading at the simulated time since, from which it advances at rate.
+	// The base field is the clock's reading at the simulated time in the since field. From there
+	// the clock advances at the given rate.
 	base  time.Duration
 	since time.Duration
 	rate  float64
@@ -324,7 +322,6 @@ func (c *skewedClock) nowLocked() time.Duration {
 	return c.base + time.Duration(float64(time.Since(c.start)-c.since)*c.rate)
 }
 
-// set changes the rate and jumps forward.
 func (c *skewedClock) set(rate float64, jump time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,13 +27,13 @@ type ownershipChecker struct {
 	authority map[string]*setAuthority // keyed by Set name
 }
 
-// setAuthority records the keys for which a Set is authoritative in its newest state.
+// setAuthority records which keys a Set owns and has not sealed for migration, as of the newest
+// state of its stores.
 type setAuthority struct {
 	index uint64
 	keys  []bool
 }
 
-// ownershipCheckInterval is how often the AllocSvrs are checked.
 const ownershipCheckInterval = 20 * time.Millisecond
 
 func newOwnershipChecker(c *Cluster) *ownershipChecker {
@@ -66,7 +66,8 @@ func isAuthoritative(m *state.Meta, k terms.Key) bool {
 	return true
 }
 
-// applied checks a state that one of a Set's stores has reached.
+// The applied method is called whenever a store applies a log entry. It reports a violation if two
+// Sets then own a key.
 func (w *ownershipChecker) applied(set string, index uint64, m *state.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,7 +120,6 @@ func (w *ownershipChecker) inspectKey(i int) {
 	}
 }
 
-// watch checks the AllocSvrs periodically until stop is closed.
 func (w *ownershipChecker) watch(stop <-chan struct{}) {
 	t := time.NewTicker(ownershipCheckInterval)
 	defer t.Stop()

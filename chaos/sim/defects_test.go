@@ -47,8 +47,9 @@ var defects = []defect{
 // disasterTraps are scripted scenarios, because these failures depend on exact timing.
 var disasterTraps = []trap{
 	{
-		// The lease is shortened while an owner is partitioned, so the owner keeps serving until
-		// its longer lease expires. The next leader knows only the replicated state.
+		// The lease duration is reduced while an owner is partitioned, so that owner keeps serving
+		// under its old, longer lease. A newly elected leader must wait for the longer lease, which
+		// it can learn of only from the replicated state.
 		name: "count with the shorter lease at once",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{ForgetLongLease: true}},

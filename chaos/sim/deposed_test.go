@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// A leader loses its quorum, and a majority then starts on stale data. If the stale stores accepted
-// entries from the deposed leader, it would reject their latest disks when those are put back, and
-// no leader could be elected.
+// A leader loses its quorum, and a majority of the stores then restart on stale disks. The deposed
+// leader must not replicate to them. If it did, it would later treat their up-to-date disks as
+// stale when those are put back, and no leader could be elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{

@@ -78,8 +78,8 @@ func injectLoseDisks(x *nemesis) bool {
 	first, n := x.r.Below(x.c.opt.Stores), 1+x.r.Below(x.c.opt.Stores-1)
 	old, alone := x.r.Chance(0.4), x.r.Chance(0.3)
 	age, d := x.r.Between(time.Second, 10*time.Second), x.r.Between(time.Second, 6*time.Second)
-	// Keep the AllocSvrs free of other faults: one that started now would not know which bootstrap
-	// ID is the right one.
+	// Inject no other faults into the AllocSvrs meanwhile. The stores may report conflicting
+	// bootstrap IDs, and a restarted AllocSvr could not tell which is correct.
 	busy := slices.Concat(set.machines, set.allocs)
 	if !x.awaitQuiet(busy) {
 		return false
@@ -136,7 +136,8 @@ func injectOldStores(x *nemesis) bool {
 // powerLossDrive is a disk that keeps only synced data when the power fails.
 type powerLossDrive interface {
 	drive
-	// cut cuts the power, and left returns the disk as it remains afterward.
+	// The cut method simulates the power failure. The left method returns the disk with only the
+	// data that survived.
 	cut()
 	left() drive
 }
@@ -246,8 +247,8 @@ func (c *Cluster) copyDrives(ids []string) map[string]drive {
 // processes is still in flight.
 const swapTime = 1500 * time.Millisecond
 
-// restartOn crashes stores, restarts them on the disks in put, and returns their previous disks. If
-// alone is set, each store is configured with no peers.
+// restartOn crashes stores, restarts them on the given disks, and returns their previous disks. If
+// the alone parameter is true, each store is configured with no peers.
 func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (last map[string]drive) {
 	last = map[string]drive{}
 	for _, id := range ids {
@@ -266,18 +267,18 @@ func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (las
 	return last
 }
 
-// reopen reopens a closed Set above all issued numbers. A Set that does not close has lost nothing
-// important, and is left alone.
+// reopen waits for a Set to stop serving because of data loss, and then reopens it with all
+// counters above the issued numbers. If the Set keeps serving, reopen does nothing.
 func (c *Cluster) reopen(set *simSet) {
 	closed := func(st *state.State) bool { return st.Meta.Closed != "" }
-	opened := func(st *state.State) bool { return !closed(st) } // an attempt whose reply was lost may have reopened it
+	opened := func(st *state.State) bool { return !closed(st) } // an earlier attempt may have succeeded although its reply was lost
 	if !c.await(set, 3*c.opt.TTL, closed) {
 		return
 	}
 	// Wait for all leases to expire. A closed Set grants no new ones.
 	time.Sleep(2 * c.opt.TTL)
-	// Add 1, because a margin of 0 would change no counter, and a key could then continue below the
-	// bound up to which its last owner issued numbers.
+	// The margin must be at least 1. A margin of 0 changes no counter, so a key could repeat
+	// numbers from its last owner's reserved range.
 	margin := c.issuedBeyond(set) + 1
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()
@@ -295,7 +296,6 @@ func (c *Cluster) reopen(set *simSet) {
 	c.monitor.violation("set %s cannot be reopened", set.name)
 }
 
-// await waits until the state of a Set's leader satisfies the condition.
 func (c *Cluster) await(set *simSet, patience time.Duration, is func(*state.State) bool) (found bool) {
 	for end := time.Now().Add(patience); !found && time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		c.inspect(set, func(st *state.State) { found = is(st) })

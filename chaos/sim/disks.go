@@ -18,7 +18,6 @@ import (
 // memoryDrive is an in-memory disk that never loses a write.
 type memoryDrive struct{ durable.Storage }
 
-// newDrive returns an empty disk.
 func (c *Cluster) newDrive() drive {
 	if c.opt.Files == "" {
 		return memoryDrive{durable.MemoryStorage()}
@@ -34,7 +33,7 @@ func (c *Cluster) newDrive() drive {
 func (d memoryDrive) open(storesvr.Config) (durable.Storage, error) { return d.Storage, nil }
 func (d memoryDrive) joined() bool                                  { return d.Identity.Identity().Joined }
 
-// copied omits the state machine, which the next process rebuilds from the snapshot and the log.
+// The copy omits the state machine, which the next process rebuilds from the snapshot and the log.
 func (d memoryDrive) copied() drive {
 	c := durable.MemoryStorage()
 	if err := errors.Join(copyVotes(c, d.Storage), copySnapshot(c, d.Storage), copyLog(c, d.Storage),
@@ -44,7 +43,6 @@ func (d memoryDrive) copied() drive {
 	return memoryDrive{c}
 }
 
-// copyVotes copies Raft's term and vote from the stable store.
 func copyVotes(to, from durable.Storage) error {
 	for _, k := range []string{"CurrentTerm", "LastVoteTerm"} {
 		v, err := from.Stable.GetUint64([]byte(k))
@@ -128,7 +126,8 @@ func (d fileDrive) copied() drive {
 	return fileDrive(to)
 }
 
-// flip flips one bit of a file, at the fraction at of its used length.
+// flip flips one bit of a file. The at parameter, between 0 and 1, selects a position in the part
+// of the file that is in use.
 func (d fileDrive) flip(name string, at float64, bit int) {
 	path := filepath.Join(string(d), name)
 	b, err := os.ReadFile(path)

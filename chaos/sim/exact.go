@@ -10,7 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// exactSpace is added to a run with Options.ExactKeys, and is never switched.
+// exactSpace is the extra space of runs that set Options.ExactKeys. It stays exact for the whole
+// run.
 var exactSpace = terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true}
 
 // withExact adds an exact space to a run, and a fault that switches the other spaces between
@@ -35,7 +36,8 @@ func (c *Cluster) addExactSpace() {
 	c.monitor.violation("the exact space cannot be added")
 }
 
-// putSpace adds or switches a space, and reports whether that was confirmed.
+// putSpace creates a space or changes its mode, and reports whether the leader confirmed the
+// request.
 func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest, stop <-chan struct{}) (done bool) {
 	c.operateAt(c.sets[0], stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -47,8 +49,9 @@ func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest, stop <-chan struct{}) (done
 	return done
 }
 
-// injectSwitchSpace makes an ordinary space exact, or the reverse. It does not wait for the
-// release of reservations, so other faults and the next switch can interrupt that.
+// injectSwitchSpace makes an ordinary space exact, or the reverse. It does not wait until the
+// owners have released their reserved ranges, so other faults and the next mode change can
+// interrupt the transition.
 func injectSwitchSpace(x *nemesis) bool {
 	i := x.r.Below(len(terms.DefaultSpaces()))
 	d := x.c.directory()

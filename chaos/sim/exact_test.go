@@ -18,7 +18,7 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // this fault discards commits, which disables the 1..n check
+			delete(opt.Faults, "old-stores") // rolling back the stores loses commits, so the numbers could not be checked for gaps
 			rep := Run(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))
@@ -29,8 +29,9 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 	}
 }
 
-// These fault plans contain a read during the release of a key (22), a Set that learns of a
-// switch late (72), and a node that misses a second switch (236).
+// Each seed reproduces a race while a space changes between ordinary and exact mode. In seed 22, a
+// key is read while its unused range is being released. In seed 72, a Set learns of the change
+// late. In seed 236, a node misses a second change.
 func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{22, 72, 236} {
@@ -41,7 +42,8 @@ func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
 	}
 }
 
-// The rollback discards switches that nodes and clients have already seen.
+// Rolling back the stores undoes changes of a space's mode that nodes and clients have already
+// seen.
 func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{

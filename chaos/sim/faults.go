@@ -52,8 +52,8 @@ var actions = map[string]action{
 	"kill-store": {weight: 3, inject: func(x *nemesis) bool {
 		return x.crashStore("kill-store", false)
 	}},
-	// A store restarts with an empty disk. Its vote must not elect a leader that lacks entries it
-	// had acknowledged.
+	// A store restarts with an empty disk. It must not vote for a candidate that lacks entries
+	// which the store acknowledged before it was wiped.
 	"wipe-store": {weight: 2, inject: func(x *nemesis) bool {
 		down, leader := x.r.Between(50*time.Millisecond, 2*time.Second), x.r.Chance(0.3)
 		id, ok := x.store(leader)
@@ -151,7 +151,7 @@ var actions = map[string]action{
 		end := x.begin(history.Fault{Name: "loss-burst"}, "weather")
 		cleared := func() {}
 		if d+w.StraggleMax > x.c.opt.TTL/2 {
-			// The burst may block heartbeats for long enough to expire a lease.
+			// The degraded network may block heartbeats for long enough to expire a lease.
 			cleared = x.c.owners.beginFault(x.c.allocIDs())
 		}
 		x.c.net.SetWeather(w)

@@ -15,7 +15,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// foreignStore is the host of the other cluster's only store.
 const foreignStore = "foreign"
 
 // injectForeignNode simulates the loss of an AllocSvr's machine, and temporarily gives its address

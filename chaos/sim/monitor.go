@@ -22,12 +22,11 @@ type monitor struct {
 	events *journal.Ring
 	// failed is closed at the first violation.
 	failed chan struct{}
-	// ghosts logs the allocations that no client received: those of requests duplicated by the
-	// network, and of attempts whose reply was lost and which the SDK retried with the same request
-	// ID.
+	// ghosts records the allocations whose results no client received. They come from requests that
+	// the network duplicated, and from attempts that the SDK retried after a lost reply.
 	ghosts *history.Log
-	// repeatable and answered are checked by settle at the end of the run, when the results that
-	// the callers received are known.
+	// These two lists are checked at the end of the run, against the results that the callers
+	// received; see monitor.settle.
 	repeatable []repeatable
 	answered   []issue
 	stamp      func() int64
@@ -50,14 +49,14 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 			continue // the client's own log already records this call
 		}
 		id := m.ghosts.Call(history.Op{Kind: history.Alloc, Key: keyText(req, i), N: count(req, i)})
-		// Until a reply is seen, the call may have consumed numbers that no caller is waiting for.
+		// Record the outcome as unknown until the server replies, because the request may consume
+		// numbers.
 		m.ghosts.Return(id, history.Op{Outcome: history.Unknown, Err: "canceled"})
 		f.ghosts = append(f.ghosts, ghost{id: id, index: i, repeatable: repeatable})
 	}
 	return f
 }
 
-// trackedAlloc is an Alloc request that its server is processing.
 type trackedAlloc struct {
 	m      *monitor
 	by     string
@@ -66,13 +65,14 @@ type trackedAlloc struct {
 	ghosts []ghost
 }
 
-// ghost is a key of a request that may consume numbers that no client receives.
+// A ghost tracks one key of a request whose allocated numbers may never reach a client.
 type ghost struct {
 	id, index  int
 	repeatable bool
 }
 
-// noEffect is the result recorded for a ghost that consumed no additional numbers.
+// noEffect is the result recorded for a duplicated or retried request that consumed no additional
+// numbers.
 var noEffect = history.Op{Outcome: history.Failed, Err: "canceled"}
 
 func (f *trackedAlloc) Leaves(reply *network.Message) {
@@ -108,14 +108,13 @@ func (f *trackedAlloc) Leaves(reply *network.Message) {
 	}
 }
 
-// alloc records what one reply issued.
 func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocReply) {
 	idle := idleKeys(rep)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, first := range rep.First {
-		// Record replays too, because the stores may have committed numbers that only a replay
-		// reveals.
+		// Record replayed results too. The stores may have committed an allocation whose original
+		// reply was never sent.
 		replayed := slices.Contains(rep.Replayed, uint32(i))
 		if idle[uint32(i)] && !replayed {
 			continue
@@ -133,8 +132,8 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	}
 }
 
-// issue inserts a span into the key's sorted list and reports any overlap. Spans arrive nearly in
-// order.
+// The issue method adds a range of issued numbers to the key's sorted list, and reports a violation
+// if it overlaps another range.
 func (m *monitor) issue(key string, s span) {
 	spans := m.issued[key]
 	at := sort.Search(len(spans), func(i int) bool { return spans[i].first > s.first })
@@ -173,8 +172,8 @@ func (m *monitor) answers(issues []issue) {
 	m.answered = append(m.answered, issues...)
 }
 
-// issue is the result that a server sent for one attempt of a client's call, whether or not the
-// client received it. Requests duplicated by the network are excluded.
+// An issue records the numbers that a server allocated for one attempt of a client's call, whether
+// or not the client received them. Requests duplicated by the network are excluded.
 type issue struct {
 	key   string
 	id    history.RequestID
@@ -186,7 +185,6 @@ type issue struct {
 	added bool
 }
 
-// issuesOf returns an issue for each key of a reply that consumed numbers.
 func issuesOf(by string, at int64, req *seqpb.AllocRequest, rep *seqpb.AllocReply) (all []issue) {
 	idle := idleKeys(rep)
 	for i, first := range rep.First {
@@ -202,7 +200,7 @@ func issuesOf(by string, at int64, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	return all
 }
 
-// repeatable is the result of one attempt of a request that has an ID.
+// The repeatable type holds the result of one attempt of a request that has an ID.
 type repeatable struct {
 	ghost  int
 	key    string
@@ -210,9 +208,9 @@ type repeatable struct {
 	answer history.Op
 }
 
-// settle checks that the outcomes reported to callers match what the servers issued. It also
-// records as ghosts the results of requests with an ID that no caller received, because the SDK
-// abandoned that attempt and retried elsewhere.
+// settle checks that the outcomes reported to callers match what the servers issued. It also adds
+// to the history the allocations that no caller received because the SDK retried the request on
+// another node.
 func (m *monitor) settle(h *history.History) {
 	clients := *h
 	clients.Ops = slices.DeleteFunc(slices.Clone(h.Ops), func(o history.Op) bool { return o.Client == m.ghosts.Number() })
@@ -252,13 +250,14 @@ func (m *monitor) settle(h *history.History) {
 	}
 }
 
-// unreportedIssues returns the issues that match no call. A matching call either received those
-// numbers or had an unknown outcome. The history checker alone could wrongly attribute such numbers
-// to other calls with unknown outcomes.
+// unreportedIssues returns the allocations that the servers made but that match no client call. A
+// call matches if it received those numbers or had an unknown outcome. The history checker cannot
+// find these cases, because it may attribute the numbers to an unrelated call with an unknown
+// outcome.
 //
-// A call without a request ID has at most one attempt with an unknown outcome, its last. A call
-// with an ID may have many, so it only must not have been reported as failed; the history checker
-// verifies its deduplication. If the SDK added the ID, any earlier call without an ID may match.
+// A call without a request ID matches at most one allocation. A call with an ID matches any number
+// of them, unless it was reported as failed. If the SDK generated the ID, the allocation may match
+// any earlier call without an ID.
 func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
@@ -306,7 +305,7 @@ func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 		case len(calls) == 0 || calls[0] > x.at:
 			all = append(all, x)
 		case x.id.IsZero():
-			open[c] = calls[1:] // use up the earliest call; later issues can match later calls
+			open[c] = calls[1:] // each call without a request ID explains only one allocation
 		}
 	}
 	return all

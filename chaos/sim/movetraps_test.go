@@ -43,10 +43,8 @@ func is[C state.Command](m *network.Message) bool {
 	return ok
 }
 
-// uids returns the range of all uids.
 func uids() sets.Range { return sets.Whole(terms.DefaultSpaces()[0]) }
 
-// migrateAll migrates all uids to a Set and waits for completion.
 func (p *play) migrateAll(to string) {
 	p.t.Helper()
 	from := map[string]string{home: away, away: home}[to]
@@ -71,7 +69,6 @@ func (p *play) mustAllocIn(set string, uid uint64, n uint32, patience time.Durat
 	return ""
 }
 
-// isRouteUpdate reports whether a message carries a route update to an AllocSvr of the given Set.
 func (p *play) isRouteUpdate(m *network.Message, set string) bool {
 	d, ok := m.Body.(*seqpb.SessionDown)
 	return ok && d.Routes != nil && p.setOf(m.From).name == set
@@ -92,7 +89,6 @@ func (p *play) forge(set string, c state.Command) bool {
 	return out.Refusal == state.OK
 }
 
-// await waits until the state of a Set's leader satisfies the condition.
 func (p *play) await(set, what string, is func(*state.Meta) bool) {
 	p.t.Helper()
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
@@ -143,8 +139,9 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The source's reply to Seal is delayed. With the bug, the source unfreezes on its timeout,
-		// and the chunk is then committed.
+		// The source Set's reply to the Seal command is delayed. With the safeguard disabled, the
+		// source times out and serves the migration chunk again, although the chunk is then
+		// assigned to the target Set.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
@@ -171,7 +168,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A chunk is committed although its source has only frozen it, and may still unfreeze it.
+		// A migration chunk is assigned to the target Set before the source Set has sealed it, so
+		// the source may still time out and serve it again.
 		name: "commit before the seal",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{SkipSeal: true}},

@@ -55,7 +55,8 @@ func PlannedFaults() Faults {
 // its end with nemesis.later. It returns false if there is no suitable target.
 type action struct {
 	weight int
-	// sets marks a fault that needs several Sets, and alone one that needs a single Set.
+	// The sets field marks a fault that needs several Sets. The alone field marks a fault that
+	// needs a single Set.
 	sets, alone bool
 	inject      func(*nemesis) bool
 }
@@ -83,7 +84,6 @@ func newNemesis(c *Cluster, seed uint64) *nemesis {
 	}
 }
 
-// run injects faults for a while, then ends them all.
 func (x *nemesis) run(mix Faults, duration, gapMin, gapMax time.Duration) {
 	names := make([]string, 0, len(mix))
 	total := 0
@@ -128,7 +128,7 @@ func (x *nemesis) sleep(d time.Duration) bool {
 	}
 }
 
-// later ends a fault after d, or at once when the run's faults end.
+// The later method calls f, which ends a fault, after d or as soon as fault injection stops.
 func (x *nemesis) later(d time.Duration, f func()) {
 	x.wg.Go(func() {
 		x.sleep(d)
@@ -147,7 +147,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	if f.Losses > 0 && !x.c.opt.Lossless {
 		healed = x.c.owners.beginFault(append(hosts, f.Node))
 	}
-	f.Losses = 0 // Cluster.owners records the actual losses
+	f.Losses = 0 // losses are recorded separately, when an owner actually loses a section
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)
@@ -173,15 +173,14 @@ func (x *nemesis) idle(hosts []string) (string, bool) {
 			free = append(free, h)
 		}
 	}
-	n := x.r.Below(max(len(free), 1)) // always draw, to keep the schedule deterministic
+	n := x.r.Below(max(len(free), 1)) // draw even if no host is free, so that the fault schedule depends only on the seed
 	if len(free) == 0 {
 		return "", false
 	}
 	return free[n], true
 }
 
-// quiet reports whether none of the hosts has an active fault. Faulting one store at a time
-// preserves the quorum.
+// quiet reports whether all the hosts are free of active faults.
 func (x *nemesis) quiet(hosts []string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -199,10 +198,8 @@ func (x *nemesis) awaitQuiet(hosts []string) bool {
 	return true
 }
 
-// alloc picks a running AllocSvr.
 func (x *nemesis) alloc() (string, bool) { return x.idle(x.c.runningAllocs()) }
 
-// set picks a Set.
 func (x *nemesis) set() *simSet {
 	if len(x.c.sets) == 1 {
 		return x.c.sets[0]
@@ -210,8 +207,8 @@ func (x *nemesis) set() *simSet {
 	return x.c.sets[x.r.Below(len(x.c.sets))]
 }
 
-// store picks a store, or the leader if requested. It fails if any store of the same Set has an
-// active fault.
+// store picks a random store, or the leader if requested. To preserve the quorum, it fails if any
+// store of the same Set has an active fault.
 func (x *nemesis) store(leader bool) (string, bool) {
 	set := x.set()
 	members := x.c.members(set)

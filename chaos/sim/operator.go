@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// operatorTimeout limits how long an operator's command is retried.
 const operatorTimeout = 10 * time.Second
 
 // operateAt retries an operation on a Set's current leader until it succeeds, stop is closed or
@@ -103,7 +102,7 @@ func injectReplaceStore(x *nemesis) bool {
 		if crashed != nil {
 			<-crashed
 		}
-		x.awaitJoined([]string{in}) // wait again: the crashed store may remember an earlier store of this name
+		x.awaitJoined([]string{in}) // the restarted store may mistake the new one for a stale replica of the same name
 	})
 	return true
 }
@@ -121,8 +120,9 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
-	// Peers that knew an earlier store of this name treat the new one as a stale replica until a
-	// leader has caught it up. Until it can vote, the current leader must not be removed.
+	// If an earlier store had this name, the peers treat the new store as a stale replica, which
+	// cannot vote until it has caught up. Wait for that before removing the old store, which may be
+	// the leader.
 	x.awaitJoined([]string{in})
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
@@ -135,7 +135,6 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 	c.stopStore(out)
 }
 
-// operatorTries limits how often the simulated operator retries a required step.
 const operatorTries = 6
 
 func (c *Cluster) changeMembers(set *simSet, what string, change func(context.Context, network.AdminConn) (*seqpb.StoreChangeReply, error)) {

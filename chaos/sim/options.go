@@ -31,8 +31,8 @@ type Options struct {
 	// Files is an empty directory for the stores' files. If it is "", the stores are kept in
 	// memory.
 	Files string
-	// Sets is 1 or 2. Stores, Allocs and Spares are counts per Set. SpareStores is the number of
-	// extra machines that may replace a store.
+	// Sets is 1 or 2. Stores, Allocs and Spares (spare AllocSvr machines) are counts per Set.
+	// SpareStores is the number of extra machines that may replace a store.
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32
@@ -68,7 +68,7 @@ type Options struct {
 	snapshotEvery time.Duration
 	// newDrive, if set, makes the stores' disks, each in a directory of Files.
 	newDrive func(dir string) drive
-	// atEnd, if set, is called before the final allocation from every key.
+	// atEnd, if set, is called just before the run's final allocations.
 	atEnd func(*Cluster)
 }
 
@@ -181,8 +181,7 @@ func Varied(seed uint64) Options {
 	return o
 }
 
-// setsEvery makes one seed in this many run two Sets. Such runs take twice as long, and also
-// exercise the rules of a single Set.
+// One in every setsEvery seeds runs with two Sets. Such runs take twice as long.
 const setsEvery = 4
 
 // inTwoSets adds a second Set and migrations to the options of a random run.

@@ -99,7 +99,6 @@ func (p *play) greet(conn network.StoreConn, hello *seqpb.Hello) *owner {
 	return nil
 }
 
-// execute sends one batch of one operation.
 func (o *owner) execute(seq terms.BatchSeq, op state.Op) (state.OpResult, bool) {
 	op.Epoch = o.epoch
 	rep, err := o.conn.Execute(context.Background(), &seqpb.ExecuteRequest{ClusterId: clusterID, Pass: o.pass, Batch: codec.EncodeCommand(nil, state.Batch{

@@ -27,12 +27,13 @@ type owners struct {
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// acted holds the sessions that have had a batch applied. Any other session may not know its
-	// sections yet, and has no numbers to lose.
+	// acted holds the sessions that have committed at least one batch. Other sessions have reserved
+	// no numbers, so they cannot lose any.
 	acted map[terms.SessionID]bool
 }
 
-// tenure is a section's current assignment. since is the history timestamp at which it began.
+// tenure is a section's current assignment to an owner. Its since field is the history timestamp at
+// which the assignment began.
 type tenure struct {
 	node    string
 	session terms.SessionID
@@ -73,7 +74,8 @@ func (o *owners) beginFault(nodes []string) (end func()) {
 	}
 }
 
-// applied checks a state that one of a Set's stores has reached.
+// The applied method is called whenever a store applies a log entry. It detects sections that were
+// taken from an owner that had not released them.
 func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -109,9 +111,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// lost handles an epoch that ended without a release, which is a violation unless a fault hit the
-// owner. The fault may precede the epoch, because the leader can assign a section before it notices
-// that the owner is gone.
+// The lost method handles a section that was taken from an owner that had not released it. This is
+// a violation unless a fault hit the owner. A fault shortly before the assignment also counts,
+// because the leader may assign a section before it notices that the node is gone.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
@@ -131,8 +133,9 @@ func (o *owners) index(set string) uint64 {
 	return o.sets[set].index
 }
 
-// rewound records that a Set's stores were rolled back to the given index. The assignments at that
-// index are unknown, but they all end when the Set closes.
+// rewound resets the tracked section assignments after a Set's stores were rolled back to the given
+// log index. The assignments at that index do not matter, because the Set stops serving and revokes
+// them all.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -120,7 +120,6 @@ func batchOf(m *network.Message) *state.Batch {
 	return &b
 }
 
-// has reports whether the batch has an operation of this kind.
 func has(b *state.Batch, kind state.OpKind) bool {
 	if b == nil {
 		return false
@@ -175,7 +174,6 @@ func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	return rep.Violations
 }
 
-// mustAllocAt retries an allocation on one node until it succeeds.
 func (p *play) mustAllocAt(node string, uid uint64, n uint32, patience time.Duration) (first int64) {
 	p.t.Helper()
 	var err error
@@ -188,7 +186,6 @@ func (p *play) mustAllocAt(node string, uid uint64, n uint32, patience time.Dura
 	return 0
 }
 
-// other returns an AllocSvr other than node.
 func (p *play) other(node string) string {
 	for _, id := range p.allocIDs() {
 		if id != node {
@@ -206,7 +203,6 @@ func (p *play) expectLoss(node string) {
 	p.recorder.Fault(history.Fault{Name: "loss", Node: node, Losses: 1})()
 }
 
-// ownerOf waits until a section has an owner, and returns the owner's name.
 func (p *play) ownerOf(sec terms.Section) (node string) {
 	p.t.Helper()
 	for range 500 {

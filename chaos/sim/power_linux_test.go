@@ -99,8 +99,8 @@ func (d *poweredDrive) note(name string) (ok bool) {
 	return true
 }
 
-// awaitNote retries note on a file that is being written concurrently, to catch it between two
-// writes.
+// awaitNote records a file's synced contents. The file is being written concurrently, so it retries
+// until it catches the file between two writes.
 func (d *poweredDrive) awaitNote(name string) {
 	for range 1000 {
 		if d.note(name) {
@@ -148,7 +148,8 @@ type poweredLog struct {
 	d *poweredDrive
 }
 
-// changed records the log file after a change that will be acknowledged.
+// The changed method records the Raft log file's synced contents after a write, before the write is
+// acknowledged.
 func (l *poweredLog) changed(err error) error {
 	l.d.awaitNote(files.RaftFile)
 	return err

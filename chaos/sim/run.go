@@ -199,8 +199,8 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// Planned operations lose no deduplication cache, so a reply that reports a restarted cache
-		// excuses nothing.
+		// Planned operations must not lose request IDs. Clear WindowSince, so that the checker does
+		// not excuse a second result because the deduplication cache restarted.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}
@@ -254,7 +254,8 @@ func (c *Cluster) dialClients() ([]*client.Client, error) {
 	return clients, errors.Join(errs...)
 }
 
-// dial creates the run's SDK client number no, retrying until a server responds.
+// dial creates an SDK client, retrying until a server responds. Each client number gives a
+// different random seed.
 func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	var servers []string
 	for _, id := range c.allocIDs() {
@@ -273,7 +274,6 @@ func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	}
 }
 
-// dump writes the last events to a file and returns its name.
 func (c *Cluster) dump() string {
 	name := filepath.Join(os.TempDir(), fmt.Sprintf("seqsvr-sim-%d.log", c.opt.Seed))
 	f, err := os.Create(name)

@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// simSet is one Set: its name and its machines.
 type simSet struct {
 	name string
 	// machines lists the hosts that can run a store, and allocs those that can run an AllocSvr.
@@ -61,7 +60,6 @@ func (c *Cluster) setNamed(name string) *simSet {
 	return nil
 }
 
-// setOf is the Set of a machine.
 func (c *Cluster) setOf(host string) *simSet {
 	if h := c.stores[host]; h != nil {
 		return h.set
@@ -78,7 +76,6 @@ func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *netwo
 	cfg.DialSets = func(addr string) (moves.Conn, error) { return network.SetsConn(c.net.Dial(p, addr)), nil }
 }
 
-// registerSets registers the second Set with the directory.
 func (c *Cluster) registerSets() {
 	for _, set := range c.sets[1:] {
 		known := false
@@ -121,7 +118,7 @@ func injectMigrate(x *nemesis) bool {
 	return true
 }
 
-// slices splits each space of the run into two ranges.
+// The slices method splits each space into two key ranges for migrations to move.
 func (c *Cluster) slices() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	if c.opt.ExactKeys > 0 {
@@ -140,8 +137,8 @@ func (c *Cluster) slices() []sets.Range {
 	return out
 }
 
-// planMigration finds the Set that owns the first position of slice, and returns that Set, the
-// other Set, and the parts of slice that the first one owns.
+// planMigration plans a migration of the given key range. The source is the Set that owns the start
+// of the range, and only the subranges that this Set owns are moved.
 func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []sets.Range) {
 	d := c.directory()
 	if d == nil {
@@ -205,7 +202,6 @@ func (c *Cluster) moveOf(r sets.Range) sets.MoveID {
 	return 0
 }
 
-// moved counts the completed migrations and the chunks transferred.
 func (c *Cluster) moved() (moves, parts int) {
 	if d := c.directory(); d != nil {
 		for i := range d.Directory.Moves {
@@ -258,7 +254,6 @@ func (c *Cluster) directory() (d *state.Meta) {
 	return d
 }
 
-// awaitMoves waits until no migration is in progress.
 func (c *Cluster) awaitMoves(ctx context.Context) {
 	for {
 		left := 0

@@ -82,8 +82,8 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An owner releases a frozen chunk and is then lost. The chunk unfreezes while the gaps
-		// from that loss are being recorded.
+		// An owner releases the keys of a frozen migration chunk, and then its machine is lost. The
+		// chunk is unfrozen while the stores are recording the gaps from that loss.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},
@@ -98,7 +98,7 @@ var setTraps = []trap{
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				d, ok := m.Body.(*seqpb.SessionDown) // drop the held-key lists, so the next owner does not acquire those keys
+				d, ok := m.Body.(*seqpb.SessionDown) // drop the lists of the lost owner's keys, so that the next owner does not prefetch them
 				return network.Verdict{Exact: true, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
 			})
 			part := uids()

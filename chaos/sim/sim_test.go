@@ -42,18 +42,16 @@ func checkReport(t *testing.T, rep Report) {
 	}
 }
 
-// failovers returns how many failovers the random runs must reach.
 func failovers() int64 {
 	if *failoversFlag > 0 {
 		return *failoversFlag
 	}
-	return 150 // CI continues the same seeds to 10,000
+	return 150 // CI runs more seeds, up to 10,000 failovers
 }
 
-// filesEvery makes one seed in this many keep its stores in real files.
+// One in every filesEvery seeds keeps its stores in real files.
 const filesEvery = 6
 
-// varied returns the options for a seed, adjusted by the command-line flags.
 func varied(t *testing.T, seed uint64) Options {
 	o := Varied(seed)
 	if seed%filesEvery == 1 {
@@ -104,7 +102,6 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 	t.Logf("%s, in %.1f s", summary(all), time.Since(start).Seconds())
 }
 
-// runSeeds runs the same options with several seeds in parallel.
 func runSeeds(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)) {
 	t.Helper()
 	for seed := range uint64(seeds) {
@@ -138,8 +135,8 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	runSeeds(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
-// Drains and restarts run separately, so that a peer can always take over the deduplication cache.
-// A node that stops while all others are drained loses its cache.
+// Drains and restarts are tested separately. A stopping node hands its deduplication cache to a
+// peer, and would lose the cache if all peers were drained.
 func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{

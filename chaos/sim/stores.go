@@ -28,7 +28,7 @@ type storeHost struct {
 	standalone bool
 	proc       *network.Process
 	node       *storesvr.Node
-	// ended is closed when the last process's goroutines are gone.
+	// ended is closed when all goroutines of the machine's most recent process have exited.
 	ended chan struct{}
 }
 
@@ -36,13 +36,12 @@ type storeHost struct {
 type drive interface {
 	// open opens the storage for a new process. The previous process must have exited.
 	open(storesvr.Config) (durable.Storage, error)
-	// copied returns a copy of the disk's current contents.
 	copied() drive
-	// joined reports whether the store has caught up with a leader since the disk was empty.
+	// The joined method reports whether the store has caught up with a leader since its disk was
+	// last wiped.
 	joined() bool
 }
 
-// members returns a Set's current stores.
 func (c *Cluster) members(set *simSet) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,7 +55,7 @@ func (c *Cluster) allMembers() (all []string) {
 	return all
 }
 
-// startStore starts a StoreSvr on its disk, once the last process is gone.
+// startStore starts a StoreSvr on its machine's disk, after the previous process has exited.
 func (c *Cluster) startStore(id string) {
 	if err := c.tryStore(id); err != nil {
 		c.monitor.violation("store %s does not start on its disk: %v", id, err)
@@ -85,8 +84,8 @@ func (c *Cluster) tryStore(id string) error {
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
-		// TrailingLogs must cover one AppendEntries request, which is how far a follower may be
-		// ahead of its leader's view of it.
+		// A follower may be one AppendEntries request further ahead than its leader knows, so
+		// TrailingLogs must cover at least one such request.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
@@ -134,14 +133,12 @@ func (c *Cluster) swapDisk(id string, d drive) (old drive) {
 	return old
 }
 
-// joined reports that a StoreSvr has caught up with a leader since its disk was empty.
 func (c *Cluster) joined(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stores[id].disk.joined()
 }
 
-// stopStore stops a store gracefully and waits for it.
 func (c *Cluster) stopStore(id string) {
 	c.endStore(id, func(h *storeHost) {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -193,7 +190,6 @@ func (c *Cluster) leaderOf(set *simSet) string {
 	return best
 }
 
-// setMembers records a change in a Set's membership.
 func (c *Cluster) setMembers(set *simSet, change func([]string) []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,7 +24,7 @@ type trap struct {
 	name string
 	// want is text that one of the violations must contain.
 	want string
-	// also, if set, is further text that a violation must contain.
+	// The also field, if set, is additional text that a violation must contain.
 	also string
 	bugs Bugs
 	tune func(*Options)
@@ -33,7 +33,6 @@ type trap struct {
 
 const one, two = uint64(1), uint64(2)
 
-// signal is a one-time event, backed by a channel that is closed when it fires.
 type signal struct {
 	once sync.Once
 	c    chan struct{}
@@ -74,8 +73,8 @@ func oneSection(o *Options)  { o.Sections = 1 }
 func noAllocs(o *Options)    { o.Sections, o.Allocs, o.Spares = 1, -1, 1 }
 func threeAllocs(o *Options) { o.Sections, o.Allocs = 1, 3 }
 
-// loseWarmOwner loses the machine of a key's owner, and allocates from the key after the next owner
-// has had time to prefetch it.
+// loseWarmOwner simulates the loss of the machine that owns a key, and allocates from the key after
+// the next owner has had time to prefetch it.
 func loseWarmOwner(p *play) {
 	node, _ := p.mustAlloc(one, 5, 5*time.Second)
 	p.expectLoss(node)
@@ -86,8 +85,8 @@ func loseWarmOwner(p *play) {
 
 var traps = []trap{
 	{
-		// The release at 57 is duplicated. The key is acquired again and issues 58…80, and then
-		// the duplicate arrives.
+		// The network duplicates a request that releases a key's unused range above 57. The
+		// duplicate arrives after the owner has reserved a new range and issued 58 to 80.
 		name: "accept a delayed hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
@@ -117,7 +116,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A delayed release at 57 comes from a process that crashed, and whose session was resumed.
+		// A request that releases a key's unused range above 57 arrives late, after its sender has
+		// crashed and a new process has resumed the session.
 		name: "accept a dead incarnation's hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipIncarnationFence: true}},
@@ -133,7 +133,7 @@ var traps = []trap{
 			o := p.playOwner("a9", nil)
 			o.extend(one, 0)
 			o.issue(one, 1, 57)
-			// Simulate several lost attempts, which put the batch's sequence number ahead.
+			// Skip some batch sequence numbers, as if several attempts had been lost.
 			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
@@ -334,8 +334,9 @@ var traps = []trap{
 		},
 	},
 	{
-		// The first attempt at the release is lost. An owner that has already forgotten the key
-		// cannot retry, and the epoch ends cleanly without the key's final counter.
+		// The first request to release a key's unused range is lost. An owner that has already
+		// dropped the key cannot resend it, so the section is handed over without the key's final
+		// counter.
 		name: "forget a key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
@@ -349,8 +350,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The next owner treats the keys listed in a handover as warm, without reserving ranges for
-		// them.
+		// After a handover, the new owner issues numbers for the keys that the old owner listed,
+		// without first reserving ranges for them.
 		name: "issue numbers of a key that was only heard of",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -362,8 +363,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// The next owner treats the keys that the leader lists for a lost owner as warm, without
-		// reserving ranges for them.
+		// After a machine loss, the new owner issues numbers for the keys that the leader listed,
+		// without first reserving ranges for them.
 		name: "issue numbers of a key that a lost owner had",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -439,16 +440,14 @@ var traps = []trap{
 	},
 }
 
-// playSeeds is how many seeds each trap must pass with its safeguard enabled. attempts is how many
-// seeds are tried with the safeguard disabled, because the script does not control elections,
-// timers or scheduling. For example, "reuse an epoch" causes no violation if the gap is recorded
-// before the key is used again.
+// Each scenario must pass playSeeds seeds with its safeguard enabled. With the safeguard disabled,
+// it must cause a violation within the number of seeds given by attempts. Several tries are needed
+// because the script does not control elections, timers or scheduling.
 const (
 	playSeeds = 3
 	attempts  = 20
 )
 
-// caught reports whether the violations contain the expected texts.
 func (tr *trap) caught(violations []string) bool {
 	says := func(want string) bool {
 		return slices.ContainsFunc(violations, func(v string) bool { return strings.Contains(v, want) })
@@ -475,7 +474,6 @@ func expectViolations(t *testing.T, traps []trap) {
 	}
 }
 
-// expectNoViolations runs each trap with all safeguards enabled.
 func expectNoViolations(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {

@@ -24,7 +24,7 @@ type Ring struct {
 	Wrong func(format string, args ...any)
 }
 
-// event is formatted only when it is dumped, because most events never are.
+// An event is stored unformatted, because most events are never printed.
 type event struct {
 	at     time.Duration
 	format string
@@ -59,7 +59,6 @@ func (r *Ring) Tell(format string, args ...any) {
 	r.overview.Add(format, args...)
 }
 
-// count counts one occurrence of a log message.
 func (r *Ring) count(message string) {
 	r.mu.Lock()
 	r.logCounts[message]++

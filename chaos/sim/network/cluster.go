@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// identified is implemented by AllocSvrs. A store's route service needs no cluster check, because
-// its replies name the cluster.
+// The identified interface is implemented by AllocSvrs, whose calls are checked against the
+// expected cluster ID. Stores need no such check, because their route replies include the ID.
 type identified interface{ ClusterID() string }
 
 // checkCluster simulates the frame server's check of the cluster ID that a connection expects.

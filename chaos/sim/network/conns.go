@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 )
 
-// conn is a process's connection to an address.
 type conn struct {
 	net  *Network
 	From *Process

@@ -102,7 +102,7 @@ type Network struct {
 	serverLanes map[[2]string]any
 	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
-	// down is closed at the end of the run, which cancels all waits.
+	// The down channel is closed at the end of the run, which cancels all waits.
 	down   chan struct{}
 	closed bool
 	// flights counts goroutines that carry messages.
@@ -136,7 +136,8 @@ type Process struct {
 	cancel context.CancelFunc
 	// services are the process's RPC services and its Raft transport.
 	services []any
-	// silent is set if the machine was lost, so its connections are not reset.
+	// silent is set if the process died with its machine, in which case peers get no connection
+	// reset.
 	silent bool
 	// Handlers counts the requests and streams that the process is serving.
 	Handlers sync.WaitGroup
@@ -150,7 +151,6 @@ func New(seed uint64, events *journal.Ring) *Network {
 	}
 }
 
-// service returns the process's service of type S, if it has one.
 func service[S any](p *Process) (s S, ok bool) {
 	for _, one := range p.services {
 		if s, ok = one.(S); ok {
@@ -340,8 +340,8 @@ type plan struct {
 	lost  bool
 	// again is the delay before a duplicate is delivered, or 0 for no duplicate.
 	again time.Duration
-	// waitsOut makes a partition delay the message, as a retransmission would, instead of dropping
-	// it.
+	// If waitsOut is true, a partition delays the message until it heals, as TCP retransmission
+	// would. Otherwise the partition drops the message.
 	waitsOut bool
 	verdict  Verdict
 }
@@ -405,7 +405,6 @@ func (n *Network) carry(m *Message, p plan) bool {
 	return n.passGate(m.To)
 }
 
-// passGate waits while the host is paused.
 func (n *Network) passGate(host string) bool {
 	for {
 		n.mu.Lock()
@@ -443,7 +442,7 @@ func (n *Network) sleep(d time.Duration) bool {
 	}
 }
 
-// describe prints a message only when the ring is dumped.
+// The describe type defers formatting a message until the event log is printed.
 type describe struct{ m *Message }
 
 func (d describe) String() string {

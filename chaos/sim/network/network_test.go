@@ -243,14 +243,12 @@ func TestALongPartitionBreaksAStreamAndAShortOneOnlyDelaysIt(t *testing.T) {
 	})
 }
 
-// counter is a minimal Raft state machine.
 type counter struct{ n atomic.Int32 }
 
 func (c *counter) Apply(*raft.Log) any                 { c.n.Add(1); return nil }
 func (c *counter) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
 func (c *counter) Restore(io.ReadCloser) error         { return nil }
 
-// acceptAllHost is a raftnet.Host that accepts every peer.
 type acceptAllHost struct{}
 
 func (acceptAllHost) Preamble(string) raftnet.Preamble    { return raftnet.Preamble{} }

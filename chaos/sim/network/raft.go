@@ -35,7 +35,7 @@ func NewRaftTransport(n *Network, p *Process, addr string) *raftTransport {
 }
 
 // SetHost and Visit implement raftnet.Introducer. The first call between two processes starts with
-// an exchange of preambles.
+// a handshake, in which they exchange a raftnet.Preamble.
 func (t *raftTransport) SetHost(h raftnet.Host) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,7 +56,7 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet exchanges preambles with a peer when a request arrives there.
+// meet performs the connection handshake with a peer, when a request reaches that peer.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

@@ -63,7 +63,7 @@ type item[P any] struct {
 type lane[T any, P pointer[T]] struct {
 	net        *Network
 	from, to   string
-	addr       string // see Message.Addr
+	addr       string
 	method     string
 	sender     *end
 	receiver   *end
@@ -90,7 +90,7 @@ func (l *lane[T, P]) finish(err error) { _ = l.put(item[P]{last: true, err: err}
 
 func (l *lane[T, P]) put(it item[P]) error {
 	if l.sender.ctx.Err() != nil {
-		return l.sender.reason() // a dead process's handler cannot send either
+		return l.sender.reason() // a handler must not send after its process has died
 	}
 	it.sentAt = time.Now()
 	select {
@@ -102,7 +102,7 @@ func (l *lane[T, P]) put(it item[P]) error {
 }
 
 func (l *lane[T, P]) recv() (P, error) {
-	// What arrived before the stream broke is still read, in order.
+	// Deliver the messages that arrived before the stream broke, before returning its error.
 	select {
 	case it := <-l.out:
 		return l.take(it)
@@ -197,7 +197,6 @@ func (l *lane[T, P]) cross() bool {
 	}
 }
 
-// stream is a bidirectional stream between a caller and a server.
 type stream[U, D any, UP pointer[U], DP pointer[D]] struct {
 	up   *lane[U, UP]
 	down *lane[D, DP]
@@ -306,7 +305,6 @@ func (n *Network) Tell(node string, d *seqpb.SessionDown) bool {
 	return ok && down.send(d) == nil
 }
 
-// clientSide is the caller's side of a stream.
 type clientSide[U, D any, UP pointer[U], DP pointer[D]] struct {
 	streaming.Stream
 	s *stream[U, D, UP, DP]
@@ -318,7 +316,6 @@ func (c *clientSide[U, D, UP, DP]) Recv() (DP, error)        { return c.s.down.r
 func (c *clientSide[U, D, UP, DP]) CloseSend() error         { c.s.up.finish(nil); return nil }
 func (c *clientSide[U, D, UP, DP]) Close() error             { return c.CloseSend() }
 
-// serverSide is the handler's side of a stream.
 type serverSide[U, D any, UP pointer[U], DP pointer[D]] struct {
 	streaming.Stream
 	s *stream[U, D, UP, DP]

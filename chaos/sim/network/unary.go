@@ -5,7 +5,6 @@ import (
 	"time"
 )
 
-// message is a generated protobuf message.
 type message interface {
 	Marshal([]byte) ([]byte, error)
 	Unmarshal([]byte) error
@@ -29,13 +28,12 @@ func clone[T any, P pointer[T]](m P) P {
 	return c
 }
 
-// callTimeout is the default timeout of an RPC.
 const callTimeout = 2 * time.Second
 
-// waitsLong lists the RPCs whose own deadline may extend callTimeout.
+// waitsLong lists the RPCs that may take longer than callTimeout if their context's deadline allows
+// it.
 var waitsLong = map[string]bool{"Directory": true, "PartState": true, "Command": true, "Export": true, "ReopenSet": true, "AddStore": true}
 
-// answer is the result of a unary call.
 type answer[R any] struct {
 	reply R
 	err   error
