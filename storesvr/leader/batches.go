@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// batchOpsMax limits the operations in one batch and in one round. raftnode.EntryMax limits
-	// their size in bytes.
+	// batchOpsMax limits the operations in one batch, and in all batches that are committed as one
+	// log entry. raftnode.EntryMax limits their size in bytes.
 	batchOpsMax = 4096
 	// batchesMissedMax is how far a batch number may exceed the last applied one. Without the
 	// limit, one batch with the highest possible number would block the session forever.
@@ -105,7 +105,6 @@ func (l *Leader) roundLimit() (batches, ops int) {
 	return executesMax, batchOpsMax
 }
 
-// commitRound proposes the combiner's batches as one log entry.
 func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 	if len(batches) == 1 && l.group.ClusterVersion() < state.RoundVersion {
 		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
@@ -150,7 +149,7 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	if err := l.group.Read(func(st *state.State) {
 		ses, g := st.Meta.Sessions[b.Session], &st.Meta.Genesis
 		switch {
-		case ses == nil && g.Key == "": // no session token to check; the state machine rejects the batch
+		case ses == nil && g.Key == "": // the Set uses no session tokens; the state machine rejects the unknown session
 		case ses == nil:
 			r = status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended", b.Session)
 		case !g.Shows(pass, b.Session, ses.Node):
@@ -164,7 +163,6 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	return r
 }
 
-// acted records that an incarnation of a session has sent a batch.
 func (t *term) acted(id terms.SessionID, inc terms.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

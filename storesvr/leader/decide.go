@@ -18,26 +18,25 @@ type move struct {
 	section  terms.Section
 	epoch    terms.Epoch
 	from, to terms.SessionID
-	// permit proves to the next owner that the handover comes from the current owner.
+	// permit is a credential that the current owner presents to the next owner, to authenticate the
+	// handover.
 	permit string
 }
 
-// sectionLoad is the load of one section, as reported in a heartbeat.
 type sectionLoad struct {
 	keys uint64
 	rate float64
 }
 
-// load is the load that a session reported in its latest heartbeat.
 type load struct {
 	keys     uint64
 	rate     float64
-	steps    []*seqpb.SpaceSteps // this and the next two fields are only reported in the status
+	steps    []*seqpb.SpaceSteps // steps, storeMS and report are used only for status output
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// released maps the session's former sections to their last epochs. It is set only while the
-	// session owns no section.
+	// released maps each section that the session has given up to the epoch in which it last owned
+	// the section. It is set only while the session owns no section.
 	released map[terms.Section]terms.Epoch
 }
 
@@ -46,8 +45,8 @@ type situation struct {
 	now     time.Duration
 	meta    *state.Meta
 	expired []lease.Session
-	// attached marks the sessions that have an open stream. silent reports whether a session's
-	// heartbeats are overdue.
+	// The attached map holds the sessions that have an open stream. The silent function reports
+	// whether a session's heartbeats are overdue.
 	attached map[terms.SessionID]bool
 	silent   func(terms.SessionID) bool
 	reach    map[terms.SessionID]reach
@@ -56,34 +55,29 @@ type situation struct {
 	movedAt  map[terms.Section]time.Duration
 	// movedLoad is each section's load as reported by its previous owner. It is used until the new
 	// owner has measured the load.
-	movedLoad map[terms.Section]sectionLoad
-	holdOff   func(node string) bool
-	limits    placement.Limits
-	// balancing, force and unevenFor correspond to the fields of placement.Input.
+	movedLoad        map[terms.Section]sectionLoad
+	holdOff          func(node string) bool
+	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
-	// releasing is true while Leader.ReleaseAll is in effect. returnBy is the deadline of
-	// awaitsPreviousOwners.
+	// The releasing flag is set while Leader.ReleaseAll is in effect. returnBy is when the leader
+	// stops waiting for the sections' previous owners to reconnect.
 	releasing bool
 	returnBy  time.Duration
 }
 
 // decision lists the leader's next actions, in the order in which they are carried out.
 type decision struct {
-	// over lists the handovers that have ended, either because they completed or because the owner
-	// lost the section.
-	over []move
-	// expire ends the sessions whose leases have expired.
+	// The handovers that have ended, because they completed or because the owner lost the section.
+	over   []move
 	expire []state.Expire
-	// leave ends the sessions that asked to leave and no longer own any section.
-	leave []state.Leave
-	// assign assigns unowned sections.
+	// The sessions that asked to leave and no longer own a section, and so can be ended.
+	leave  []state.Leave
 	assign []state.Assignment
-	// revoke starts handovers, or changes the target of a handover in progress.
+	// The handovers to start, or to redirect to another target.
 	revoke    []move
 	balancing bool
-	// uneven is the result of placement.Uneven.
-	uneven bool
+	uneven    bool
 	// forceDone is true when a rebalance requested by an operator has finished.
 	forceDone bool
 }
@@ -99,7 +93,7 @@ func decide(s *situation) decision {
 	}
 	for _, e := range s.expired {
 		if s.releasing {
-			break // No AllocSvr needs the sections, and the session may still resume from its arena.
+			break // Do not expire sessions while all sections are being released for a shutdown. No other AllocSvr needs their sections, and an unexpired session can still resume later.
 		}
 		d.expire = append(d.expire, state.Expire{Session: e.ID, Incarnation: e.Incarnation})
 	}
@@ -119,7 +113,6 @@ func (s *situation) isOver(m move) bool {
 	return st.Owner != m.from || st.Epoch != m.epoch
 }
 
-// leavers returns the Leave commands for the sessions that asked to leave and own no section.
 func (s *situation) leavers() []state.Leave {
 	owning := map[terms.SessionID]bool{}
 	for i := range s.meta.Sections {
@@ -134,8 +127,8 @@ func (s *situation) leavers() []state.Leave {
 	return out
 }
 
-// place turns the placement plan into assignments and revocations. It skips a handover whose source
-// or target has no open stream; a later decision picks it up.
+// place converts the placement plan into section assignments and handovers. It postpones a handover
+// until both AllocSvrs have an open stream.
 func (s *situation) place(d *decision) {
 	in := s.placementInput()
 	moves := placement.Plan(in)
@@ -186,7 +179,7 @@ func (s *situation) placementInput() placement.Input {
 		case !s.isOver(m):
 			p.Moving, p.To = true, m.to
 		case st.Owner == 0 && st.Epoch == m.epoch:
-			p.Last = m.from // the owner released it for a target that is no longer eligible
+			p.Last = m.from // the section was released, but its intended new owner can no longer take it
 		}
 		if l := s.loads[st.Owner]; l != nil {
 			sl := l.sections[terms.Section(i)]
@@ -201,7 +194,8 @@ func (s *situation) placementInput() placement.Input {
 	return in
 }
 
-// measuredAfter is how long a new owner needs until its smoothed rate for a section is accurate.
+// measuredAfter is how long a new owner must serve a section before its moving average of the
+// request rate is accurate.
 const measuredAfter = 30 * time.Second
 
 func (s *situation) contact(id terms.SessionID) placement.Contact {
@@ -214,7 +208,6 @@ func (s *situation) contact(id terms.SessionID) placement.Contact {
 	return placement.Heard
 }
 
-// liveSessions returns the sessions sorted by ID.
 func liveSessions(m *state.Meta) []*state.SessionState {
 	return slices.SortedFunc(maps.Values(m.Sessions), func(a, b *state.SessionState) int { return cmp.Compare(a.ID, b.ID) })
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// newSituation returns a situation with the given section owners, all of which are attached.
 func newSituation(owners ...terms.SessionID) *situation {
 	m := &state.Meta{Sessions: map[terms.SessionID]*state.SessionState{}, Draining: map[string]bool{}}
 	s := &situation{
@@ -61,7 +60,7 @@ func TestHandoverEndsWhenOwnerOrEpochChanges(t *testing.T) {
 	if len(d.over) != 1 || d.over[0].section != 1 {
 		t.Fatalf("%+v", d)
 	}
-	s.meta.Sections[0].Epoch = 2 // the same owner again, in a new epoch
+	s.meta.Sections[0].Epoch = 2 // the section is reassigned to the same owner in a new epoch
 	if d := decide(s); len(d.over) != 2 {
 		t.Fatalf("%+v", d)
 	}

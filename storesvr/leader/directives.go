@@ -10,8 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// sendLoop sends pending updates to the AllocSvr in order of priority: heartbeat acknowledgements,
-// the cluster version, the directive, the user list, the routes, and finally hints about held keys.
+// sendLoop sends pending updates to the AllocSvr in order of priority: heartbeat acknowledgments,
+// the cluster version, section assignments, the user list, routes, and finally lists of keys to
+// prefetch.
 func (st *stream) sendLoop(ctx context.Context, s seqpb.Store_SessionServer) error {
 	t := st.term
 	var sent *seqpb.Directive
@@ -62,7 +63,6 @@ func (st *stream) sendLoop(ctx context.Context, s seqpb.Store_SessionServer) err
 	}
 }
 
-// next returns the pending heartbeat acknowledgement or, if the stream is over, its final message.
 func (st *stream) next() (m *seqpb.SessionDown, over bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -76,8 +76,8 @@ func (st *stream) next() (m *seqpb.SessionDown, over bool) {
 	return nil, false
 }
 
-// nextUpdate returns the first of the directive, the user list and the routes that has changed
-// since it was last sent, or nil if none has.
+// nextUpdate returns the first update that the AllocSvr has not been sent yet: its section
+// assignments, the user list or the routes. It returns nil if none has changed.
 func (st *stream) nextUpdate(sent **seqpb.Directive, known *routesKnown, users *uint64) *seqpb.SessionDown {
 	t := st.term
 	t.mu.Lock()
@@ -107,7 +107,8 @@ func (st *stream) nextUpdate(sent **seqpb.Directive, known *routesKnown, users *
 	return m
 }
 
-// directive returns the complete list of sections that a session owns and must release.
+// directive builds the message that tells a session all the sections that it owns, and which of
+// them it must give up.
 func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	d := &seqpb.Directive{}
 	if m.Closed != "" {
@@ -129,9 +130,9 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	return d
 }
 
-// addFrozen adds this Set's frozen migration chunks to a directive. Every session gets the same
-// list until the chunk is unfrozen or dropped, even a session that has already released its keys or
-// that joined later.
+// addFrozen adds the key ranges that are frozen for migration to the message for an AllocSvr. Every
+// session gets the same list until a range is unfrozen or has migrated, including sessions that
+// joined later or have already released their keys in it.
 func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	for _, id := range slices.Sorted(maps.Keys(m.Out)) {
 		o := m.Out[id]
@@ -145,9 +146,9 @@ func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	}
 }
 
-// addNextOwner adds the planned next owner of the section that was last appended to Revoke, so that
-// the current owner can send it the state that is not in the Raft log. fillNext makes the final
-// choice.
+// addNextOwner names the planned next owner of the last section in d.Revoke, so that the current
+// owner can send it the section's in-memory state. The final choice is made by fillNext, when the
+// section is released.
 func (t *term) addNextOwner(d *seqpb.Directive, m *state.Meta, mv move) {
 	to := m.Sessions[mv.to]
 	if to == nil || t.streams[mv.to] == nil {
@@ -161,8 +162,8 @@ func (t *term) addNextOwner(d *seqpb.Directive, m *state.Meta, mv move) {
 	}
 }
 
-// permitOf returns the permit for a handover. It is empty if the handover has no target or the Set
-// has no key.
+// permitOf returns the credential that authenticates a handover to the next owner. It is empty if
+// the handover has no target, or the Set has no secret to derive credentials from.
 func permitOf(m *state.Meta, mv *move) string {
 	to := m.Sessions[mv.to]
 	if to == nil {

@@ -14,8 +14,7 @@ import (
 const (
 	// eventsMax is how many events may be queued for the directory. Further events are written only
 	// to this node's log output.
-	eventsMax = 256
-	// eventsPause is the delay before retrying a failed commit of events.
+	eventsMax   = 256
 	eventsPause = time.Second
 	// storeLostAfter is how long a store must be unresponsive before the leader records an event.
 	storeLostAfter = 3 * time.Second
@@ -47,8 +46,8 @@ func (e *Events) Note(ev state.Event) {
 	}
 }
 
-// Run passes queued events to commit in batches until ctx ends. It retries a failed commit, which
-// is safe because the event log ignores duplicates.
+// Run passes the queued events in batches to the commit function until ctx ends. It retries after a
+// failure, which is safe because the event log ignores duplicates.
 func (e *Events) Run(ctx context.Context, commit func(context.Context, state.Note) error) {
 	for {
 		var c state.Note

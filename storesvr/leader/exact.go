@@ -14,12 +14,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// switchPause is the time that owners have to release their keys before the next scan.
+// switchPause is the delay between scans for reserved keys while a space is being switched to
+// exact. It gives the AllocSvrs time to release those keys.
 const switchPause = 100 * time.Millisecond
 
-// finishSwitches makes the owners release all reservations in spaces that have become exact, so
-// that a later machine loss leaves no gap there. No new reservations are granted in such a space,
-// so the first scan that finds none is final.
+// finishSwitches makes the AllocSvrs release all reserved ranges in spaces that were switched to
+// exact, so that a later machine loss causes no gap there. An exact space grants no new
+// reservations, so the switch is complete as soon as a scan finds none.
 func (t settler) finishSwitches() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -47,7 +48,8 @@ func (t settler) finishSwitches() {
 	}
 }
 
-// recall tells the owners which keys of a space they have reserved, and reports whether there were any.
+// recall sends each AllocSvr the keys of the space for which it still has a reserved range, so that
+// it releases them. It reports whether any such key exists.
 func (t settler) recall(sp terms.Space) (found bool, err error) {
 	whole := sets.Whole(sp)
 	f := disk.Filter{Within: &whole, Match: func(_ terms.Section, r state.Record) bool { return r.Epoch != 0 }}

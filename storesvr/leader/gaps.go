@@ -13,24 +13,26 @@ import (
 )
 
 const (
-	// settlePage is how many keys the settler reads per scan.
+	// settlePage is the number of keys read per page when scanning for reserved ranges.
 	settlePage = 4096
-	// settlePause follows each page, so that recording gaps does not slow down serving.
+	// settlePause is the delay between pages of a scan, so that recording gaps does not slow down
+	// serving.
 	settlePause = 10 * time.Millisecond
 	settleRetry = time.Second
 )
 
-// uncleanEpoch is an epoch of a section that ended without a release.
+// uncleanEpoch identifies a period of section ownership that ended without the owner releasing the
+// section, for example because its machine was lost.
 type uncleanEpoch struct {
 	section terms.Section
 	epoch   terms.Epoch
 }
 
-// settler records the gaps of the keys that lost owners had reserved.
+// settler records, as gaps, the number ranges that lost AllocSvrs had reserved.
 type settler struct{ *term }
 
-// run records the gaps of unclean epochs in the background, so that the sections' lists of unclean
-// epochs stay short.
+// run records the gaps left by lost AllocSvrs in the background, so that each section's list of
+// unprocessed epochs stays short.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -78,8 +80,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle records the gaps of the given epochs in one pass over the keys. One pass is enough,
-// because all of these epochs have ended and no record can join a past epoch.
+// settle records the gaps left by the given epochs. One pass over the keys is enough, because these
+// epochs have ended and no key can be reserved in an ended epoch.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0
@@ -114,18 +116,19 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 }
 
 const (
-	// ownersWait is how long the settler waits for lost sections to get new owners before it skips
-	// the prefetch hints. streamWait is how long it waits for one owner's stream to accept a page
-	// of keys.
+	// ownersWait limits the wait for a lost AllocSvr's sections to be reassigned; after it, no
+	// prefetch hints are sent. streamWait limits the wait for an AllocSvr's stream to accept a page
+	// of hints.
 	ownersWait = time.Second
 	streamWait = time.Second
-	// prefetchWait is the time that new owners get to reserve the hinted keys. Those batched
-	// reservations also record the gaps, which leaves little for settle to do.
+	// prefetchWait is how long gap recording pauses after the new owners are told which keys to
+	// prefetch. Prefetching a key also records its gap, so little work remains afterwards.
 	prefetchWait = 2 * time.Second
 )
 
-// sendHeldKeys tells the new owners of lost sections which keys the previous owner held, so that
-// they can prefetch ranges before callers need them. The message is only a hint and may be lost.
+// sendHeldKeys tells the new owners of a lost AllocSvr's sections which keys it had reserved, so
+// that they can prefetch ranges before clients need them. The message is only an optimization and
+// may be lost.
 func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	if !t.awaitOwners(todo) {
 		return t.ctx.Err()
@@ -153,7 +156,6 @@ func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	return t.ctx.Err()
 }
 
-// awaitOwners waits until all the given sections have owners. It returns false on timeout.
 func (t settler) awaitOwners(todo map[uncleanEpoch]bool) bool {
 	late := time.NewTimer(ownersWait)
 	defer late.Stop()

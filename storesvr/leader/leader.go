@@ -46,20 +46,22 @@ type Node struct {
 	Bugs state.Bugs
 }
 
-// Config configures a Leader. Placement and Bugs may be zero; other fields are required unless
-// their comments state otherwise.
+// Config configures a Leader. Placement and Bugs may be zero. The other fields are required unless
+// documented as optional.
 type Config struct {
 	Node
 	// Peers supplies the leader's address before the Set is bootstrapped.
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock
-	// Probe is nil to trust every advertised address.
+	// Probe checks that an AllocSvr is reachable at its advertised address. If it is nil, no check
+	// is made.
 	Probe Probe
-	// RequestsMax is how many request IDs of exact spaces the Set keeps; 0 for no limit.
+	// RequestsMax is the maximum number of request IDs that the Set keeps for deduplication in
+	// exact spaces, or 0 for no limit.
 	RequestsMax int
-	// NewerBackup, which may be nil, returns the path of a backup that proves the state to be
-	// stale, or "" if there is none.
+	// NewerBackup returns the path of a backup that is newer than the given state, or "" if there
+	// is none. It is optional.
 	NewerBackup func(*state.State) string
 }
 
@@ -80,7 +82,7 @@ type Leader struct {
 	// term is nil while this node does not lead.
 	term   atomic.Pointer[term]
 	counts Counts
-	// contacted is the clock's time of the last hello or heartbeat, or of the start of the term.
+	// contacted is when an AllocSvr last sent a message, or when the term began if none has.
 	contacted  atomic.Int64
 	redirected atomic.Pointer[redirect]
 
@@ -147,8 +149,6 @@ func (l *Leader) Leading() context.Context {
 	return nil
 }
 
-// acting returns the current term if this node is the leader and is ready to act, and nil
-// otherwise.
 func (l *Leader) acting() *term {
 	if t := l.term.Load(); t != nil && t.ready.Load() {
 		return t
@@ -255,8 +255,8 @@ func (l *Leader) CheckCluster(id string) *seqpb.Refusal {
 	return nil
 }
 
-// CheckFile compares the node's configuration with the Set's replicated settings. A different lease
-// duration only causes a warning, because it can be changed at runtime.
+// CheckFile compares the node's configuration file with the Set's replicated settings. A different
+// lease duration only causes a warning, because it can be changed at runtime.
 func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 	var m state.Meta
 	if err := l.group.Read(func(st *state.State) { m = st.Meta }); err != nil || m.Genesis.Sections == 0 {
@@ -266,9 +266,9 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration may omit spaces that were added after the cluster's bootstrap. Only the
-	// directory Set knows which those are, because a later Set is bootstrapped with all spaces that
-	// exist by then.
+	// The configuration must list the cluster's original spaces, but may omit spaces that were
+	// added later. Only the cluster's first Set knows which spaces are original, so other Sets
+	// require just one.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)

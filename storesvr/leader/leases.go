@@ -14,18 +14,17 @@ import (
 // applies only at bootstrap. After a change, each session reconnects to learn the new duration.
 // Until all have done so, leaders assume the longest lease that may still be outstanding.
 
-// heartbeatOf returns the interval at which a lease of the given duration is renewed.
 func heartbeatOf(ttl time.Duration) time.Duration { return ttl / 5 }
 
-// updateLeaseLength makes the lease book and the liveness tracker use the longest lease that may be
-// outstanding. The caller must hold t.mu.
+// updateLeaseLength makes lease expiry and overdue-heartbeat detection use the longest lease
+// duration that any AllocSvr may still hold. The caller must hold t.mu.
 func (t *term) updateLeaseLength(m *state.Meta) {
 	t.book.SetLength(m.LeaseMax, lease.Margin(m.LeaseMax))
 	t.liveness.overdue = overdueBeats * heartbeatOf(m.LeaseMax)
 }
 
-// settleLease makes sessions reconnect if they were welcomed with an outdated lease duration. Once
-// all sessions use the new duration, it commits a SettleLease command.
+// settleLease completes a change of the lease duration. It makes sessions that still use the old
+// duration reconnect, and commits a SettleLease command once all use the new one.
 func (t *term) settleLease() error {
 	var again []*stream
 	var now time.Duration
@@ -40,12 +39,13 @@ func (t *term) settleLease() error {
 			}
 		}
 		for id := range m.Sessions {
-			// A session's first heartbeat proves that it uses the duration from its Welcome.
+			// A session is known to use the new duration only once it has sent a heartbeat on its
+			// new stream.
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}
-		// Closing the Set ends sessions whose leases may still be valid, so keep LeaseMax for
-		// ReopenSet to wait out.
+		// Do not lower LeaseMax while the Set is closed. Closing ended sessions whose leases may
+		// still be valid, and ReopenSet waits for LeaseMax so that those leases expire.
 		settled = settled && m.LeaseMax != m.Lease && m.Closed == ""
 	})
 	t.mu.Unlock()
@@ -62,21 +62,17 @@ func (t *term) settleLease() error {
 	return nil
 }
 
-// overdueBeats is the number of heartbeat intervals without contact after which a session counts as
-// silent. By then a heartbeat is lost or late, not merely in flight. Most of the lease (five
-// intervals) still remains, and if the session is dead, any section assigned to it would go
-// unserved for that long.
+// overdueBeats is the number of heartbeat intervals without contact after which the leader suspects
+// that a session is dead, and avoids giving it sections. Waiting for its lease (five intervals) to
+// expire would be too slow, because a section assigned to a dead session is unavailable until then.
 const overdueBeats = 2
 
-// liveness records when the leader last heard from each session. The lease book determines when a
-// session has certainly stopped; liveness only estimates whether it is still running. This data is
-// local to the leader, so it influences placement but is never written to the Raft log. It is not
-// safe for concurrent use.
+// liveness estimates whether each session is still running, from the time of its last heartbeat.
+// Unlike lease expiry, the estimate may be wrong, so it only influences section placement and is
+// never written to the Raft log. It is not safe for concurrent use.
 type liveness struct {
 	overdue time.Duration
 	last    map[terms.SessionID]time.Duration
-	// doubted records when another process last sent a Hello with the same node name as the
-	// session.
 	doubted map[terms.SessionID]time.Duration
 }
 
@@ -88,9 +84,9 @@ func (p *liveness) heard(id terms.SessionID, at time.Duration) {
 	p.last[id] = max(p.last[id], at)
 }
 
-// doubt records that another process sent a Hello with the session's node name. Most likely the
-// session's process is dead and its machine has lost the arena. If the process is alive, its next
-// heartbeat clears the doubt.
+// doubt marks a session as probably dead, because another process tried to register under its node
+// name. That usually means that the machine rebooted. If the session is alive, its next heartbeat
+// clears the mark.
 func (p *liveness) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
 
 func (p *liveness) forget(id terms.SessionID) {
@@ -112,5 +108,5 @@ func (p *liveness) silent(id terms.SessionID, now time.Duration) bool {
 	return other && p.last[id] <= doubted || now >= p.silentAt(id)
 }
 
-// silentAt returns the time at which the session becomes silent unless another heartbeat arrives.
+// silentAt returns when the session's heartbeats become overdue, unless another one arrives first.
 func (p *liveness) silentAt(id terms.SessionID) time.Duration { return p.last[id] + p.overdue }

@@ -29,13 +29,13 @@ const (
 	probesToRecover = 3
 )
 
-// reach is the leader's assessment of whether an AllocSvr's advertised address is reachable.
 type reach uint8
 
 const (
 	// reachable means that probes pass, or that the leader does not probe.
 	reachable reach = iota
-	// unchecked means that the first probe has not finished. Placement waits for its result.
+	// unchecked means that the node's first probe is still running. The leader assigns no sections
+	// until it finishes.
 	unchecked
 	// doubtful means that no probe has passed yet. The node keeps its sections but gets no more.
 	doubtful
@@ -43,12 +43,10 @@ const (
 	unreachable
 )
 
-// reachability derives a reach value from the probes of one stream. term.mu guards it.
+// reachability tracks the results of probing one AllocSvr's address. It is guarded by term.mu.
 type reachability struct {
-	reach reach
-	// reason is the error of the last failed probe.
+	reach  reach
 	reason string
-	// passes counts the consecutive probes that passed.
 	passes int
 	// failing is set while probes fail. The first failed probe began at failingSince and ended at
 	// firstFailure.
@@ -56,9 +54,9 @@ type reachability struct {
 	failingSince, firstFailure time.Duration
 }
 
-// record applies a probe's result. heard is the time of the last heartbeat before the probe began.
-// A node counts as unreachable only if it still sends heartbeats; lease expiry handles a paused or
-// dead node.
+// record updates the node's reachability with a probe's result. The heard parameter is the time of
+// the last heartbeat before the probe began. A node is marked unreachable only if it still sends
+// heartbeats, because lease expiry handles paused and dead nodes.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
@@ -79,7 +77,6 @@ func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	}
 }
 
-// probe checks the stream's node until ctx ends.
 func (st *stream) probe(ctx context.Context) {
 	t := st.term
 	for running := true; running; running = notify.Pause(ctx, probeEvery) {
@@ -112,9 +109,9 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach returns the initial reach of a new stream. Placement does not wait for a node that has
-// failed probes before, so such a node cannot delay placement by reconnecting. The caller must hold
-// t.mu.
+// firstReach returns the initial reachability of a node that has just connected. A node that failed
+// earlier probes starts as doubtful, so that it cannot block section assignment by reconnecting
+// repeatedly. The caller must hold t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:
@@ -125,7 +122,6 @@ func (t *term) firstReach(node string) reach {
 	return unchecked
 }
 
-// awaitsProbes reports whether any node's first probe is still in progress.
 func (s *situation) awaitsProbes() bool {
 	for _, r := range s.reach {
 		if r == unchecked && !s.releasing {
@@ -136,7 +132,8 @@ func (s *situation) awaitsProbes() bool {
 }
 
 // avoidUnreachable keeps sections away from nodes that fail their probes, provided that another
-// node can take them. If no node can, the fault may be the leader's, so all nodes keep serving.
+// node can take the sections. Otherwise the leader's own network may be at fault, so all nodes keep
+// serving.
 func (s *situation) avoidUnreachable(sessions []placement.Session) {
 	alternative := false
 	for _, ses := range sessions {
@@ -156,13 +153,14 @@ func (s *situation) avoidUnreachable(sessions []placement.Session) {
 	}
 }
 
-// redirect records that a follower sent an AllocSvr to the leader of a Raft term.
+// redirect records when, and in which Raft term, this follower last redirected an AllocSvr to the
+// leader.
 type redirect struct {
 	term uint64
 	at   time.Duration
 }
 
-// SinceRedirect is how long ago this store last sent an AllocSvr to the current leader.
+// SinceRedirect returns how long ago this store last redirected an AllocSvr to the current leader.
 func (l *Leader) SinceRedirect() (ago time.Duration, ok bool) {
 	r := l.redirected.Load()
 	if r == nil || r.term != l.group.Status().Term {
@@ -171,7 +169,8 @@ func (l *Leader) SinceRedirect() (ago time.Duration, ok bool) {
 	return l.cfg.Clock.Now() - r.at, true
 }
 
-// SinceContact is how long this leader has had no hello or heartbeat from any AllocSvr; 0 on a follower.
+// SinceContact returns the time since this leader last received a message from any AllocSvr. It
+// returns 0 on a follower.
 func (l *Leader) SinceContact() time.Duration {
 	if l.acting() == nil {
 		return 0

@@ -12,7 +12,6 @@ import (
 )
 
 const (
-	// readKeysMax bounds the keys of one Read.
 	readKeysMax = 16 << 10
 	// readAtOnce is how many keys are looked up per acquisition of the state's read lock. Each
 	// lookup may read from disk, and the lock blocks applying entries and renewing leases.
@@ -31,7 +30,8 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 		return &seqpb.ReadReply{Refusal: r}, nil
 	}
 	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys))}
-	// Later chunks may see newer state, which is still linearizable for each key.
+	// The lock is released between groups of keys, so later groups may see newer state. The read of
+	// each key is still linearizable.
 	for part := range slices.Chunk(q.Keys, readAtOnce) {
 		var bad error
 		err := l.group.Read(func(st *state.State) {

@@ -102,8 +102,9 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter installs st as the session's stream. The registration or resumption was committed after the
-// Hello arrived, which proves leadership, so the Hello counts as a heartbeat.
+// enter makes st the session's current stream, and treats its Hello message as a heartbeat. That is
+// safe because this node has committed an entry since the Hello arrived, which proves that it was
+// still the leader.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]
@@ -122,8 +123,9 @@ func (t *term) enter(st *stream, at time.Duration) {
 	t.poke()
 }
 
-// nodeInUse reports whether the named node already has an open stream. If so, it marks that session
-// as doubted, because a lost machine often reboots without its arena long before its lease expires.
+// nodeInUse reports whether the named node already has an open stream. If so, it marks the existing
+// session as probably dead, because the new connection often comes from the same machine after a
+// reboot.
 func (t *term) nodeInUse(node string, at time.Duration) (terms.SessionID, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

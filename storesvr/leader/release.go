@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// releaseHold is how long one call of ReleaseAll keeps the sections unowned. If
-	// the quorum survives after all, they are assigned again afterwards.
+	// releaseHold is how long sections stay unassigned after a call to ReleaseAll. If the Set still
+	// has a quorum after that time, they are assigned again.
 	releaseHold = 2 * time.Second
-	// returnWait is how long a new leader waits for the previous owners of released sections.
+	// returnWait is how long a new leader waits, after a shutdown released all sections, for their
+	// previous owners to reconnect.
 	returnWait = 2 * time.Second
 	// releaseReportedSince is the cluster version from which every AllocSvr sends Heartbeat.LastEpoch.
 	releaseReportedSince = 3
 )
 
-// ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose
-// its quorum. The caller repeats it until it is done.
+// ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose its
+// quorum. Call it repeatedly until it returns true.
 func (l *Leader) ReleaseAll() (done bool, err error) {
 	t := l.acting()
 	if t == nil {
@@ -48,8 +49,8 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
-// dropStaleReleases discards the release reports of sessions that have since been assigned a
-// section.
+// dropStaleReleases forgets a session's report that it has released all its sections, if the
+// session owns a section again.
 func (s *situation) dropStaleReleases() {
 	for _, sec := range s.meta.Sections {
 		if l := s.loads[sec.Owner]; l != nil {
@@ -64,7 +65,8 @@ func (s *situation) allReleased() bool {
 	waitsFor := func(id terms.SessionID) bool {
 		return id != 0 && !slices.ContainsFunc(s.expired, func(e lease.Session) bool { return e.ID == id })
 	}
-	// A release is committed before its AllocSvr gets the reply, so a heartbeat must confirm it.
+	// Wait until each AllocSvr confirms in a heartbeat that it owns no section. A committed release
+	// is not enough, because the AllocSvr may not have received the reply yet.
 	if s.meta.ClusterVersion() >= releaseReportedSince {
 		for id := range s.meta.Sessions {
 			if l := s.loads[id]; l != nil && l.released == nil && waitsFor(id) {
@@ -75,8 +77,9 @@ func (s *situation) allReleased() bool {
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
 }
 
-// awaitsPreviousOwners reports whether all sections were released under an earlier leader and an
-// AllocSvr has not yet reported which of them it owned.
+// awaitsPreviousOwners reports whether to delay assigning sections so that they can return to their
+// previous owners. That is the case if no section has an owner, and some AllocSvr has not yet
+// reported which sections it used to own.
 func (s *situation) awaitsPreviousOwners() bool {
 	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
 		return false
@@ -89,8 +92,8 @@ func (s *situation) awaitsPreviousOwners() bool {
 	return slices.Contains(slices.Collect(maps.Values(reported)), false)
 }
 
-// previousOwner returns the session that released an unowned section and may still
-// have its request IDs; 0 if unknown.
+// previousOwner returns the session that last owned an unowned section, and so may still have its
+// deduplication cache. It returns 0 if that session is unknown.
 func (s *situation) previousOwner(section terms.Section) terms.SessionID {
 	for id, l := range s.loads {
 		if epoch, ok := l.released[section]; ok && epoch == s.meta.Sections[section].Epoch {

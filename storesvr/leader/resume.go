@@ -12,17 +12,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// notResumed is the reason why a session was not resumed, and is empty if the Hello did not request
-// a resumption. In either case the process gets a new session.
+// notResumed is an error that means that the AllocSvr must get a new session. Its text explains why
+// the old session was not resumed, and is empty if the AllocSvr did not ask to resume one.
 type notResumed string
 
 func (e notResumed) Error() string { return string(e) }
 
 func notResumedf(format string, args ...any) error { return notResumed(fmt.Sprintf(format, args...)) }
 
-// resume continues the session that the Hello names. It returns a notResumed error if the process
-// should get a new session instead. Any other error rejects the Hello, for example when comparing
-// the arena with the stores shows that one of them is stale.
+// resume continues the session that the AllocSvr names in its Hello message. It returns a
+// notResumed error if the AllocSvr should get a new session instead. Any other error rejects the
+// connection, for example because the AllocSvr's or the stores' data is stale.
 func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err error) {
 	if h.ResumeSession == 0 {
 		return rep, notResumed("")
@@ -44,7 +44,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	}
 	switch {
 	case !shows:
-		// Check the token first, because some of the cases below close the Set.
+		// Authenticate the session first, because the checks below can take the whole Set out of
+		// service.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case ses != nil && ses.Node != h.Node:
 		if h.Founding == "" || h.BatchAcked == 0 {
@@ -73,9 +74,9 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	return t.proposeResume(ctx, h, from, why)
 }
 
-// proposeResume commits a Resume command. It does so even for an unknown session, because the state
-// machine decides whether that proves the stores stale. why is the reason to report if the session
-// has simply ended.
+// proposeResume commits a Resume command. It does so even for an unknown session, which may prove
+// to the state machine that the stores' data is stale. The why parameter is the reason to report if
+// the session has simply ended.
 func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Incarnation, why string) (state.Reply, error) {
 	id := terms.SessionID(h.ResumeSession)
 	rep, err := t.l.group.Propose(ctx, state.Resume{
@@ -94,15 +95,14 @@ func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Inc
 	return rep, err
 }
 
-// closed logs that the Set was closed because its data is stale, and returns the refusal for the
-// AllocSvr.
 func (t *term) closed(reason string) error {
 	t.log.Error("the set is closed", zap.String("reason", reason))
 	t.l.cfg.Events.Note(state.Event{Kind: "set closed", Detail: reason, Failed: true})
 	return refused(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "%s", closedText(reason))
 }
 
-// AwaitsRestore is the stored reason of a Set bootstrapped with found_closed.
+// AwaitsRestore is the reason recorded for a Set that is bootstrapped with the found_closed option,
+// and so serves nothing until a backup is restored.
 const AwaitsRestore = status.FoundClosed
 
 // closedText explains why a Set is closed and what the operator should do.
@@ -110,7 +110,7 @@ func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
 	if status.NeedsRestore(reason) {
-		// Reopening would start the Set without its counters.
+		// Do not suggest reopening, because the Set has no counters until a backup is restored.
 		advice = "load the newest backup with seqctl restore, which also opens the Set"
 	}
 	return "the Set is closed: " + reason + "; " + advice
@@ -120,17 +120,16 @@ func staleArena(what string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: it was replaced by a stale copy", what)
 }
 
-// lastBeat returns the number of the last heartbeat that this leader has received from a session.
 func (t *term) lastBeat(id terms.SessionID) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.beats[id]
 }
 
-// mayResume reports whether the process knows the newest incarnation that has sent a heartbeat or a
-// batch. The session's incarnation may be higher if replies to earlier Hellos were lost, but such
-// incarnations never acted. For its own term the leader knows which incarnations acted; for earlier
-// terms it relies on which incarnation's batches were applied.
+// mayResume reports whether a process may resume the session from the given incarnation. It may,
+// unless a later incarnation has sent a heartbeat or a batch. A later incarnation that sent nothing
+// only means that the reply to an earlier resume attempt was lost. For activity before its own
+// term, the leader can check only the applied batches.
 func (t *term) mayResume(ses *state.SessionState, from terms.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,9 +16,9 @@ import (
 // received. Zero means none.
 type routesKnown struct{ mapVersion, set uint64 }
 
-// routesSince returns the route update for a subscriber with the known versions, and the versions
-// that the subscriber has afterwards. The update is nil if nothing has changed. A newer Set map is
-// sent in full, with the store addresses of the other Sets.
+// routesSince returns the route update that a subscriber with the given versions needs, or nil if
+// nothing has changed. It also returns the subscriber's versions after the update. A newer Set map
+// is sent in full, with the store addresses of the other Sets.
 func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKnown) {
 	p := &m.Published
 	now := routesKnown{mapVersion: p.Map.Version, set: m.RouteVersion}
@@ -81,7 +81,7 @@ type Routes struct{ l *Leader }
 
 var _ seqpb.Seq = (*Routes)(nil)
 
-// Routes is the Seq service.
+// Routes returns the Leader's implementation of the Seq service.
 func (l *Leader) Routes() *Routes { return &Routes{l} }
 
 func (s *Routes) check(q *seqpb.RoutesRequest) error {

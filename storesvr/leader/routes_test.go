@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A subscriber must be able to merge every route update, and must miss nothing, as the Set is added
-// to the map, retired, and added again.
+// A subscriber must be able to merge every route update, and must miss no change, while a Set is
+// added to the Set map, retired, and added again.
 func TestRouteUpdatesStayMergeableAsSetIsAddedAndRetired(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	published := func(version uint64, names ...string) sets.Published {
@@ -32,7 +32,7 @@ func TestRouteUpdatesStayMergeableAsSetIsAddedAndRetired(t *testing.T) {
 	for _, step := range []struct {
 		name   string
 		change func()
-		owner  terms.SessionID // expected owner of section 1; 0 if there is none or the Set is unlisted
+		owner  terms.SessionID // expected owner of section 1, or 0 if it has none or the Set is not in the map
 	}{
 		{"before it is in the map", func() { m.Published = published(1, "s1") }, 0},
 		{"it changes unseen", func() { m.RouteVersion = 9 }, 0},

@@ -18,10 +18,8 @@ import (
 )
 
 const (
-	// sessionProtocol is the version that a Hello must have.
 	sessionProtocol = 1
-	// helloTimeout is how long the leader waits for a new stream's Hello.
-	helloTimeout = 5 * time.Second
+	helloTimeout    = 5 * time.Second
 )
 
 // stream is one AllocSvr's open session stream. It keeps only the newest pending message of each
@@ -36,23 +34,23 @@ type stream struct {
 	// toldVersion is the cluster version that was last sent to the AllocSvr. Only the sending
 	// goroutine uses it.
 	toldVersion uint32
-	// ttl is the lease duration that was sent in the Welcome, and gotHeartbeat is set once a
-	// heartbeat has arrived since. term.mu guards both.
+	// ttl is the lease duration that the AllocSvr was told when it connected. gotHeartbeat is set
+	// once it has sent a heartbeat on this stream. Both are guarded by term.mu.
 	ttl          time.Duration
 	gotHeartbeat bool
 	reachability
 
 	mu sync.Mutex
-	// ack is the number of the newest heartbeat that may be acknowledged, and acked is the newest
-	// one that has been.
+	// The ack field is the newest heartbeat number that may be acknowledged, and acked is the
+	// newest that has been acknowledged.
 	ack, acked uint64
 	over       bool
 	// last is the final message to send once the stream is over. If it is nil, the stream closes
 	// without a message.
 	last *seqpb.SessionDown
-	// poked signals the sending goroutine that there is something to send. It has a buffer of one.
+	// This channel wakes the sending goroutine. It has a buffer of one.
 	poked chan struct{}
-	// held carries keys to send as prefetch hints, one message at a time; see sendHeldKeys.
+	// held carries lists of keys that the AllocSvr should prefetch; see sendHeldKeys.
 	held chan []*seqpb.KeyRef
 }
 
@@ -141,7 +139,6 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	return st.sendLoop(ctx, s)
 }
 
-// refuse sends a refusal on a stream that was never attached to a session.
 func (l *Store) refuse(s seqpb.Store_SessionServer, err error) error {
 	r := l.RefusalOf(err)
 	if r == nil {
@@ -151,7 +148,6 @@ func (l *Store) refuse(s seqpb.Store_SessionServer, err error) error {
 	return s.Send(&seqpb.SessionDown{Refusal: r})
 }
 
-// received is a message with its arrival time.
 type received struct {
 	msg *seqpb.SessionUp
 	at  time.Duration
@@ -189,7 +185,6 @@ func refused(code seqpb.RefusalCode, format string, args ...any) error {
 	return &status.Refused{Refusal: status.Refusal(code, format, args...)}
 }
 
-// reconnectRequest returns a final message that asks the AllocSvr to reconnect.
 func reconnectRequest(why string) *seqpb.SessionDown {
 	return &seqpb.SessionDown{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%s", why)}
 }
@@ -204,7 +199,6 @@ func (st *stream) detach() {
 	t.poke()
 }
 
-// handle processes one message from the AllocSvr.
 func (st *stream) handle(ctx context.Context, r received) {
 	t := st.term
 	switch {
@@ -228,8 +222,7 @@ func (st *stream) handle(ctx context.Context, r received) {
 	}
 }
 
-// heard renews the session's lease in the lease book. It returns false if the heartbeat must not be
-// acknowledged.
+// heard renews the session's lease. It returns false if the heartbeat must not be acknowledged.
 func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	t := st.term
 	t.mu.Lock()

@@ -45,7 +45,6 @@ func (l *Leader) Allocs(m *state.Meta) []*seqpb.AllocStatus {
 	return out
 }
 
-// addTo adds the lease, load and reachability, which only the leader knows.
 func (t *term) addTo(a *seqpb.AllocStatus) {
 	id := terms.SessionID(a.Session)
 	t.mu.Lock()
@@ -90,8 +89,8 @@ func (l *Leader) Moving() int {
 	return len(t.moves)
 }
 
-// Rebalance balances the sections immediately, ignoring the hysteresis and the hold-off for
-// recently lost nodes. If dry is set, it only reports the plan.
+// Rebalance balances the sections immediately, even if the imbalance is below the usual threshold
+// or a node was recently lost. If dry is set, it only reports the plan.
 func (l *Leader) Rebalance(rep *seqpb.RebalanceReply, dry bool) error {
 	t := l.acting()
 	if t == nil {
@@ -131,8 +130,8 @@ func nodeOf(m *state.Meta, id terms.SessionID) string {
 type Counts struct {
 	// Batches and Ops count the committed batches and their operations.
 	Batches, Ops atomic.Uint64
-	// Requests, RefusedBatches and RefusedOps count refusals by code. The code is a
-	// seqpb.RefusalCode for requests and a state.Refusal for the other two.
+	// Requests, RefusedBatches and RefusedOps count rejections by reason. Requests is indexed by
+	// seqpb.RefusalCode, and the other two by state.Refusal.
 	Requests, RefusedBatches, RefusedOps Refusals
 }
 
@@ -153,7 +152,6 @@ func (c *Counts) refused(r *seqpb.Refusal) {
 	}
 }
 
-// executed counts a batch and the outcomes of its operations.
 func (c *Counts) executed(rep *state.Reply) {
 	if rep.Refusal != state.OK {
 		c.RefusedBatches.add(uint32(rep.Refusal))

@@ -30,65 +30,64 @@ const (
 	stepMin = time.Millisecond
 )
 
-// term holds the state of one period of leadership, from one Raft leadership notification to the
-// next. One loop makes the decisions, and another records gaps. The lease book and the handovers in
-// progress exist only in this struct and are not replicated.
+// term holds the state of one period of Raft leadership. One goroutine makes the decisions, and
+// another records gaps. Lease deadlines and handovers in progress exist only in this struct and are
+// not replicated.
 type term struct {
-	l      *Leader
-	log    *zap.Logger
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	// number is the Raft term.
+	l         *Leader
+	log       *zap.Logger
+	ctx       context.Context
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
 	number    uint64
 	bootstrap Founding
 	duties    []Duty
 	ready     atomic.Bool
-	// wake asks the decision loop to run again. It has a buffer of one.
+	// This channel wakes the decision loop. It has a buffer of one.
 	wake chan struct{}
-	// directivesChanged is signaled when the directives may have changed.
+	// directivesChanged is signaled when the section assignments to send to AllocSvrs may have
+	// changed.
 	directivesChanged *notify.Signal
 
 	mu       sync.Mutex
 	book     *lease.Book
 	liveness *liveness
 	flaps    placement.Flaps
-	// doomed marks the incarnations that are being expired. Their heartbeats are no longer
-	// acknowledged.
+	// doomed holds the sessions that the leader has decided to expire. Their heartbeats are no
+	// longer acknowledged.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
-	// failedProbes records, by node name, whether the node's address was doubtful or unreachable
-	// when last probed.
+	// failedProbes records, by node name, whether the node was considered unreachable or unverified
+	// after its last probe.
 	failedProbes map[string]bool
-	// greeting marks the nodes whose Hello is being processed.
+	// greeting holds the names of the nodes whose Hello message is being processed.
 	greeting map[string]bool
-	// adopted holds, for each session, the newest incarnation that may have sent a heartbeat or a
+	// adopted maps each session to its newest incarnation that may have sent a heartbeat or a
 	// batch.
 	adopted map[terms.SessionID]terms.Incarnation
 	// beats holds the number of the last heartbeat received from each session.
-	beats   map[terms.SessionID]uint64
-	loads   map[terms.SessionID]*load
-	moves   map[terms.Section]move
-	movedAt map[terms.Section]time.Duration
-	// movedLoad is described at situation.movedLoad.
+	beats     map[terms.SessionID]uint64
+	loads     map[terms.SessionID]*load
+	moves     map[terms.Section]move
+	movedAt   map[terms.Section]time.Duration
 	movedLoad map[terms.Section]sectionLoad
-	// balancing and force correspond to the fields of placement.Input. unevenSince is 0 while the
-	// load is even.
+	// The balancing and force flags are passed to placement.Input. unevenSince is when the load
+	// became uneven, or 0 while it is even.
 	balancing, force bool
 	unevenSince      time.Duration
 	// silentStores marks the stores that were reported as lost. Only the decision loop uses it.
 	silentStores map[string]bool
-	// lastDecided is when the decision loop last ran.
-	lastDecided time.Duration
-	// directives is the version of the last directive.
+	lastDecided  time.Duration
+	// directives is the version number of the last Directive message sent to an AllocSvr.
 	directives uint64
 	// minVersion is the cluster version that is being enabled.
 	minVersion uint32
-	// releaseUntil is when ReleaseAll lapses, and released whether it is done.
+	// releaseUntil is when the effect of ReleaseAll expires. The released flag is set once all
+	// sections have been released.
 	releaseUntil time.Duration
 	released     bool
-	// returnBy is the deadline of situation.awaitsPreviousOwners. It is 0 if the term began without
-	// sessions.
+	// returnBy is when the leader stops waiting for the sections' previous owners to reconnect. It
+	// is 0 if the term began without sessions.
 	returnBy time.Duration
 }
 
@@ -111,14 +110,14 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait
-	// Derive directive versions from the Raft term, so that they increase across leaders.
+	// Put the Raft term in the high bits, so that message versions keep increasing across leader
+	// changes.
 	t.directives = t.number << 32
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wg.Go(t.run)
 	return t
 }
 
-// end stops the term and waits for its goroutines.
 func (t *term) end() {
 	t.ready.Store(false)
 	t.cancel()
@@ -204,7 +203,7 @@ func (t *term) prepare() bool {
 		}
 	}
 	if interrupted {
-		todo = todo[1:] // Only Genesis is certain to be committed; repeat the rest, including the users.
+		todo = todo[1:] // the interrupted bootstrap committed its first command (Genesis); repeat the others
 	}
 	if converted {
 		todo = l.completeFormat1()
@@ -264,7 +263,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	err = t.l.group.Read(func(st *state.State) {
 		t.updateLeaseLength(&st.Meta)
 		live := leaseSessions(&st.Meta)
-		// Do not expire a session whose node's Hello is being processed.
+		// Do not expire a session while its node is reconnecting.
 		live = slices.DeleteFunc(live, func(s lease.Session) bool { return t.greeting[st.Meta.Sessions[s.ID].Node] })
 		s := t.situation(&st.Meta, now)
 		s.expired = t.book.Expired(now, live)
@@ -309,7 +308,8 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		t.moves[m.section] = m
 	}
 	for _, m := range t.moves {
-		// Wake up when a handover's target would become silent, in order to choose another target.
+		// Wake up when the heartbeats of a handover's target become overdue, so that another target
+		// can be chosen.
 		if at := t.liveness.silentAt(m.to); at > now {
 			next = min(next, max(at-now, stepMin))
 		}
@@ -325,7 +325,7 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	return d, next, nil
 }
 
-// situation collects the input of decide. The caller must hold t.mu.
+// The caller must hold t.mu.
 func (t *term) situation(m *state.Meta, now time.Duration) *situation {
 	reaches := make(map[terms.SessionID]reach, len(t.streams))
 	for id, st := range t.streams {
@@ -389,7 +389,6 @@ func (t *term) carryOut(d *decision) error {
 	return nil
 }
 
-// nodeOf returns the name of the AllocSvr that has the given session.
 func (t *term) nodeOf(id terms.SessionID) (node string) {
 	_ = t.l.group.Read(func(st *state.State) {
 		if s := st.Meta.Sessions[id]; s != nil {
@@ -399,8 +398,8 @@ func (t *term) nodeOf(id terms.SessionID) (node string) {
 	return node
 }
 
-// endStreams closes the streams of sessions that ended without a decision of this leader, as all
-// sessions do when the Set is closed.
+// endStreams closes the streams of sessions that no longer exist, for example because closing the
+// Set ended all sessions.
 func (t *term) endStreams() {
 	var gone []terms.SessionID
 	t.mu.Lock()
@@ -421,8 +420,7 @@ func expired(id terms.SessionID) *seqpb.SessionDown {
 	return &seqpb.SessionDown{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended: its lease ran out, or the Set was closed", id)}
 }
 
-// endSession drops the state of a session that has ended, and sends last as the final message on
-// its stream.
+// endSession forgets a session that has ended, and closes its stream with the given final message.
 func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	t.mu.Lock()
 	st := t.streams[id]
@@ -443,8 +441,9 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	}
 }
 
-// fillNext sets the next owner of each section release in a batch to the target of its handover. An
-// unplanned release leaves the section unowned, and the decision loop assigns it.
+// fillNext sets the next owner in each of the batch's operations that releases a section, using the
+// target of the planned handover. Without a planned handover the section becomes unowned, and the
+// decision loop assigns it later.
 func (t *term) fillNext(b *state.Batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -23,8 +23,8 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	return t.enableVersion(ctx, version, false)
 }
 
-// enableVersion implements EnableVersion. arriving is true if an AllocSvr that supports the version
-// is connecting but has no session yet.
+// The arriving parameter is true if an AllocSvr that supports the version is connecting but has no
+// session yet.
 func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
 	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
@@ -36,7 +36,8 @@ func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool)
 	return err
 }
 
-// requireVersion checks the AllocSvrs and, under the same lock, starts refusing older ones.
+// requireVersion verifies that all AllocSvrs support the version and, under the same lock, starts
+// rejecting new connections from those that do not.
 func (t *term) requireVersion(version uint32, arriving bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,8 +71,8 @@ func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool
 	return nil
 }
 
-// enableForFirstSession gives a new cluster its version before anything is served.
-// If that fails, the version is raised later, as after an upgrade.
+// enableForFirstSession enables the newest cluster version when the first AllocSvr of a new cluster
+// connects. If that fails, the version is enabled later, as after an upgrade.
 func (t *term) enableForFirstSession(ctx context.Context, h *seqpb.Hello) {
 	first := false
 	_ = t.l.group.Read(func(st *state.State) {
@@ -91,9 +92,10 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
-// completeFormat1 supplies what a Set converted from store format 1 lacks. Only
-// binaries with version 2 can convert, so all its stores support that version.
-// The lease comes last, because its absence marks the work as unfinished.
+// completeFormat1 returns the commands that add the settings missing from a Set converted from
+// store format 1. Enabling cluster version 2 is safe, because every binary that can convert the
+// data supports it. SetLease comes last, because a missing lease duration tells the next leader to
+// repeat these commands.
 func (l *Leader) completeFormat1() []state.Command {
 	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

@@ -18,25 +18,24 @@ import (
 const (
 	// importsMax limits the Import commands that one migration has in flight.
 	importsMax = 4
-	// releaseWait is how long one PartState request waits for the source's sessions to release a
-	// frozen range.
-	releaseWait = time.Second
-	// exportTimeout limits the request for one page of an export.
+	// releaseWait is how long one PartState request waits for the source Set's AllocSvrs to release
+	// their keys in a frozen range.
+	releaseWait   = time.Second
 	exportTimeout = 5 * time.Second
 )
 
-// chunkCopy is the range of a migration chunk with a copy of its records.
+// chunkCopy holds the key range of one migration chunk, and a copy of its records.
 type chunkCopy struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
-	// untouched is the source's counter value for keys that have no record.
+	// untouched is the counter value that the source Set assumes for keys that have no record.
 	untouched terms.Seq
 	// imported is true once the target has received the initial copy.
 	imported bool
-	// requestsFrom is the first of the source's request IDs that was not copied yet.
+	// requestsFrom is the position in the source's request ID log at which copying continues.
 	requestsFrom uint64
-	// keys and checksum describe the records as they were while the range was frozen.
+	// The key count and checksum of the records, computed while the range was frozen.
 	keys     uint64
 	checksum uint64
 }
@@ -53,9 +52,9 @@ func (e *DifferError) Error() string {
 		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
 }
 
-// copySlice reads about most records from the start of the range, and ends the chunk at the last
-// position read. A position is never split: any remaining records at the last position are copied
-// during the freeze.
+// copySlice reads records from the start of a key range up to an approximate limit, and returns
+// them as a chunk that ends at the last key position read. Several keys can share a position. Any
+// that were not read are still part of the chunk, and are copied once it is frozen.
 func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
@@ -81,15 +80,15 @@ func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	return s, nil
 }
 
-// noRecordLimit makes copySlice read a whole range.
 const noRecordLimit = math.MaxInt
 
-// copyOf returns the copy of the open chunk, and reads it from the source if necessary.
+// copyOf returns the records of the migration's current chunk, and reads them from the source Set
+// if they are not cached.
 func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	if s := v.cur; s != nil && s.r == m.PartRange && s.part == m.Part {
 		return s, nil
 	}
-	// A previous leader opened this chunk, so copy it again.
+	// A previous leader started this chunk, so read its records again.
 	s, err := v.copySlice(m.PartRange, noRecordLimit)
 	if err != nil {
 		return nil, err
@@ -98,8 +97,8 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	return s, nil
 }
 
-// importAll sends records to the target. If open is set, it sends at least one command, which opens
-// the chunk on the target.
+// importAll sends records to the target Set. If the open parameter is true, it sends a command even
+// when there are no records, because the first Import command creates the chunk in the target.
 func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
@@ -134,7 +133,6 @@ func sendChunks(records []state.KeyedRecord, send func([]state.KeyedRecord) erro
 	return failed
 }
 
-// awaitReleased waits until the source's sessions have released all keys of the frozen range.
 func (v *mover) awaitReleased(s *chunkCopy) error {
 	q := &seqpb.PartStateRequest{ClusterId: v.svc.clusterID(), Set: v.from, Move: uint64(v.id), WaitMs: uint32(releaseWait.Milliseconds())}
 	for {

@@ -10,7 +10,8 @@ import (
 type Counts struct {
 	// Exported and Imported count records, including retries.
 	Exported, Imported atomic.Uint64
-	// Parts and PartsAborted count the chunks that this node completed and aborted as coordinator.
+	// Parts and PartsAborted count the migration chunks that this node has completed and aborted as
+	// the coordinator.
 	Parts, PartsAborted atomic.Uint64
 	// Frozen is a histogram of the chunks' freeze durations, in seconds.
 	Frozen prometheus.Histogram

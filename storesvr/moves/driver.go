@@ -20,13 +20,12 @@ const (
 	// moverPause is the delay after a failed migration step. It doubles up to moverPauseMax.
 	moverPause    = 100 * time.Millisecond
 	moverPauseMax = 3 * time.Second
-	// homeEvery is how often the directory's leader runs its housekeeping.
-	homeEvery = 500 * time.Millisecond
+	homeEvery     = 500 * time.Millisecond
 )
 
-// driveMoves runs on the directory's leader and starts a mover for each running migration. A
-// mover's state is in the directory or can be fetched again, so a new leader's movers continue
-// where these stop.
+// driveMoves runs on the directory Set's leader, and starts a goroutine to coordinate each running
+// migration. All progress is stored in the directory or can be fetched again, so a new leader can
+// continue the migrations.
 func (d *driver) driveMoves() {
 	var movers sync.WaitGroup
 	defer movers.Wait()
@@ -36,7 +35,7 @@ func (d *driver) driveMoves() {
 		changed := d.svc.changed.Wait()
 		for _, m := range d.svc.runningMoves() {
 			if _, already := d.svc.driven.Load(m.ID); already {
-				continue // a mover runs until the migration or this leadership ends
+				continue // the migration already has a coordinating goroutine
 			}
 			v := &mover{svc: d.svc, ctx: d.ctx, id: m.ID, from: m.From, to: m.To, prog: &progress{phase: "prepare", began: time.Now()},
 				log: d.log.With(zap.Uint64("move", uint64(m.ID)), zap.String("from", m.From), zap.String("to", m.To))}
@@ -63,8 +62,8 @@ func (svc *Service) runningMoves() (out []sets.Move) {
 	return out
 }
 
-// housekeeping keeps the directory Set's store addresses current in the map, and tells all Sets to
-// forget ended migrations.
+// housekeeping keeps the directory Set's store addresses up to date in the Set map, and tells all
+// Sets to delete their state of finished migrations.
 func (d *driver) housekeeping() {
 	ended := map[string]sets.MoveID{}
 	for notify.Pause(d.ctx, homeEvery) {
@@ -92,8 +91,8 @@ func (d *driver) endMoves(ended map[string]sets.MoveID) {
 	}
 }
 
-// mover coordinates one migration: it opens each chunk and takes it through its steps. Every step
-// is idempotent, and no step starts before its prerequisites are committed.
+// mover coordinates one migration, chunk by chunk. Every step is idempotent, and no step starts
+// before its prerequisites are committed.
 type mover struct {
 	svc      *Service
 	ctx      context.Context
@@ -102,17 +101,15 @@ type mover struct {
 	from, to string
 	prog     *progress
 
-	// cur is the copy of the current chunk, or nil if this mover has not made one.
 	cur *chunkCopy
-	// maybeSealed is true if the current chunk may be sealed. A sealed chunk cannot unfreeze on its
-	// own.
+	// maybeSealed is true if the source Set may have sealed the current chunk. A sealed chunk stays
+	// frozen until the directory commits or aborts it.
 	maybeSealed bool
-	// frozenAt is when this mover froze the current chunk. It is zero if this mover did not freeze
-	// it.
+	// frozenAt is when this coordinator froze the current chunk, or zero if it did not.
 	frozenAt time.Time
-	// lastActivation is how long the previous chunk's activation took. It serves as an estimate for
-	// the current chunk, because activation is part of the freeze but happens after the commit that
-	// records the freeze duration.
+	// lastActivation is how long the target Set took to activate the previous chunk. A chunk's
+	// freeze duration is recorded before its activation, so this value is added as an estimate of
+	// the remaining time.
 	lastActivation time.Duration
 }
 
@@ -159,7 +156,6 @@ func (v *mover) run() {
 	}
 }
 
-// count determines the migration's total number of keys, for progress reports.
 func (v *mover) count(ctx context.Context) {
 	m, ok := v.move()
 	if !ok {
@@ -194,8 +190,8 @@ func (v *mover) pause(d time.Duration) bool {
 
 func (v *mover) move() (m sets.Move, ok bool) { return v.svc.moveOf(v.id) }
 
-// step performs the migration's next step. retry is true if the caller should back off even though
-// there was no error.
+// step performs the migration's next step. It returns true if the caller should back off even
+// though there was no error.
 func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	switch m.PartState {
 	case sets.PartNone:
@@ -210,8 +206,8 @@ func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	return false, nil
 }
 
-// open copies the next chunk from the source and opens it in the directory. A position is never
-// split between chunks.
+// open reads the next chunk's records from the source Set, and registers the chunk in the
+// directory.
 func (v *mover) open(m *sets.Move) error {
 	v.prog.state("copying")
 	s, err := v.copySlice(m.Left()[0], v.svc.cfg.PartKeys)
@@ -223,7 +219,8 @@ func (v *mover) open(m *sets.Move) error {
 	return v.commitInDirectory(state.OpenPart{Move: v.id, Part: s.part, Range: s.r})
 }
 
-// driveToCommit takes an open chunk from its current state to the commit.
+// driveToCommit copies, freezes, seals and verifies the current chunk, and then commits it in the
+// directory.
 func (v *mover) driveToCommit(m *sets.Move) error {
 	s, err := v.copyOf(m)
 	if err != nil {
@@ -251,8 +248,8 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	if err := v.awaitReleased(s); err != nil {
 		return v.orAbort(s, err)
 	}
-	// A range cannot change once its keys are released, so it can be compared and sealed
-	// concurrently. The commit waits for both.
+	// Once the AllocSvrs have released their keys, the range's records cannot change. Sealing the
+	// chunk and comparing the two Sets' records can therefore run concurrently.
 	err = both(
 		func() error { return v.seal(s) },
 		func() error { return v.syncAndCompare(s) },
@@ -341,7 +338,6 @@ func both(a, b func() error) error {
 	return err
 }
 
-// refusedError reports that a Set rejected a command.
 type refusedError struct {
 	set     string
 	command string
@@ -357,14 +353,12 @@ func (e *refusedError) Error() string {
 	return text
 }
 
-// at calls the AtStep test hook with the name of the next step.
 func (v *mover) at(step string) {
 	if f := v.svc.cfg.AtStep; f != nil {
 		f(step)
 	}
 }
 
-// command commits a command in a Set.
 func (v *mover) command(set string, c state.Command) error {
 	v.at(commandText(c))
 	rep, err := v.svc.commandSet(v.ctx, set, c)
@@ -374,7 +368,6 @@ func (v *mover) command(set string, c state.Command) error {
 	return err
 }
 
-// commitInDirectory commits a command in the directory Set, which this node leads.
 func (v *mover) commitInDirectory(c state.Command) error {
 	v.at(commandText(c))
 	rep, err := v.svc.group.Propose(v.ctx, c)
@@ -409,7 +402,6 @@ func validReason(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), sets.ReasonBytesMax)], "")
 }
 
-// isPermanent reports whether err means that the current chunk can never be committed.
 func isPermanent(err error) bool {
 	if refused := (*refusedError)(nil); errors.As(err, &refused) {
 		return slices.Contains([]state.Refusal{state.RefusedThawed, state.RefusedRange, state.RefusedInvalid, state.RefusedOldPart}, refused.refusal)

@@ -8,8 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The mover aborts a chunk immediately if it can never be committed, and retries after any other
-// error.
 func TestOnlyPermanentErrorsAbortChunk(t *testing.T) {
 	refused := func(r state.Refusal) error { return &refusedError{set: "s2", command: "Import", refusal: r} }
 	for _, tt := range []struct {

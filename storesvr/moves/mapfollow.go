@@ -16,8 +16,7 @@ import (
 
 const (
 	// mapWait is the long-poll timeout of a request to the directory for a newer Set map.
-	mapWait = 10 * time.Second
-	// mapPause is the delay after a failed request to the directory.
+	mapWait  = 10 * time.Second
 	mapPause = 500 * time.Millisecond
 )
 

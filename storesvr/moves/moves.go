@@ -66,10 +66,9 @@ type Service struct {
 	changed *notify.Signal
 	counts  Counts
 
-	// driven holds the progress of each migration that this node coordinates.
 	driven sync.Map
-	// setWaits and setCommands are semaphores that limit the long polls and commands from other
-	// Sets.
+	// setWaits and setCommands are semaphores that limit the concurrent long polls and commands
+	// from other Sets.
 	setWaits, setCommands chan struct{}
 }
 
@@ -114,7 +113,6 @@ func (svc *Service) Duties() []leader.Duty {
 	}
 }
 
-// driver runs the migration tasks of one term of leadership.
 type driver struct {
 	svc *Service
 	ctx context.Context

@@ -20,14 +20,13 @@ type progress struct {
 	phase  string
 	reason string
 	began  time.Time
-	// first is the number of keys that were already migrated when this leader took over. They are
-	// excluded from the rate.
+	// first is the number of keys that had already been migrated when this leader took over. They
+	// are excluded from the reported migration rate.
 	first uint64
 	// total is the estimated number of keys in the migration, or 0 while it is unknown.
 	total uint64
 }
 
-// note applies a change to the progress under its lock.
 func (p *progress) note(change func(*progress)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,7 +96,6 @@ func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveSt
 	return s
 }
 
-// addTo adds the coordinator's progress to a migration's status.
 func (p *progress) addTo(m *sets.Move, s *seqpb.MoveStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// exportRequests returns one page of the request IDs of a range.
 func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportReply, error) {
 	rep := &seqpb.ExportReply{}
 	var log requestlog.Log
@@ -29,9 +28,9 @@ func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportRepl
 	return rep, nil
 }
 
-// copyRequests sends the target the chunk's request IDs that it does not have yet, so that a
-// retried request gets the same numbers there. It runs once before the freeze, which copies most of
-// them, and again after it.
+// copyRequests copies the chunk's request IDs to the target Set, so that a retried request gets the
+// same numbers there. It runs once before the chunk is frozen, and again afterwards for the IDs
+// added meanwhile.
 func (v *mover) copyRequests(s *chunkCopy) error {
 	everExact := false
 	if err := v.svc.group.Read(func(st *state.State) {

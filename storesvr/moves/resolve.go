@@ -15,34 +15,32 @@ import (
 )
 
 const (
-	// commandTimeout limits a call that commits a command in another Set.
 	commandTimeout = 3 * time.Second
-	// verdictAfter is how long a chunk may stay sealed or importing before this Set polls the
-	// directory for the decision, in case the coordinator has failed.
+	// verdictAfter is how long a Set waits for the coordinator to finish a migration chunk. After
+	// that the coordinator may have failed, so the Set asks the directory whether the chunk was
+	// committed or aborted.
 	verdictAfter = 500 * time.Millisecond
 	// stepMin is the shortest delay before a deadline is checked again.
 	stepMin = time.Millisecond
 )
 
-// partID identifies a chunk of which this Set is the source or the target.
 type partID struct {
-	move sets.MoveID
-	part sets.Part
-	// phase is the phase in which the chunk is waiting.
+	move  sets.MoveID
+	part  sets.Part
 	phase string
 }
 
-// pendingChunk is a chunk that is waiting for its next step.
+// pendingChunk is a migration chunk of this Set that is waiting for the coordinator's next step.
 type pendingChunk struct {
 	partID
-	// frozen is true if the chunk may unfreeze on a timeout; otherwise it needs the directory's
-	// decision. source is true if this Set is the chunk's source.
+	// The frozen flag is set if this Set may unfreeze the chunk after a timeout, without asking the
+	// directory. The source flag is set if the chunk is migrating out of this Set.
 	frozen, source bool
 }
 
-// resolveParts ensures that no chunk stalls forever. It unfreezes a chunk that has been frozen for
-// too long, and polls the directory for the decision on a sealed or importing chunk. The timers are
-// local to this leader, so a new leader waits the full time again, which is safe.
+// resolveParts ensures that no migration chunk stalls forever. It unfreezes a chunk that has been
+// frozen for too long. For a chunk that is sealed or being imported, it asks the directory whether
+// to commit or abort. The timers are not replicated, so a new leader simply restarts them.
 func (d *driver) resolveParts() {
 	due := map[partID]time.Time{}
 	timer := time.NewTimer(time.Hour)
@@ -98,7 +96,6 @@ func (d *driver) pendingChunks() (out []pendingChunk) {
 	return out
 }
 
-// resolve unfreezes a stalled chunk, or applies the directory's decision if there is one.
 func (d *driver) resolve(s pendingChunk) {
 	log := d.log.With(zap.Uint64("move", uint64(s.move)), zap.Uint32("part", uint32(s.part)))
 	var c state.Command
@@ -125,8 +122,8 @@ func (d *driver) resolve(s pendingChunk) {
 	}
 }
 
-// verdictCommand returns the command with which this Set applies the directory's decision, or nil
-// if there is nothing to apply yet.
+// verdictCommand returns the command that carries out the directory's commit or abort decision in
+// this Set, or nil if there is nothing to do yet.
 func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 	switch v {
 	case sets.VerdictCommitted.String():
@@ -140,8 +137,8 @@ func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 		}
 		return state.Discard{Move: s.move, Part: s.part}
 	case sets.VerdictOver.String():
-		// A chunk never ends without the source's acknowledgement, so only a target can still be
-		// waiting.
+		// The directory ends a chunk only after the source Set has acknowledged the outcome, so
+		// only the target Set can have work left.
 		if !s.source {
 			return state.Discard{Move: s.move, Part: s.part}
 		}
@@ -162,7 +159,6 @@ func (d *driver) installMap(p sets.Published) bool {
 	return err == nil && rep.Refusal == state.OK
 }
 
-// verdict requests the decision for a chunk from the directory Set.
 func (d *driver) verdict(move sets.MoveID, part sets.Part) (v string, p sets.Published, err error) {
 	svc := d.svc
 	q := &seqpb.VerdictRequest{ClusterId: svc.clusterID(), Move: uint64(move), Part: uint32(part)}

@@ -31,14 +31,14 @@ const (
 	// on its size.
 	exportMax      = 16 << 10
 	exportBytesMax = 2 << 20
-	// countMax is how many keys are counted at once.
+	// countMax is the number of keys counted per request.
 	countMax = 64 << 10
 )
 
 var _ seqpb.Sets = (*Service)(nil)
 
-// Directory returns the published part of the directory and the user list. It waits until either is
-// newer than the caller's version, or until the requested wait has elapsed.
+// Directory returns the Set map and the user list. It waits until either is newer than the caller's
+// version, or until the requested wait has elapsed.
 func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.DirectoryReply, error) { return &seqpb.DirectoryReply{Refusal: r}, nil }
 	if q.Cluster != svc.cfg.Cluster {
@@ -88,7 +88,6 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	}
 }
 
-// checkSet refuses what is meant for another cluster or Set.
 func (svc *Service) checkSet(clusterID, set string) *seqpb.Refusal {
 	if r := svc.leader.CheckCluster(clusterID); r != nil {
 		return r
@@ -150,9 +149,9 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	return nil, status.Invalid("a %T is not a command of a move", c)
 }
 
-// PartState returns this Set's state of a migration. If the request sets a wait, it returns once
-// all sessions have released the frozen range or the wait has elapsed. A Local request describes
-// only this store, and followers serve it too.
+// PartState returns the state of a migration in this Set. If the request sets a wait, it returns
+// once all AllocSvrs have released the frozen range or the wait has elapsed. If q.Local is set, it
+// describes only this store, which need not be the leader.
 func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.PartStateReply, error) { return &seqpb.PartStateReply{Refusal: r}, nil }
 	if q.Local {
@@ -200,7 +199,6 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 	}
 }
 
-// self returns this store's ID, versions and free disk space.
 func (svc *Service) self() *seqpb.PartStateReply {
 	return &seqpb.PartStateReply{
 		Version: state.MovesVersion, Store: svc.cfg.Self.ID, FreeBytes: svc.freeBytes(),
@@ -254,8 +252,9 @@ func (svc *Service) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqp
 	return rep, err
 }
 
-// Export returns records in the form in which the target imports them. The read is linearizable,
-// and the records no longer change once the range is frozen and released.
+// Export returns a page of records for the target Set of a migration to import. The read is
+// linearizable. The records no longer change once the range is frozen and the AllocSvrs have
+// released its keys.
 func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.ExportReply, error) { return &seqpb.ExportReply{Refusal: r}, nil }
 	r, after, err := exportRange(q)
@@ -328,7 +327,6 @@ func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, l
 	return rep, out, nil
 }
 
-// countKeys counts one page.
 func (svc *Service) countKeys(r sets.Range, after terms.Key) (*seqpb.ExportReply, error) {
 	page, err := svc.group.Scan(disk.Filter{Within: &r}, after, countMax)
 	if err != nil {
@@ -347,5 +345,4 @@ func exportBytes(e *state.KeyedRecord) int {
 	return record + gap*len(e.Gaps)
 }
 
-// commandText names a command for logs and reasons.
 func commandText(c state.Command) string { return fmt.Sprintf("%T", c)[len("state."):] }

@@ -26,9 +26,8 @@ const (
 
 // client calls the stores of any Set, including this one, and looks up their addresses.
 type client struct {
-	cfg   Config
-	group *raftnode.Group
-	// others caches the connections to stores.
+	cfg    Config
+	group  *raftnode.Group
 	others *leaderconn.Conns[Conn]
 }
 
@@ -40,7 +39,6 @@ func askSet[R refusable](ctx context.Context, c *client, set string, timeout tim
 	return askAt(ctx, c, set, c.Addresses(set), timeout, call)
 }
 
-// askAt is like askSet, but takes the Set's store addresses as an argument.
 func askAt[R refusable](ctx context.Context, c *client, set string, addrs []string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (r R, err error) {
 	refusal, err := c.others.Call(addrs, true, func(to Conn) (_ *seqpb.Refusal, err error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -87,12 +85,13 @@ func (c *client) Addresses(set string) (addrs []string) {
 	return addrs
 }
 
-// ownStore is this store, called without a connection.
+// ownStore implements Conn by calling this store directly.
 type ownStore struct{ *Service }
 
 func (ownStore) Close() error { return nil }
 
-// Home is the name of the Set that has the directory; "" if it is not known yet.
+// Home returns the name of the Set that holds the cluster's directory, or "" if it is not known
+// yet.
 func (c *client) Home() (home string) {
 	_ = c.group.Read(func(st *state.State) { home = st.Meta.Published.Home })
 	return home
@@ -104,7 +103,6 @@ func (c *client) HasDirectory() (yes bool) {
 	return yes
 }
 
-// commandSet commits a command in a Set, which may be this one.
 func (c *client) commandSet(ctx context.Context, set string, cmd state.Command) (state.Reply, error) {
 	q := &seqpb.SetCommandRequest{ClusterId: c.clusterID(), Set: set, Command: codec.EncodeCommand(nil, cmd)}
 	rep, err := askSet(ctx, c, set, commandTimeout, func(ctx context.Context, to Conn) (*seqpb.SetCommandReply, error) { return to.Command(ctx, q) })
@@ -171,7 +169,8 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	case err != nil:
 		return nil
 	case code == seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		// An older store does not support Local requests, so report it with migration protocol 0.
+		// A follower of an older release rejects Local requests as "not leader", so report that
+		// store with migration protocol version 0.
 		return &seqpb.PartStateReply{Store: addr}
 	case code != seqpb.RefusalCode_REFUSAL_NONE:
 		return nil
@@ -195,12 +194,12 @@ func (c *client) countRanges(ctx context.Context, set string, ranges []sets.Rang
 }
 
 // pages iterates over the pages of an export until the last page or an error. The caller may modify
-// q between pages.
+// the request between pages.
 func (c *client) pages(ctx context.Context, set string, q *seqpb.ExportRequest) iter.Seq2[*seqpb.ExportReply, error] {
 	return func(yield func(*seqpb.ExportReply, error) bool) {
 		q.ClusterId, q.Set = c.clusterID(), set
 		for {
-			page := *q // copy q, because an abandoned earlier call may still read its request
+			page := *q // copy the request, because an earlier call that timed out may still be reading it
 			rep, err := askSet(ctx, c, set, exportTimeout, func(ctx context.Context, to Conn) (*seqpb.ExportReply, error) { return to.Export(ctx, &page) })
 			if !yield(rep, err) || err != nil || rep.Done {
 				return

@@ -62,9 +62,9 @@ const (
 	diskBytesPerKey = 256
 )
 
-// checkMove verifies that both Sets have a quorum, and that every responding store of the target
-// supports the migration protocol and has enough disk space. It counts keys only for moveCountMax,
-// except in a dry run, which counts them all. Stores that do not respond are ignored.
+// checkMove verifies that both Sets have a quorum, and that the target's reachable stores support
+// the migration protocol and have enough disk space. To estimate the space, it counts keys for at
+// most moveCountMax. A dry run counts all keys.
 func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range) (keys uint64, err error) {
 	from, err := svc.CheckQuorum(ctx, q.From, svc.Addresses(q.From))
 	if err != nil {
@@ -110,8 +110,8 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	return keys, nil
 }
 
-// checkLost rejects abandoning a target Set that still responds, or to which the current chunk is
-// already committed.
+// checkLost verifies an operator's claim that a migration's target Set is lost. It returns an error
+// if that Set still responds, or already owns the current chunk.
 func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	switch {
@@ -126,15 +126,14 @@ func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	return nil
 }
 
-// committed returns the error for abandoning a target Set that already owns the current chunk.
 func committed(m *sets.Move) error {
 	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or restore it from a backup", m.ID, m.PartRange, m.To)
 }
 
-// endWithoutTarget ends a migration whose current chunk was aborted, with only the source's
-// acknowledgement. Skipping the target is safe: the map never assigned it the range, so it cannot
-// activate the chunk. If it returns and polls for the decision, it learns that the chunk was
-// aborted or is over.
+// endWithoutTarget ends an aborted migration without waiting for the lost target Set to
+// acknowledge. This is safe because the Set map never assigned the chunk to the target, so the
+// target cannot serve it. If the target comes back, it learns from the directory that it must
+// discard the chunk.
 func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	if !ok || m.Over() {

@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// sweepAfter is how long the Set's ranges must stay unchanged before a sweep, so that sweeping
-	// does not compete with a migration.
+	// sweepAfter is how long the Set's ranges must stay unchanged before records that have migrated
+	// away are deleted, so that the deletion does not compete with a migration.
 	sweepAfter = 5 * time.Second
-	// sweepPage is how many keys one Sweep command deletes. sweepPause follows each command.
+	// sweepPage is how many keys one Sweep command deletes, and sweepPause is the delay between
+	// commands.
 	sweepPage  = 1024
 	sweepPause = 50 * time.Millisecond
 	sweepRetry = time.Second
@@ -58,7 +59,8 @@ func (d *driver) sweepLoop() {
 	}
 }
 
-// sweepable returns the ranges that the Set owns, and whether no chunk is being imported.
+// sweepable returns the ranges that the Set owns. Its second result is false while a migration
+// chunk is being imported.
 func (d *driver) sweepable() (own []sets.Range, idle bool) {
 	idle = true
 	_ = d.svc.group.Read(func(st *state.State) {

@@ -6,18 +6,19 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// usefulShare is the largest share of the load difference between two sessions that one move may
-// transfer. A larger move would only swap their roles.
+// usefulShare limits the weight of a moved section, as a fraction of the load difference between
+// its old and new owner. Moving a heavier section would only reverse the imbalance.
 const usefulShare = 0.9
 
-// keysPerSecond scales the delay before balancing: each keysPerSecond keys on the most loaded
-// session add one second. Every moved key costs a range reservation and may delay its callers.
+// keysPerSecond sets how long an imbalance must last before it is corrected: one extra second for
+// every keysPerSecond keys on the most loaded session. Moving a key is costly, because the new
+// owner must reserve a range for it.
 const keysPerSecond = 2000
 
 // balance moves sections from the most loaded to the least loaded session, with few moves. Only one
-// session at a time hands over sections with keys. It pauses between sections so that the next
-// owner can reserve ranges for the new keys, and several concurrent sources would fill those
-// pauses.
+// session at a time hands over sections that have keys. That session pauses between sections so
+// that the new owner can reserve ranges for the keys, and concurrent senders would leave it no time
+// to do so.
 func (p *plan) balance() {
 	if !p.heard || !p.uneven() || !p.worthBalancing() {
 		return
@@ -27,7 +28,7 @@ func (p *plan) balance() {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
 		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
-			return // the remaining excess is on sessions that must wait their turn
+			return // the load is even enough, or the overloaded sessions must wait for another session's handovers
 		}
 		sec := p.closest(from, to, gap)
 		if sec < 0 {
@@ -57,16 +58,17 @@ func (p *plan) giver() terms.SessionID {
 	return 0
 }
 
-// Uneven reports whether the load differs enough to start balancing if the difference persists. The
-// caller measures how long it has persisted; see Input.UnevenFor.
+// Uneven reports whether the load imbalance exceeds the threshold for balancing. The caller
+// measures how long this lasts, and passes the duration in Input.UnevenFor.
 func Uneven(in Input) bool {
 	p := newPlan(&in)
 	return p.heard && p.uneven()
 }
 
-// worthBalancing reports whether an imbalance has lasted long enough to justify moving keys. The
-// required time grows with the number of keys, because the imbalance may be a burst or an effect of
-// heartbeat timing. A session with far fewer sections has just joined, so it does not wait.
+// worthBalancing reports whether an imbalance has lasted long enough to justify moving keys, since
+// a short one may be a burst or a measurement artifact. The more keys there are, the longer it must
+// last. There is no wait if one session has far fewer sections, because that session has just
+// joined.
 func (p *plan) worthBalancing() bool {
 	from, to := p.most(nil), p.least()
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
@@ -76,7 +78,6 @@ func (p *plan) worthBalancing() bool {
 	return p.in.UnevenFor >= min(patience, p.limits.PatienceMax)
 }
 
-// uneven reports whether the load difference exceeds the applicable threshold.
 func (p *plan) uneven() bool {
 	from, to := p.most(nil), p.least()
 	if from == 0 {
@@ -89,7 +90,6 @@ func (p *plan) uneven() bool {
 	return gap > p.limits.Threshold*p.mean() && gap > p.limits.MinWeight
 }
 
-// mean returns the average load of the sessions that may own sections.
 func (p *plan) mean() float64 {
 	var sum float64
 	n := 0
@@ -102,8 +102,8 @@ func (p *plan) mean() float64 {
 	return sum / float64(max(n, 1))
 }
 
-// most returns the most loaded session that is not in except, or 0 if there is none. Ties go to the
-// lowest ID. Draining and leaving sessions are excluded.
+// most returns the most loaded session, or 0 if there is none. It skips the given exceptions, and
+// draining or leaving sessions. Ties go to the lowest ID.
 func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	var most terms.SessionID
 	for _, id := range p.eligible() {
@@ -114,11 +114,13 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// closest returns the section of from whose move best evens out the two loads: the heaviest that
-// weighs at most half the difference, or else the lightest that still helps. It returns -1 if no
-// move helps. If the target has fewer sections, it gets the next section that fits, regardless of
-// weight, so that it receives its share of busy, idle and future keys. Otherwise idle sections are
-// not moved, because that would not reduce any load.
+// closest picks the section whose move best evens out the load of two sessions, or returns -1 if no
+// move helps. It prefers the heaviest section that weighs at most half the difference, and
+// otherwise the lightest that still reduces it.
+//
+// If the receiving session has fewer sections, it gets the first section within that half, so that
+// it ends up with a mix of busy and idle sections. Otherwise idle sections are never moved, because
+// that would not reduce any load.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1
@@ -146,16 +148,16 @@ func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	return over
 }
 
-// cooling reports whether a section moved too recently to move again. The cool-down protects warm
-// keys, so idle sections are exempt, which helps when the nodes of a new cluster join one after
-// another.
+// cooling reports whether a section moved too recently to move again. Idle sections are exempt,
+// because they have no in-memory keys to lose. That lets a new cluster rebalance quickly as its
+// nodes join.
 func (p *plan) cooling(s *Section) bool {
 	return !p.in.Force && !s.idle() && s.MovedAt != 0 && p.in.Now < s.MovedAt+p.limits.CoolDown
 }
 
-// strideOf returns a step that visits each of n sections once and keeps the visited sections evenly
-// spread at all times. It is derived from the golden ratio. The spread matters because adjacent
-// uids are in adjacent sections, and a new cluster has keys only in the first ones.
+// strideOf returns a step size for iterating over n sections, such that each is visited once and
+// consecutive visits are far apart. It is derived from the golden ratio. A new cluster has keys
+// only in its first sections, so picking sections in order would put all its load on one node.
 func strideOf(n int) int {
 	stride := max(1, int(float64(n)*0.618034))
 	for gcd(stride, n) > 1 {

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A session that hands over keys pauses between sections, so that the next owner can reserve ranges
-// for them. Several concurrent sources would leave the next owner no time.
+// A session pauses between handovers so that the new owner can reserve ranges for the keys. Several
+// sessions handing over at once would leave the new owner no time for that.
 func TestOnlyOneSessionHandsOverKeysAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
@@ -124,7 +124,6 @@ func TestBalancingSkipsSectionsInCoolDown(t *testing.T) {
 	}
 }
 
-// loadFirstSections puts the same load on each of the given number of leading sections.
 func (c *cluster) loadFirstSections(sections int) {
 	for i := range c.in.Sections[:sections] {
 		c.in.Sections[i].Keys, c.in.Sections[i].Rate = 256, 300
@@ -202,8 +201,9 @@ func TestWarmSectionsMoveOnlyForSustainedImbalance(t *testing.T) {
 	}
 }
 
-// Nodes that return in quick succession skip the busy sections that are cooling down.
-// They must still get their share: of sections at once, and of load after the cool-down.
+// When nodes restart in quick succession, the busy sections have moved too recently to move again.
+// Each restarted node must still get its share of sections at once, and its share of the load after
+// the cool-down.
 func TestReturningNodesGetTheirShare(t *testing.T) {
 	for _, rate := range []float64{50, 5000} {
 		c := newCluster(1024, 1, 2, 3)

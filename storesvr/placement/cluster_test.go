@@ -10,7 +10,7 @@ import (
 // cluster simulates a leader that carries out plans.
 type cluster struct {
 	in    Input
-	moved []int // per section, how often its owner changed
+	moved []int // the number of owner changes of each section
 }
 
 func newCluster(sections int, sessions ...terms.SessionID) *cluster {
@@ -33,7 +33,6 @@ func (c *cluster) session(id terms.SessionID) *Session {
 	return &c.in.Sessions[i]
 }
 
-// lose expires a session and frees its sections.
 func (c *cluster) lose(id terms.SessionID) {
 	c.in.Sessions = slices.DeleteFunc(c.in.Sessions, func(s Session) bool { return s.ID == id })
 	for i := range c.in.Sections {
@@ -66,8 +65,8 @@ func (c *cluster) finish() {
 	}
 }
 
-// settle repeatedly plans and carries out moves until none remain. It returns the number of
-// handovers of owned sections.
+// settle plans and carries out moves until none remain. It returns the number of moves, not
+// counting assignments of unowned sections.
 func (c *cluster) settle(t interface{ Fatalf(string, ...any) }) int {
 	total := 0
 	for range 1000 {

@@ -3,13 +3,13 @@ package placement
 import "time"
 
 const (
-	// holdOffFirst is how long a node is avoided after its second loss within flapWindow. The time
-	// doubles with each further loss, up to holdOffMax.
+	// holdOffFirst is how long a node gets no sections after its lease expires for the second time
+	// within flapWindow. The time doubles with each further expiry, up to holdOffMax.
 	holdOffFirst = 10 * time.Second
 	holdOffMax   = 5 * time.Minute
 	flapWindow   = 10 * time.Minute
-	// flapNodesMax limits the number of tracked nodes. Beyond it, the node with the oldest loss is
-	// dropped.
+	// flapNodesMax limits the number of tracked nodes. At the limit, the node whose last lease
+	// expiry is oldest is forgotten.
 	flapNodesMax = 1024
 )
 
@@ -38,8 +38,8 @@ func (f *Flaps) Lost(node string, now time.Duration) {
 	f.nodes[node] = flap{losses: n.losses + 1, last: now}
 }
 
-// HoldOff reports whether the node should currently receive no sections, provided that other nodes
-// can take them.
+// HoldOff reports whether the node has failed so often recently that sections should go to other
+// nodes if possible.
 func (f *Flaps) HoldOff(node string, now time.Duration) bool {
 	n := f.nodes[node]
 	if n.losses < 2 {

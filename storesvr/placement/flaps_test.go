@@ -38,7 +38,8 @@ func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
 			c.in.Now += 1500 * time.Millisecond
 		}
 	}
-	// Without the hold-off, each of the 50 losses would move up to 256 sections twice.
+	// If the flapping node were not avoided, each of its 50 failures would move up to 256 sections
+	// twice.
 	if most := 1024; moves > most {
 		t.Errorf("%d owner changes in 5 minutes of flapping, want at most %d", moves, most)
 	}

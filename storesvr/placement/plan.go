@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Each KeysPerUnit keys, and each RatePerUnit allocations per second, add one to a section's
-// weight.
+// A section's weight increases by one for every KeysPerUnit keys, and for every RatePerUnit
+// allocations per second.
 const (
 	KeysPerUnit = 1000
 	RatePerUnit = 100
@@ -57,18 +57,20 @@ func (s *Session) rank() int {
 	return 0
 }
 
-// heldOff is the highest rank that a responsive session can have.
+// heldOff is the rank of a session that is responsive but has recently failed repeatedly. Only
+// unresponsive sessions have a higher, and so worse, rank.
 const heldOff = 1
 
 // Section is one section; its index in Input.Sections is its number.
 type Section struct {
-	// Owner is 0 if the section is unowned. In that case Last is the session that just released it,
-	// if known.
+	// Owner is the owning session, or 0 if there is none. For an unowned section, Last is its
+	// previous owner, if known.
 	Owner, Last terms.SessionID
 	// Moving is true while a handover is in progress. To is its target, or 0 if it has none.
 	Moving bool
 	To     terms.SessionID
-	// Keys and Rate are the last measured number of held keys and allocations per second.
+	// Keys is the number of the section's keys in its owner's memory, and Rate is its allocations
+	// per second, both as last measured.
 	Keys uint64
 	Rate float64
 	// MovedAt is when the section was last handed over between owners, or 0 if it never was.
@@ -76,7 +78,6 @@ type Section struct {
 	MovedAt time.Duration
 }
 
-// idle reports whether the section has no keys and no allocations.
 func (s *Section) idle() bool { return s.Keys == 0 && !(s.Rate > 0) }
 
 // weight returns the cost of serving the section. An idle section weighs 1.
@@ -96,7 +97,8 @@ type Limits struct {
 	// times the mean load, and by more than MinWeight.
 	Threshold float64
 	MinWeight float64
-	// Fine is the fraction of the mean load at which balancing stops once it has started.
+	// Fine is the load difference, as a fraction of the mean load, at which balancing stops once it
+	// has started.
 	Fine float64
 	// CoolDown is how long a section with keys is exempt from balancing after it has moved.
 	CoolDown time.Duration
@@ -130,14 +132,14 @@ type Input struct {
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing means that an earlier plan started balancing and has not finished, so the finer
-	// threshold applies. Set it if the last plan had Balance moves, or had none while moves were
-	// still in progress.
+	// Balancing means that balancing is in progress, so Limits.Fine applies instead of
+	// Limits.Threshold. Set it if the previous plan had Balance moves, and keep it set until those
+	// moves have finished.
 	Balancing bool
-	// UnevenFor is how long Uneven has continuously returned true.
+	// UnevenFor is how long calls to Uneven have continuously returned true.
 	UnevenFor time.Duration
-	// Force requests an operator's rebalance, which ignores the threshold and the cool-down. The
-	// limit on concurrent moves still applies.
+	// Force is set when an operator requests a rebalance, which ignores the threshold and the
+	// cool-down. The limit on concurrent moves still applies.
 	Force bool
 }
 
@@ -145,9 +147,10 @@ type Input struct {
 type Reason uint8
 
 const (
-	// Unowned assigns a section that has no owner. From is 0, and To is never 0.
+	// Unowned is the reason for assigning a section that has no owner. Move.From is 0, and Move.To
+	// is never 0.
 	Unowned Reason = iota + 1
-	// Empty moves a section off an owner that is draining or leaving.
+	// Empty is the reason for moving a section off an owner that is draining or leaving.
 	Empty
 	// Retarget redirects a handover in progress whose target can no longer take the section.
 	Retarget
@@ -155,8 +158,8 @@ const (
 	Balance
 )
 
-// Move gives a section to a session. If From is 0, the section is simply assigned. Otherwise the
-// owner must release it, and it goes to To, or becomes unowned if To is 0.
+// Move transfers a section from one session (From) to another (To). From is 0 if the section is
+// unowned. To is 0 if the owner must release the section without a successor.
 type Move struct {
 	Section  terms.Section
 	From, To terms.SessionID
@@ -174,25 +177,22 @@ func Plan(in Input) []Move {
 	return p.moves
 }
 
-// plan is one run of Plan.
 type plan struct {
 	in     *Input
 	limits Limits
 	byID   map[terms.SessionID]*Session
-	// load is the weight that each session has or is about to get.
+	// load is each session's total section weight, as it will be once all moves have finished.
 	load map[terms.SessionID]float64
-	// count and keys are the numbers of sections and keys that each session has or is about to get.
+	// Each session's numbers of sections and keys, as they will be once all moves have finished.
 	count map[terms.SessionID]int
 	keys  map[terms.SessionID]uint64
-	// candidates lists, by ascending ID, the sessions that may receive sections. They all have the
-	// same rank.
+	// candidates lists the most suitable sessions to receive sections, in order of ID.
 	candidates []terms.SessionID
-	// heard is true if the candidates are responsive. If they are not, sections that are being
-	// served stay with their owners.
-	heard bool
-	// stride is the result of strideOf for the number of sections.
+	// heard is true if the sessions that may receive sections are responsive. Otherwise, sections
+	// that are being served stay with their owners.
+	heard  bool
 	stride int
-	// planned marks the sections that already appear in moves.
+	// planned marks the sections for which this plan already has a move.
 	planned []bool
 	// budget is how many more sections may start to move.
 	budget int
@@ -230,7 +230,8 @@ func newPlan(in *Input) *plan {
 	return p
 }
 
-// best returns the eligible sessions that have the lowest rank, and whether they are responsive.
+// best returns the most suitable sessions to receive sections, and whether those sessions are
+// responsive.
 func (p *plan) best() (out []terms.SessionID, heard bool) {
 	lowest := math.MaxInt
 	for _, id := range p.eligible() {
@@ -255,8 +256,8 @@ func (p *plan) eligible() []terms.SessionID {
 	return out
 }
 
-// lastOrLeast returns a section's last owner if it is a candidate, because it still has the
-// section's state. Otherwise it returns the least loaded candidate.
+// lastOrLeast prefers a section's previous owner, which still has the section's state in memory. If
+// that session may not receive sections, it returns the least loaded session that may.
 func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	if slices.Contains(p.candidates, last) {
 		return last
@@ -264,7 +265,8 @@ func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	return p.least()
 }
 
-// least returns the least loaded candidate, or 0 if there is none. Ties go to the lowest ID.
+// least returns the least loaded session that may receive sections, or 0 if there is none. Ties go
+// to the lowest ID.
 func (p *plan) least() terms.SessionID {
 	var least terms.SessionID
 	for _, id := range p.candidates {
@@ -321,11 +323,12 @@ func (p *plan) assignUnowned() {
 	}
 }
 
-// retarget chooses a new target for each handover whose target has ended, is silent, or is draining
-// or leaving. These sections are already moving, so MovingMax does not apply. The new target may be
-// the current owner, which then gets the section back under a new epoch. An absent target is kept,
-// because it often reconnects quickly, as after a restart; if it is still absent when the owner
-// releases the section, the section becomes unowned.
+// retarget chooses a new target for each handover whose target has ended, has overdue heartbeats,
+// or is draining or leaving. These sections are already moving, so MovingMax does not apply. The
+// new target may be the current owner, which then gets the section back under a new epoch.
+//
+// A disconnected target is kept, because it often reconnects quickly. If it is still disconnected
+// when the owner releases the section, the section becomes unowned.
 func (p *plan) retarget() {
 	for _, sec := range p.selectSections(func(s *Section) bool { return s.Owner != 0 && s.Moving }) {
 		s := &p.in.Sections[sec]

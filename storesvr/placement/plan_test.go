@@ -166,8 +166,8 @@ func TestUnownedSectionsPreferResponsiveNodes(t *testing.T) {
 		to   terms.SessionID
 		then func(*Session)
 	}{
-		{4, func(s *Session) { s.Contact = Silent }}, // session 3 is next: it is held off but responsive
-		{3, func(s *Session) { s.Contact = Absent }}, // sessions 2 and 4 are next: they are silent but attached
+		{4, func(s *Session) { s.Contact = Silent }}, // session 3 is chosen next: it failed recently but is responsive
+		{3, func(s *Session) { s.Contact = Absent }}, // sessions 2 and 4 are chosen next: they are connected, with overdue heartbeats
 	} {
 		for _, m := range Plan(c.in) {
 			if m.To != step.to {
@@ -277,7 +277,7 @@ func TestPlanConvergesForRandomClusters(t *testing.T) {
 
 		c.finish()
 		c.in.Now += c.in.Limits.CoolDown
-		for i := range c.in.Sections { // free the sections whose owner does not exist
+		for i := range c.in.Sections {
 			if s := &c.in.Sections[i]; s.Owner > terms.SessionID(n) {
 				s.Owner = 0
 			}

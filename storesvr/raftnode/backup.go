@@ -52,7 +52,6 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 	return made, r, nil
 }
 
-// proposeNoop commits a command that changes nothing.
 func (g *Group) proposeNoop(ctx context.Context) error {
 	var self state.StoreNode
 	if err := g.Read(func(st *state.State) { self = st.Meta.Stores[g.cfg.ID] }); err != nil {
@@ -63,8 +62,9 @@ func (g *Group) proposeNoop(ctx context.Context) error {
 }
 
 // Salvage writes a snapshot of a stopped node's state with its whole log applied, including entries
-// that may not have been committed. It leaves dir unchanged. scratch must be an empty directory
-// with space for a copy of the state. made is the time at which the last entry was written.
+// that may not have been committed. It leaves dir unchanged. The scratch directory must be empty
+// and have space for a copy of the state. Salvage returns the time at which the last entry was
+// written.
 func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	return withReplayed(dir, scratch, func(st *state.State, keys *disk.Store) error {
 		view, err := keys.Snapshot(st.Applied, &st.Meta)
@@ -77,7 +77,8 @@ func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	})
 }
 
-// VerifyReplayed verifies the state that Salvage would write, in a temporary copy.
+// VerifyReplayed applies a stopped node's whole log to a temporary copy of its state, and verifies
+// the result.
 func VerifyReplayed(dir string) (rep disk.Report, err error) {
 	scratch, err := os.MkdirTemp("", "seqsvr-verify-")
 	if err != nil {
@@ -92,8 +93,8 @@ func VerifyReplayed(dir string) (rep disk.Report, err error) {
 	return disk.VerifyState(scratch)
 }
 
-// withReplayed copies a stopped node's state to scratch, applies the node's whole log to the copy,
-// and passes the result to use.
+// withReplayed copies a stopped node's state to the scratch directory, applies the node's whole log
+// to the copy, and passes the result to the callback.
 func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {
@@ -127,7 +128,8 @@ func salvage(dir, scratch string, use func(*state.State, *disk.Store) error) (ma
 	return made, use(st, keys)
 }
 
-// loadNewest loads the stored state, or the newest snapshot if the node died before installing it.
+// loadNewest loads the state file, or the newest snapshot if the node died before it could install
+// that snapshot.
 func loadNewest(dir string, keys *disk.Store) (*state.State, error) {
 	st := state.New(keys)
 	applied, meta, err := keys.Load()

@@ -21,7 +21,7 @@ type idleFSM struct{ raft.FSM }
 
 func (idleFSM) Apply(*raft.Log) any { return nil }
 
-// bareRaft starts three synced replicas on loopback, and returns the leader.
+// bareRaft starts three Raft nodes on loopback that fsync their logs, and returns the leader.
 func bareRaft(b *testing.B) *raft.Raft {
 	check := func(err error) {
 		if err != nil {
@@ -49,8 +49,9 @@ func bareRaft(b *testing.B) *raft.Raft {
 	return nodes[0]
 }
 
-// BenchmarkBareRaft measures the lowest possible cost of allocating on cold keys. It commits the
-// keys of 64 callers, split among the AllocSvrs, with no state machine, RPC or client.
+// BenchmarkBareRaft measures Raft alone, with no state machine, RPC or client, as a lower bound on
+// the cost of allocating for keys that are not in memory. Each simulated AllocSvr commits one batch
+// at a time, with its share of 64 callers' keys.
 func BenchmarkBareRaft(b *testing.B) {
 	const callers, bytesPerKey = 64, 24
 	lead := bareRaft(b)

@@ -34,25 +34,23 @@ import (
 // leader to contact them.
 
 const (
-	// bootstrapIndex is the index of the log entry that lists the initial members.
-	bootstrapIndex = 1
-	// bootstrapPollInterval is the pause between two rounds of polling the initial members.
+	bootstrapIndex        = 1
 	bootstrapPollInterval = 100 * time.Millisecond
 	// pollsBeforeWarning is the number of polling rounds that pass without a warning, since nodes
 	// do not start at the same moment.
 	pollsBeforeWarning = 20
-	// peerRetryInterval is the pause between two attempts to reach a member.
-	peerRetryInterval = time.Second
-	// generationInterval is how often a running node creates a new generation token. A copy of its
-	// directory that is younger than this may not be detected as stale.
+	peerRetryInterval  = time.Second
+	// generationInterval is how often a running node writes a new generation token, by which peers
+	// detect a restart from an old copy of its data. A copy that is younger than this interval may
+	// go undetected.
 	generationInterval = time.Minute
 )
 
-// FoundClosed reports whether the Set must start closed. The setting of a single initial member is
-// enough, because that member may be the only one that knows of an earlier cluster's backups.
+// FoundClosed reports whether the Set must be bootstrapped as closed, so that it serves nothing
+// until it is restored. It is enough for one initial member to request this, because the others may
+// not know that backups of an earlier cluster exist.
 func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
 
-// firstMembers returns the initial members, sorted by ID.
 func (h *host) firstMembers() (c raft.Configuration) {
 	for _, p := range h.cfg.Peers {
 		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(p.ID), Address: raft.ServerAddress(p.RaftAddr)})
@@ -73,7 +71,7 @@ func (h *host) runPeerExchange() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // peers record the token only once the node is no longer idle
+			clear(met) // resend the generation token, because peers ignored it before this node joined
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle
@@ -126,7 +124,7 @@ func (h *host) awaitBootstrap() {
 }
 
 // pollInitialMembers returns the reason why the Set cannot be bootstrapped yet, or "" if all
-// initial members report that they are empty.
+// initial members report that they have no data.
 func (h *host) pollInitialMembers() string {
 	all := h.firstMembers().Servers
 	own := h.founders()
@@ -156,8 +154,9 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 	return ""
 }
 
-// bootstrap installs the initial members as the configuration of a new group. If the node dies
-// halfway, its next start polls the members again. It may already vote then, which is safe.
+// bootstrap installs the initial members as the configuration of a new Raft group. It first records
+// that the node may vote. A crash between the two steps is safe, and the next start polls the
+// members again.
 func (h *host) bootstrap() error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
 		return err

@@ -2,15 +2,16 @@ package raftnode
 
 import "github.com/hashicorp/raft"
 
-// CaughtUp reports whether this follower has applied every command that was committed
-// when it first heard from a leader after its start.
+// CaughtUp reports whether this follower has applied all commands up to the first commit index that
+// a leader has sent it since it started.
 func (g *Group) CaughtUp() bool {
 	committed := g.newcomer.FirstCommit.Load()
 	if committed == 0 || g.raft.AppliedIndex() < committed {
 		return false
 	}
-	// Raft counts an entry as applied as soon as it is queued, while the state's applied index
-	// advances only on commands. So check that no command lies between the two.
+	// Raft's applied index includes entries that are only queued, and the state machine's index
+	// omits entries that are not commands. The node has caught up if no command lies between the
+	// state machine's index and the commit index.
 	applied, _ := g.fsm.progress()
 	for i := committed; i > applied; i-- {
 		var entry raft.Log

@@ -33,8 +33,7 @@ import (
 // divergence.
 
 const (
-	// One page of comparePage keys is compared per compareEvery, which covers ten million keys in
-	// less than two hours.
+	// Comparing comparePage keys every compareEvery covers ten million keys in less than two hours.
 	compareEvery = 10 * time.Second
 	comparePage  = 1 << 14
 	// compareAttempts is how many times a store requests its peers' digests, since the peers may
@@ -43,7 +42,8 @@ const (
 	comparePause    = time.Second
 )
 
-// page is a page of keys that is captured between two applied entries and digested later.
+// page is a point-in-time view of consecutive keys, whose digest is computed later in the
+// background.
 type page struct {
 	index uint64
 	after terms.Key
@@ -51,46 +51,48 @@ type page struct {
 	meta  []byte
 }
 
-// comparison runs this store's side of the periodic state comparison.
 type comparison struct {
 	*Group
-	// pages holds at most one page that awaits its digest. Only the apply goroutine sends to it.
+	// This channel holds at most one page whose digest is still to be computed. Only the goroutine
+	// that applies log entries sends to it.
 	pages chan page
 	// next is the key after which the next page begins. Every store tracks it, because any store
 	// may be the leader by then.
 	next terms.Key
 
-	// ended is set when the run goroutine has exited. Entries may still be applied afterwards.
+	// ended is set once the comparison goroutine has exited. Log entries may still be applied
+	// afterwards.
 	ended atomic.Bool
 
 	mu  sync.Mutex
 	own *raftnet.PageDigest
-	// differ describes an unresolved divergence. A full pass over the keys without a dispute clears
-	// it.
+	// differ describes a disagreement between the stores in which no majority agreed. It is cleared
+	// after a full pass over the keys finds no such disagreement.
 	differ string
-	// disputed is set if the current pass over the keys has found a dispute.
+	// disputed is set if the current pass over the keys has found a page on which no majority of
+	// the stores agrees.
 	disputed bool
 }
 
 func newComparison(g *Group) *comparison { return &comparison{Group: g, pages: make(chan page, 1)} }
 
-// digest returns the latest page digest to send to peers, or nil if there is none yet.
 func (c *comparison) digest() *raftnet.PageDigest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.own
 }
 
-// Differ describes a divergence between the stores for which no majority agrees on the correct
-// state. It returns "" if there is none.
+// Differ returns a description of the problem if the stores' states differ and no majority of them
+// agrees. Otherwise it returns "".
 func (g *Group) Differ() string {
 	g.compared.mu.Lock()
 	defer g.compared.mu.Unlock()
 	return g.compared.differ
 }
 
-// mark captures the page that a Compare entry names. It is called before the next entry is applied.
-// A node that is slow or is replaying its log skips pages.
+// mark captures the page of keys that a Compare command specifies, before the next log entry is
+// applied. It skips the page if the previous one is still queued, as on a slow node or during log
+// replay.
 func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	if len(c.pages) > 0 {
 		return
@@ -101,8 +103,7 @@ func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	}
 }
 
-// drop closes a page that will not be digested, because an open page prevents the state file from
-// closing.
+// drop discards the queued page, if any. An open page would prevent the state file from closing.
 func (c *comparison) drop() {
 	select {
 	case p := <-c.pages:
@@ -196,7 +197,6 @@ func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err er
 	return max(1, h.Sum64()), next, done, nil
 }
 
-// comparePeers collects the other voters' digests of the page, and returns the result of judge.
 func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disputed bool) {
 	voters := slices.DeleteFunc(slices.Clone(c.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 	sums := map[string]uint64{}
@@ -219,9 +219,9 @@ func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disp
 	return judge(own.Sum, sums, len(voters))
 }
 
-// judge compares this node's digest with sums, the digests of the peers that replied. If a majority
-// agrees on a different digest, it returns those peers. disputed is true if a majority of the
-// voters replied but no majority agrees.
+// judge compares this node's digest with those of the peers that replied. If a majority agrees on a
+// different digest, it returns those peers. The second result is true if a majority of the voters
+// replied but no digest has a majority.
 func judge(own uint64, sums map[string]uint64, voters int) (others []string, disputed bool) {
 	agree := map[uint64][]string{}
 	for id, sum := range sums {

@@ -23,15 +23,16 @@ const (
 	// follower would never catch up. It also limits the proposals per log write, which rarely
 	// exceed one per AllocSvr.
 	MaxAppendEntries = 128
-	// EntryMax is the maximum size in bytes of a command that is proposed already encoded, and so
-	// of one log entry.
+	// EntryMax is the maximum size in bytes of an encoded command that a store accepts from another
+	// node, and therefore of one log entry.
 	EntryMax = 4 << 20
-	// quietTimeouts is the number of Raft timeouts for which a recovering non-voter ignores all
-	// leaders. A leader without a quorum steps down within one timeout.
+	// quietTimeouts is how many Raft timeouts a wiped or stale node waits before it accepts a
+	// leader. A leader that needs this node for its quorum steps down within one timeout.
 	quietTimeouts = 3
 	// quiesceMax is how long a stopping node waits for its in-flight Raft calls.
 	quiesceMax = 5 * time.Second
-	// quiesceFailed replaces quiesceMax after a failure, when some calls will never return.
+	// quiesceFailed is how long a failed node waits for its in-flight Raft calls. It is short
+	// because some of those calls never return.
 	quiesceFailed = time.Second
 )
 
@@ -46,10 +47,11 @@ type Config struct {
 	// the directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll asserts that the Set never had other members, so bootstrap need not wait for any
-	// to make contact.
+	// PeersAreAll declares that the Set never had members other than Peers. Bootstrap then skips
+	// waiting for such members to make contact.
 	PeersAreAll bool
-	// FoundClosed requests that the Set start closed, whichever store bootstraps it.
+	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
+	// effect even if another store bootstraps the Set.
 	FoundClosed bool
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
@@ -83,7 +85,8 @@ func (g *Group) raftConfig() *raft.Config {
 	c.SnapshotThreshold = g.cfg.SnapshotThreshold
 	c.SnapshotInterval = g.cfg.SnapshotInterval
 	c.TrailingLogs = g.cfg.TrailingLogs
-	// The state is in state.db, and catchUp has already restored any newer snapshot.
+	// Raft need not restore a snapshot at startup, because the state is persisted in state.db and
+	// catchUp has already restored any newer snapshot.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = g.leads

@@ -26,30 +26,29 @@ import (
 )
 
 // fsm applies Raft's entries to the state. Raft calls ApplyBatch, Snapshot and Restore from one
-// goroutine. Other goroutines access the state through read.
+// goroutine. Other goroutines must use the read method.
 type fsm struct {
 	keys     durable.Backend
 	identity durable.IdentityStore
 	bugs     state.Bugs
 	want     disk.Identity
 	log      *zap.Logger
-	// fail reports the error that has permanently stopped applying.
+	// fail is called with the error after which no more entries can be applied.
 	fail func(error)
-	// changed is called when the meta state may have changed.
+	// This callback runs when the Set's metadata may have changed.
 	changed func()
-	// compare is called with the state after each Compare entry.
 	compare func(uint64, state.Compare, *state.State)
-	// fit reconciles the log with an installed snapshot. It is nil if there is no log.
+	// fit makes the Raft log consistent with a newly installed snapshot. It is nil if there is no
+	// log.
 	fit func(*raft.SnapshotMeta) error
-	// leaving is closed when the node stops, which aborts any snapshot in progress.
+	// This channel is closed when the node stops, which aborts any snapshot in progress.
 	leaving <-chan struct{}
-	// taken counts the snapshots that this node has taken.
-	taken atomic.Uint64
-	// persisted, if set, is called with the number of keys in each snapshot that this node takes.
+	taken   atomic.Uint64
+	// This optional callback receives the number of keys in each snapshot that this node takes.
 	persisted func(keys uint64)
-	// applying is the entry being applied, or nil.
-	applying atomic.Pointer[raft.Log]
-	// meter measures the growth of the counters. appendedAt is the time of the entry being applied.
+	applying  atomic.Pointer[raft.Log]
+	// meter tracks how fast the counters grow. appendedAt is when the entry being applied was
+	// appended to the log.
 	meter      growth.Meter
 	appendedAt time.Time
 
@@ -64,10 +63,8 @@ type fsm struct {
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
-// errFailed wraps the error that made the node stop applying.
 var errFailed = errors.New("this store has failed and applies nothing")
 
-// load initializes the state from the backend.
 func (f *fsm) load() error {
 	applied, meta, err := f.keys.Load()
 	if err != nil {
@@ -84,8 +81,8 @@ func (f *fsm) load() error {
 	return nil
 }
 
-// read runs g on the state between two applied entries. g must not retain references to the state.
-// A disk failure inside g fails the node and is returned as an error.
+// read runs a function on the state, between two applied entries. The function must not retain
+// references to the state. If it hits a disk failure, the node stops and the error is returned.
 func (f *fsm) read(g func(st *state.State)) (err error) {
 	defer f.failOnPanic(&err)
 	f.mu.RLock()
@@ -97,8 +94,8 @@ func (f *fsm) read(g func(st *state.State)) (err error) {
 	return nil
 }
 
-// failOnPanic recovers from a panic in the backend or in apply, fails the node, and stores the
-// error in err.
+// failOnPanic, when deferred, turns a panic in the storage backend or the state machine into an
+// error, and marks the node as failed.
 func (f *fsm) failOnPanic(err *error) {
 	r := recover()
 	if r == nil {
@@ -112,7 +109,8 @@ func (f *fsm) failOnPanic(err *error) {
 	*err = f.failed(cause)
 }
 
-// failed stops applying permanently and fails the node. The caller must not hold f.mu.
+// This method marks the node as failed, so that it applies no more entries. The caller must not
+// hold f.mu.
 func (f *fsm) failed(cause error) error {
 	err := fmt.Errorf("%w: %w", errFailed, cause)
 	f.mu.Lock()
@@ -155,7 +153,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	defer f.failOnPanic(&err)
 	if l.Index <= f.appliedIndex() {
-		return rep, false, f.stopped() // already applied; not decoding it keeps Raft's queue short during replay
+		return rep, false, f.stopped() // skip an applied entry without decoding it, which speeds up log replay
 	}
 	c, derr := codec.DecodeCommand(l.Data)
 	if derr != nil {
@@ -163,8 +161,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
 	}
 	g, founds := c.(state.Genesis)
-	// If the Set is already bootstrapped, the state machine rejects the Genesis, so it needs no
-	// check.
+	// Check a Genesis command only before bootstrap. Afterwards the state machine rejects it
+	// anyway.
 	if founds && f.st.Meta.Genesis.Sections == 0 {
 		if err := f.checkGenesis("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
@@ -187,7 +185,6 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	return rep, metaMayChange(c), nil
 }
 
-// change applies a command to the state under f.mu.
 func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +196,8 @@ func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error)
 	return rep, nil
 }
 
-// metaMayChange is false for comparisons, and for batches that release neither a section nor a range.
+// metaMayChange reports whether a command can change the Set's metadata, as opposed to only per-key
+// records.
 func metaMayChange(c state.Command) bool {
 	switch c := c.(type) {
 	case state.Compare:
@@ -238,7 +236,8 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 type fsmSnapshot struct {
 	fsm  *fsm
 	view durable.SnapshotView
-	// applied and restores are the fsm's values when the snapshot was captured.
+	// The applied index and the number of installed snapshots at the time when this snapshot was
+	// captured.
 	applied, restores uint64
 }
 
@@ -275,9 +274,9 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 
 func (s *fsmSnapshot) Release() { s.view.Close() }
 
-// Restore installs a snapshot from the leader, unless this node has already applied further, and
-// reconciles the log with it. A corrupt snapshot changes nothing. A disk failure, or a snapshot
-// from another cluster, fails the node.
+// Restore installs a snapshot from the leader, unless this node's state is already as new, and
+// makes the log consistent with the snapshot. A corrupt snapshot changes nothing. A disk failure,
+// or a snapshot from another cluster, stops the node.
 func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	defer f.failOnPanic(&err)
 	err = f.restore(r)
@@ -286,8 +285,8 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 		err = nil
 	}
 	if err == nil {
-		// Change the log after the state, so that a node that dies in between still has the entries
-		// that lead to its state.
+		// Update the log only after the state is restored. A node that crashes between the two
+		// steps then still has the log entries that its old state needs.
 		err = f.fitLog(guard.SnapshotOf(r))
 	}
 	if errors.As(err, new(*files.IOError)) || errors.As(err, new(*files.CorruptError)) || errors.As(err, new(*files.RefusedError)) {
@@ -347,15 +346,14 @@ func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	return nil
 }
 
-// stopped returns the error that stopped applying, or nil.
 func (f *fsm) stopped() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.err
 }
 
-// checkGenesis rejects a Genesis of another cluster, Set or bootstrap. what names its source in the
-// error.
+// checkGenesis returns an error if a Genesis belongs to another cluster or Set, or has another
+// bootstrap ID. The what parameter describes the Genesis's origin in the error message.
 func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, Founding: g.Founding}
 	want, id := f.want, f.identity.Identity()
@@ -373,7 +371,6 @@ func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 	return err
 }
 
-// saveBootstrapID durably records the cluster ID and the bootstrap ID in the node's identity.
 func (f *fsm) saveBootstrapID(g *state.Genesis) error {
 	return f.identity.SaveIdentity(func(id *disk.Identity) { id.ClusterID, id.Founding = g.ClusterID, g.Founding })
 }
@@ -396,7 +393,7 @@ func (f *fsm) progress() (applied, restored uint64) {
 	return f.st.Applied, f.restores
 }
 
-// flush writes the state to the backend. It is called after applying has stopped.
+// flush persists the state. It is called only after the node has stopped applying entries.
 func (f *fsm) flush(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -406,8 +403,8 @@ func (f *fsm) flush(ctx context.Context) error {
 	return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
 }
 
-// scan reads a page of records and the meta state, both as of the same applied entry. It does not
-// block applying while it reads the records.
+// scan reads a page of records and the Set's metadata, both as of the same log entry. New entries
+// can be applied while it reads the records.
 func (f *fsm) scan(q disk.Filter, after terms.Key, limit int) (p Page, err error) {
 	defer f.failOnPanic(&err)
 	var c durable.Cut

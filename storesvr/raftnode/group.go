@@ -19,20 +19,19 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Group is this node's member of the Raft group. The embedded calls type wraps its requests to the
-// running Raft instance.
+// Group is this node's member of the Raft group.
 type Group struct {
 	calls
 	st   durable.Storage
 	log  *zap.Logger
 	fsm  *fsm
 	logs *guard.Log
-	// newcomer keeps the node from voting until it has caught up.
+	// This transport wrapper keeps the node from voting until it has caught up.
 	newcomer *guard.Newcomer
 	host     *host
-	// introducer is nil for a transport without preambles.
+	// introducer is nil if the transport has no connection handshake.
 	introducer raftnet.Introducer
-	// waits is the reason why the node cannot bootstrap its Set yet, or nil.
+	// waits holds the reason why the node cannot bootstrap its Set yet, or nil.
 	waits     atomic.Pointer[string]
 	compared  *comparison
 	leads     chan bool
@@ -43,7 +42,8 @@ type Group struct {
 	wg        sync.WaitGroup
 }
 
-// Page is a point-in-time page of records. Unless Done is set, the next page starts after Next.
+// Page is a point-in-time page of records. Done is set on the last page. Otherwise the next page
+// starts after the key in Next.
 type Page struct {
 	Records []disk.KeyRecord
 	Next    terms.Key
@@ -105,8 +105,9 @@ func (g *Group) CatchUp(ctx context.Context) error {
 // so that it may vote in later elections.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// A peer that remembers another directory of this node revokes the node's right to vote.
-		// Contact the peers now, so that this does not happen after it has joined.
+		// Contact the peers before recording the join. A peer that knows of an earlier data
+		// directory of this node revokes its right to vote on first contact, which would undo the
+		// join.
 		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
@@ -144,7 +145,6 @@ func (g *Group) watch() {
 		return
 	}
 	g.log.Error("store failed and has stopped participating in Raft", zap.Error(g.failure.Err()))
-	// Let in-flight Raft calls finish before the shutdown.
 	ctx, cancel := context.WithTimeout(context.Background(), quiesceFailed)
 	defer cancel()
 	g.inFlight.Close(ctx)
@@ -183,8 +183,9 @@ func (g *Group) shutdown() error {
 	return over.Error()
 }
 
-// Close calls Leave and closes the storage. The state must not be read afterwards. If flush is set,
-// it first flushes the state, so that the next start has no log to replay.
+// Close leaves the Raft group and closes the storage. The state must not be read afterwards. If the
+// flush parameter is true, the state is persisted first, so that the next start has no log to
+// replay.
 func (g *Group) Close(ctx context.Context, flush bool) error {
 	errs := []error{g.Leave(ctx)}
 	if flush && g.failure.Err() == nil {

@@ -8,13 +8,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Growth is how far the counters have grown, as measured by this replica.
+// Growth returns this replica's measurement of how much the counters have increased.
 func (g *Group) Growth() growth.Reading { return g.fsm.meter.Read() }
 
-// Coverage returns what a backup taken now would cover, and whether the Set is open. Set begin when
-// starting a backup, so that all later growth is measured from that backup.
+// Coverage describes the state that a backup taken now would contain, and reports whether the Set
+// is open. Pass true when starting a backup, so that later counter growth is measured from that
+// point.
 func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
-	_ = g.Read(func(st *state.State) { // a failed store counts as closed
+	_ = g.Read(func(st *state.State) { // if the store has failed, the Set is reported as closed
 		if begin {
 			g.fsm.meter.Cut()
 		}
@@ -23,11 +24,12 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 	return c, open
 }
 
-// measure records a counter's growth at the entry's own time, so that log replay does not look like
-// a burst.
+// measure records a counter increase with the timestamp of its log entry, so that replaying the log
+// does not look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
-// followGrowth keeps the meter at or above the replicated reading.
+// followGrowth keeps this replica's measurement of counter growth at or above the value in the
+// replicated state.
 func (f *fsm) followGrowth(c state.Command) {
 	switch c := c.(type) {
 	case state.Reopen:

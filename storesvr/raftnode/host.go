@@ -16,27 +16,27 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// host represents this node in the preamble exchange with its peers, and records what it learns
-// from them.
+// host is this node's side of the handshake (the preamble) that starts every connection between
+// stores. It records what it learns about the peers.
 //
-// The exchange detects stale replicas. Like a wiped node, a node started from an old copy of its
-// directory has forgotten its later acknowledgments and votes. Every connection begins with
-// preambles, so a peer that has seen a newer generation token reports it before any vote or entry
-// is exchanged. The node then becomes a recovering non-voter.
+// The handshake detects a node that was started from an old copy of its data, and so has forgotten
+// later acknowledgments and votes. A peer that has seen a newer generation token of that node
+// reports it before any vote or entry is exchanged. The node then does not vote until it has caught
+// up.
 //
-// A stale replica goes undetected if no running peer has seen a newer token, for example when all
-// stores are stale. In that case the AllocSvrs know more than the stores, which closes the Set.
+// A stale node goes undetected if no running peer has seen a newer token, for example when all
+// stores are stale. In that case an AllocSvr that knows of later writes makes the Set stop serving.
 type host struct {
 	*Group
-	// mu is held while a peer's preamble is processed, and while the node leaves.
+	// mu is held while a peer's handshake is processed, and while the node leaves the Raft group.
 	mu   sync.Mutex
 	left bool
-	// existingMembers maps each peer that already belonged to a group when last contacted to a
-	// message that explains why this node must not bootstrap.
+	// existingMembers holds the peers that have reported belonging to a Raft group already, which
+	// prevents this node from bootstrapping one. The values are explanations for the operator.
 	existingMembers map[string]string
 	// reportedAddrs holds the Raft addresses of members, as reported by other members.
 	reportedAddrs map[string]string
-	// peerWantsClosed is set once a peer's preamble has had FoundClosed set.
+	// peerWantsClosed is set once any peer's handshake has had the FoundClosed flag.
 	peerWantsClosed atomic.Bool
 }
 
@@ -56,7 +56,7 @@ func (h *host) hasNoData(id *disk.Identity) bool {
 	return err == nil && last <= bootstrapIndex && id.ClusterID == ""
 }
 
-// founders returns the initial members as "ID=address" strings, in the same order on every node.
+// founders returns the initial members as "ID=address" strings, sorted by ID.
 func (h *host) founders() (texts []string) {
 	if !h.cfg.Bootstrap {
 		return nil
@@ -124,8 +124,8 @@ func (h *host) noteMembership(in *raftnet.Preamble) {
 	}
 }
 
-// bootstrapBlockers returns a message for every contacted peer that already belongs to a group,
-// including peers that are not initial members.
+// bootstrapBlockers returns the reasons why this node must not bootstrap: one for each contacted
+// peer that already belongs to a Raft group, even if that peer is not an initial member.
 func (h *host) bootstrapBlockers() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -140,8 +140,8 @@ func (e *RewoundError) Error() string {
 		"catches up from a leader before it votes", e.Peer)
 }
 
-// demoteStaleReplica makes the node a recovering non-voter, because a peer has seen a generation
-// token that this directory lacks.
+// demoteStaleReplica stops the node from voting until it has caught up. It is called when a peer's
+// handshake shows that this node's data directory is out of date.
 func (h *host) demoteStaleReplica(peer string, seen disk.Mark) error {
 	joined := false
 	err := h.st.Identity.SaveIdentity(func(id *disk.Identity) {
@@ -167,21 +167,21 @@ func (h *host) idle() bool {
 	return !id.Joined && !id.Followed
 }
 
-// leave stops the processing of preambles, because another process may soon own the directory.
+// leave makes the node reject further handshakes, which write to the data directory, because
+// another process may soon own that directory.
 func (h *host) leave() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.left = true
 }
 
-// mark saves a new generation token in the directory.
+// mark saves a new generation token in the node's data directory.
 func (h *host) mark() error {
 	return h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Marks = id.Marks.Next() })
 }
 
 var errNoIntroducer = errors.New("the transport does not support preambles")
 
-// handshake exchanges preambles with a peer.
 func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	if h.introducer == nil {
 		return raftnet.Preamble{}, errNoIntroducer
@@ -189,24 +189,25 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// handshakeAll exchanges preambles with all reachable members. It retries each once, because a
-// member that remembers another directory of this node rejects the first attempt and so makes this
-// node create a newer token.
+// handshakeAll performs a handshake with every reachable member, and retries each once. The first
+// attempt fails if the member knows of an earlier data directory of this node. This node then
+// creates a newer generation token, which the retry delivers.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
 		wg.Go(func() {
 			if _, err := h.handshake(s); err != nil {
-				_, _ = h.handshake(s) // a member that is still unreachable gets the token later
+				_, _ = h.handshake(s) // an unreachable member learns the new generation token later
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// follow records that the node is about to accept data from a leader, which makes any earlier
-// directory of this node stale. The leader must learn the new generation token before it counts
-// this node's acknowledgments. The other members are informed if they are reachable.
+// follow is called before the node accepts data from a leader, which makes any earlier copy of its
+// data directory stale. It sends the node's new generation token to the leader, which must have the
+// token before it counts this node's acknowledgments. Other members get the token if they are
+// reachable.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)
@@ -224,14 +225,13 @@ func (h *host) follow(leader raft.Server) error {
 	return err
 }
 
-// others returns all servers except this node.
 func (h *host) others(all []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == raft.ServerID(h.cfg.ID) })
 }
 
-// Whereabouts returns the Raft addresses at which a node may be found, from the Raft configuration,
-// the configured peers and other members' reports. open is true if this node is not in a group yet.
-// It then has no data to lose, and accepts unknown nodes.
+// Whereabouts returns the Raft addresses at which a node may be found, according to the Raft
+// configuration, the configured peers and other members. The second result is true if this node
+// accepts unknown peers, which it does only before it joins a group and has data to lose.
 func (h *host) Whereabouts(node string) (at []string, open bool) {
 	members := h.servers()
 	for _, s := range members {
@@ -253,7 +253,6 @@ func (h *host) Whereabouts(node string) (at []string, open bool) {
 	return slices.Compact(at), len(members) == 0
 }
 
-// members returns the Raft address of each member, for this node's preamble.
 func (h *host) members() map[string]string {
 	m := map[string]string{}
 	for _, s := range h.servers() {

@@ -49,7 +49,6 @@ func (c *calls) hasNonvoter() bool {
 	return slices.ContainsFunc(c.servers(), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
-// nodeAt returns the ID of the member with the given Raft address, or "".
 func (c *calls) nodeAt(addr raft.ServerAddress) string {
 	for _, s := range c.servers() {
 		if s.Address == addr {
@@ -84,14 +83,15 @@ func (c *calls) change(ctx context.Context, f func() raft.IndexFuture) error {
 	})
 }
 
-// GenerationOf returns the newest generation token that this node has seen of a member's directory.
+// GenerationOf returns the newest generation token, which identifies a version of a data directory,
+// that this node has received from the given member.
 func (g *Group) GenerationOf(id string) string {
 	seen := g.st.Identity.Identity().Seen[id]
 	return fmt.Sprint(seen.Number, " ", seen.ID)
 }
 
-// HasGeneration reports whether this node has caught up on a directory that is at least as new as a
-// token from GenerationOf. Releases up to 0.3.0 send no token.
+// HasGeneration reports whether this node has caught up with a leader, and its data directory is at
+// least as new as the given result of GenerationOf. Releases up to 0.3.0 send an empty token.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

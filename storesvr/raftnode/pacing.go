@@ -8,11 +8,12 @@ import (
 )
 
 const (
-	// applyQueueBytes bounds the committed entries that a follower holds for its
-	// state machine. Raft alone would queue 128 requests of MaxAppendEntries each.
+	// applyQueueBytes limits the size of the committed entries that a follower has queued but not
+	// applied. Without it, Raft would queue up to 128 requests of MaxAppendEntries entries each.
 	applyQueueBytes = 8 << 20
 	applyQueuePoll  = 2 * time.Millisecond
-	// snapshotKeysPerEntry keeps the cost of snapshots per log entry constant as the state grows.
+	// snapshotKeysPerEntry delays the next snapshot by one log entry for every this many keys, so
+	// that the snapshot cost per entry stays constant as the state grows.
 	snapshotKeysPerEntry = 256
 )
 
@@ -31,9 +32,9 @@ func (p pacedLog) StoreLogs(logs []*raft.Log) error {
 	return p.LogStore.StoreLogs(logs)
 }
 
-// overloaded reports whether a follower's apply queue exceeds applyQueueBytes, estimated from the
-// size of the entry being applied. It returns false once the leader has gone silent, because a
-// blocked follower cannot vote.
+// overloaded reports whether this follower should pause accepting entries, because its unapplied
+// entries exceed about applyQueueBytes. It returns false if the leader has stopped responding,
+// because a paused follower could not vote in the election.
 func (g *Group) overloaded() bool {
 	l := g.fsm.applying.Load()
 	if l == nil || !g.logs.Running.Load() || g.raft.State() != raft.Follower {
@@ -43,7 +44,8 @@ func (g *Group) overloaded() bool {
 	return queued*uint64(len(l.Data)) > applyQueueBytes && time.Since(g.raft.LastContact()) < g.cfg.Timeout
 }
 
-// spaceSnapshots postpones the next snapshot in proportion to the size of the last.
+// spaceSnapshots sets the number of log entries until the next snapshot in proportion to the number
+// of keys in the last one.
 func (g *Group) spaceSnapshots(keys uint64) {
 	if !g.logs.Running.Load() {
 		return

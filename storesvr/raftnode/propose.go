@@ -16,25 +16,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// calls wraps Raft's blocking calls, which take no context, so that they can be canceled and are
-// refused once the node stops.
+// The calls type wraps Raft's blocking methods, which take no context, so that they can be canceled
+// and are rejected once the node stops.
 type calls struct {
-	cfg  Config
-	raft *raft.Raft
-	// inFlight tracks the Raft calls that have not returned yet.
+	cfg      Config
+	raft     *raft.Raft
 	inFlight *notify.Gate
 	leaving  chan struct{}
 	failure  *notify.Failure
 	// transferTimeoutTerm is the last term in which a leadership transfer timed out.
 	transferTimeoutTerm atomic.Uint64
-	// contact tracks which peers are not answering heartbeats, and since when.
-	contact *guard.Contacts
+	contact             *guard.Contacts
 	// clusterVersion returns the Set's cluster version, which limits the commands that may be
 	// proposed.
 	clusterVersion func() uint32
 }
 
-// enqueueTimeout limits the wait for space in Raft's queue.
 const enqueueTimeout = time.Second
 
 // These errors mean that a proposal definitely had no effect, unless they are wrapped in an
@@ -97,8 +94,8 @@ func proposalError(err error) error {
 	return &UnknownOutcomeError{Err: err}
 }
 
-// await runs a Raft call, and stops waiting for it when ctx is canceled or the node stops. The call
-// itself continues until Raft completes it, and Leave waits for that.
+// await runs a blocking Raft call, and stops waiting when ctx is canceled or the node stops. The
+// call itself continues in the background, and Group.Leave waits for it.
 func (c *calls) await(ctx context.Context, call func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -129,8 +126,8 @@ func (c *calls) Verify(ctx context.Context) error {
 		return nil
 	}
 	return c.await(ctx, func() error {
-		// VerifyLeader counts the answers of non-voters towards the quorum. While there
-		// is one, leadership is proven by a commit, for which only voters count.
+		// Raft's VerifyLeader wrongly counts non-voters toward the quorum. If the group has a
+		// non-voter, also commit a barrier entry, for which only voters count.
 		nonvoter := c.hasNonvoter()
 		err := c.raft.VerifyLeader().Error()
 		if err == nil && (nonvoter || c.hasNonvoter()) {

@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// fullDisk is an IdentityStore whose writes fail as on a full disk.
 type fullDisk struct{ durable.IdentityStore }
 
 func (fullDisk) SaveIdentity(func(*disk.Identity)) error {
@@ -35,8 +34,6 @@ func testFSM(identity durable.IdentityStore) (f *fsm, failures *[]error) {
 	return f, failures
 }
 
-// bootstrappedSnapshot returns a snapshot of a bootstrapped Set with one key, at the given applied
-// index.
 func bootstrappedSnapshot(t *testing.T, applied uint64) []byte {
 	t.Helper()
 	st := state.New(durable.NewMemoryKeys())
@@ -53,7 +50,8 @@ func bootstrappedSnapshot(t *testing.T, applied uint64) []byte {
 	return b.Bytes()
 }
 
-// The identity write fails after the keys have been replaced, so the node must stop applying.
+// Saving the node's identity fails after the snapshot has already replaced its keys, so the node
+// must stop applying entries.
 func TestRestoreFailsNodeWhenIdentityCannotBeSaved(t *testing.T) {
 	f, failures := testFSM(fullDisk{&durable.MemoryIdentity{}})
 	var ie *files.IOError
@@ -154,7 +152,6 @@ func TestRestoreDoesNotBlockReaders(t *testing.T) {
 	}
 }
 
-// recordingSink is a snapshot sink that records whether it was closed or canceled.
 type recordingSink struct {
 	bytes.Buffer
 	closed, canceled bool

@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// Start starts a node on new or existing storage, which Close later closes. On an error, Start
-// closes the storage and the transport.
+// Start starts a node on new or existing storage, and takes ownership of the storage. On an error,
+// it closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
@@ -92,7 +92,6 @@ func (g *Group) raftApplied() uint64 {
 	return applied
 }
 
-// commitIndex returns Raft's commit index, or 0 until Raft is running.
 func (g *Group) commitIndex() uint64 {
 	if !g.logs.Running.Load() {
 		return 0
@@ -161,8 +160,8 @@ func (g *Group) restoreNewest(id string) error {
 	return g.fsm.Restore(r)
 }
 
-// term returns this node's current term. Until Raft is running no peer is connected, and it returns
-// the maximum value.
+// term returns this node's current Raft term. Before Raft is running it returns the maximum value,
+// which disables the check for implausibly high terms; no peer is connected yet.
 func (g *Group) term() uint64 {
 	if !g.logs.Running.Load() {
 		return math.MaxUint64
@@ -170,7 +169,6 @@ func (g *Group) term() uint64 {
 	return g.raft.CurrentTerm()
 }
 
-// leadsTerm reports whether this node is the Raft leader of a term.
 func (g *Group) leadsTerm(term uint64) bool {
 	return g.logs.Running.Load() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
 }

@@ -15,17 +15,16 @@ import (
 // restarted peer costs one attempt.
 const transferTries = raftnet.PoolMax + 1
 
-// transferPause is the retry interval while another transfer is in progress.
 const transferPause = time.Millisecond
 
-// errTransferOnce rejects a leadership transfer in a term in which one has already timed out.
 var errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
 
 // Transfer hands leadership to the most up-to-date peer, so that clients need not wait for an
 // election timeout. It retries when it hits a dead connection to a restarted peer.
 func (c *calls) Transfer(ctx context.Context) error { return c.TransferTo(ctx, "") }
 
-// TransferTo is Transfer to the member with the given ID, if there is one.
+// TransferTo is like Transfer, but hands leadership to the member with the given ID if that member
+// exists.
 func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 	start := c.raft.LeadershipTransfer
 	for _, s := range c.servers() {

@@ -17,7 +17,8 @@ func (g *Group) ClusterVersion() uint32 {
 	return g.fsm.st.ClusterVersion()
 }
 
-// checkEnabled keeps commands that some node may not understand out of the log.
+// checkEnabled rejects a command that needs a higher cluster version than the Set has, because some
+// node might not understand it.
 func (c *calls) checkEnabled(data []byte) error {
 	if len(data) == 0 || data[0] == 1 {
 		return nil
@@ -31,7 +32,7 @@ func (c *calls) checkEnabled(data []byte) error {
 		return err
 	}
 	switch cmd.(type) {
-	case state.SetVersion, state.Genesis: // these establish the version
+	case state.SetVersion, state.Genesis: // these commands set the cluster version, so they are always allowed
 		return nil
 	}
 	return status.Invalidf("this operation needs cluster version %d, and set %q is at version %d: finish upgrading all nodes first", needed, c.cfg.Set, enabled)

@@ -8,15 +8,15 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Limits on the fields of a Genesis.
+// Limits on the fields of the Genesis (bootstrap) command.
 const (
 	SectionsMax  = 1 << 16
 	textBytesMax = 1 << 10
 )
 
-// Apply executes one command. index is the command's Raft index, and increases from call to call.
-// It also serves as the route version of the changes that clients can see, unless a Close has moved
-// the route version ahead of it.
+// Apply executes one command. The index is the command's Raft index, and increases from call to
+// call. A change that is visible to clients gets that index as its route version, or the next route
+// version if that is higher.
 func (s *State) Apply(index uint64, c Command) (rep Reply) {
 	rep.Refusal = RefusedNotFounded
 	if _, founds := c.(Genesis); founds || s.Meta.Genesis.Sections != 0 {
@@ -49,7 +49,8 @@ func (g Genesis) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// FoundSets initializes the ranges, the migration tables and the directory from the Genesis.
+// FoundSets initializes the Set's key ranges, migration state and directory from its bootstrap
+// command, m.Genesis.
 func (m *Meta) FoundSets() {
 	m.Ranges = m.Genesis.Ranges
 	m.Out, m.In = map[sets.MoveID]*Outgoing{}, map[sets.MoveID]*Incoming{}
@@ -66,20 +67,19 @@ func validGenesis(g *Genesis) bool {
 		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
-	// A new Set owns either everything (the directory Set) or nothing, since the directory would
-	// not know of any other ownership.
+	// The cluster's first Set starts with all keys, and any later Set with none. The directory
+	// would not know of any other initial ownership.
 	if g.Directory {
 		return slices.Equal(g.Ranges, sets.WholeSpaces(g.Spaces))
 	}
 	if g.Closed == "" {
 		return len(g.Ranges) == 0
 	}
-	// A Set that replaces a lost Set starts closed, with the ranges that the directory assigns to
-	// it.
+	// The exception is a Set that replaces a lost one. It starts closed, with the lost Set's
+	// ranges.
 	return sets.IsNormal(g.Ranges) && !slices.ContainsFunc(g.Ranges, func(r sets.Range) bool { return !sets.CoverAll(sets.WholeSpaces(g.Spaces), r) })
 }
 
-// validText reports whether a required name or address is not empty and within the length limit.
 func validText(t string) bool { return t != "" && len(t) <= textBytesMax }
 
 func (c PutStore) apply(s *State, index uint64, _ *Reply) Refusal {
@@ -123,10 +123,10 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		return refusal
 	}
 	results := make([]OpResult, len(b.Ops))
-	// doubtful holds the sections for which this batch has a release or advance rejected with
-	// RefusedCur.
+	// The sections in which this batch has reported a counter value that contradicts the stored
+	// record (RefusedCur).
 	var doubtful map[terms.Section]bool
-	// doubted holds the keys of those rejected operations.
+	// The keys for which this batch has reported such a contradictory counter value.
 	var doubted []terms.Key
 	allocated := false
 	for i := range b.Ops {
@@ -205,7 +205,7 @@ func (m *Meta) validKey(k terms.Key) bool {
 	return false
 }
 
-// Clone returns a copy of the meta state that later calls of Apply do not affect.
+// Clone returns a copy of the metadata that later calls to Apply do not affect.
 func (m *Meta) Clone() Meta {
 	c := *m
 	c.Genesis.Spaces = slices.Clone(m.Genesis.Spaces)
@@ -223,7 +223,7 @@ func (m *Meta) Clone() Meta {
 	if m.Directory != nil {
 		c.Directory = m.Directory.Clone()
 	}
-	// The values in Out and In are immutable, so a shallow copy is enough.
+	// The entries of both migration maps are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
 	c.Requests = m.Requests.Clone()
 	return c

@@ -10,10 +10,10 @@ type Bugs struct {
 	SkipVerifyLeader bool
 	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
-	// SkipSeal commits a migration chunk that its source has not sealed.
+	// SkipSeal commits a migration chunk before its source Set has promised to keep it frozen.
 	SkipSeal bool
-	// ThawSealed makes a leader propose to unfreeze a sealed chunk without the directory's commit
-	// or abort decision.
+	// ThawSealed makes a leader unfreeze a migration chunk that it has promised to keep frozen,
+	// without waiting for the directory to commit or abort it.
 	ThawSealed bool
 
 	// SkipEpochFence accepts ops for sections that the sender no longer owns.
@@ -24,7 +24,8 @@ type Bugs struct {
 	SkipBatchFence bool
 	// ReuseEpoch assigns a section to its next owner without increasing the epoch.
 	ReuseEpoch bool
-	// IgnoreCleanMark treats every past epoch as if its owner's machine had been lost.
+	// IgnoreCleanMark treats every previous owner of a section as lost, even one that released the
+	// section cleanly.
 	IgnoreCleanMark bool
 
 	// ExtendWhileClosed allows range reservations in a closed Set.
@@ -38,9 +39,10 @@ type Bugs struct {
 	// FoundAlone bootstraps a Set from an empty directory without waiting for the other initial
 	// members.
 	FoundAlone bool
-	// TrustOldStore ignores a session that proves the stores' state to be stale.
+	// TrustOldStore ignores evidence from an AllocSvr that the stores were rolled back.
 	TrustOldStore bool
-	// TrustOldArena resumes a session from an old copy of its arena.
+	// TrustOldArena lets an AllocSvr resume its session from an outdated copy of its shared-memory
+	// file.
 	TrustOldArena bool
 	// AdvanceLowers lets an advance decrease a counter.
 	AdvanceLowers bool
@@ -50,32 +52,39 @@ type Bugs struct {
 	// ExtendOutsideRanges allows reservations and advances in ranges that are frozen or belong to
 	// another Set.
 	ExtendOutsideRanges bool
-	// ThawAfterSeal lets the source unfreeze a sealed range on its own.
+	// ThawAfterSeal lets a migration's source Set unfreeze a range that it has promised to keep
+	// frozen.
 	ThawAfterSeal bool
-	// SealWhileWaiting seals a migration chunk before all owners have released its range.
+	// SealWhileWaiting lets a migration chunk proceed before all AllocSvrs have released their keys
+	// in it.
 	SealWhileWaiting bool
-	// ImportStalePart imports records of an earlier chunk, or of a chunk that is already active.
+	// ImportStalePart accepts late imports for an earlier migration chunk, or for a chunk that the
+	// Set already serves.
 	ImportStalePart bool
-	// ActivateBeforeCommit activates a chunk without a map that proves its commit.
+	// ActivateBeforeCommit lets a migration's target Set serve a chunk before the Set map assigns
+	// the chunk to it.
 	ActivateBeforeCommit bool
-	// OverwriteFloors lets the last imported record win instead of the one with the higher floor.
+	// OverwriteFloors lets an imported record overwrite an existing record that has a higher
+	// counter value.
 	OverwriteFloors bool
-	// KeepLeftovers merges imported records by their floors, but keeps the bound and epoch of a
-	// leftover record from an earlier migration.
+	// KeepLeftovers makes an import keep the outdated reservation in a record that was left behind
+	// by an earlier migration.
 	KeepLeftovers bool
-	// SettleLeftovers records gaps in the leftover records of ranges that have migrated away.
+	// SettleLeftovers records gaps for keys that have already migrated to another Set.
 	SettleLeftovers bool
-	// ForgetVacated treats a range that a session has released as lost when the session ends.
+	// ForgetVacated records gaps in a migrating range when a session ends, even if the session had
+	// already released that range.
 	ForgetVacated bool
-	// SkipVacated leaves the records of a released range unchanged when their epoch is settled.
+	// SkipVacated fails to clear a lost session's reservations in a migrating range that the
+	// session had already released.
 	SkipVacated bool
-	// ReopenKeepsFrozen lets a frozen chunk migrate even though Reopen has changed its records
-	// since they were compared.
+	// ReopenKeepsFrozen lets a frozen migration chunk proceed after reopening the Set has increased
+	// its counters, so that the target's copy is too low.
 	ReopenKeepsFrozen bool
 	// RaiseImports applies the target Set's restore margins to imported records.
 	RaiseImports bool
-	// ForgetUntouched lets keys without a record start at 1, ignoring the source Set's restore
-	// margin.
+	// ForgetUntouched lets migrated keys that have no record start at 1, instead of above the
+	// source Set's restore margin.
 	ForgetUntouched bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool

@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Check verifies the invariants of the meta state. It also verifies every key if Keys has an Each
-// method, as MapKeys does. It is used by tests and the verify command.
+// Check verifies the invariants of the Set's metadata. It also verifies every key if s.Keys
+// supports iteration, as MapKeys does. It is used by tests and the verify command.
 func Check(s *State) error {
 	m := &s.Meta
 	if m.Genesis.Sections != uint32(len(m.Sections)) {
@@ -96,7 +96,6 @@ func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
 	return nil
 }
 
-// checkGaps verifies that a key's gaps are well formed and consistent with its record.
 func checkGaps(rec Record, gaps []Gap) error {
 	if len(gaps) > GapsMax {
 		return errors.New("too many gaps")
@@ -122,7 +121,6 @@ func checkGaps(rec Record, gaps []Gap) error {
 	return nil
 }
 
-// checkSets verifies the ranges, the migrations and the directory.
 func checkSets(m *Meta) error {
 	whole := sets.WholeSpaces(m.Spaces())
 	if !sets.IsNormal(m.Ranges) {

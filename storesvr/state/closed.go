@@ -6,17 +6,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Closing a Set skips this many session IDs, section epochs and route versions. If the state is
-// stale, values in that span may already be in use, and their holders would ignore lower values as
-// outdated.
+// Closing a Set skips this many session IDs, section epochs and route versions. If the stores were
+// rolled back, nodes and clients may already have seen higher values, and would ignore lower ones
+// as outdated.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
 	versionsSkipped = 1 << 32
 )
 
-// apply closes the Set and ends all sessions, so that no key is acquired until Reopen. A Set that
-// is already closed keeps its original reason.
+// apply closes the Set and ends all sessions, so that no key can be reserved until the Set is
+// reopened. A Set that is already closed keeps its original reason.
 func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Reason) {
 		rep.Detail = "the reason is missing or too long"
@@ -41,8 +41,8 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply opens the Set and adds the restore margin to every counter. It unfreezes any frozen chunk,
-// because the chunk's records no longer match those that were compared.
+// apply opens the Set and adds the restore margin to every counter. It also unfreezes any frozen
+// migration chunk, because the target Set's copy of the chunk lacks the margin.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	switch {
 	case s.Meta.Closed == "":
@@ -81,12 +81,13 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// directoryVersionsSkipped is more than the changes that a directory can have lost.
+// directoryVersionsSkipped exceeds the number of directory changes that a rollback can plausibly
+// lose.
 const directoryVersionsSkipped = 1 << 20
 
-// SkipDirectoryVersions makes the directory's Set map and user list newer than any that it
-// published before it lost data. Otherwise nodes and clients would keep those, and ignore or
-// reject later changes.
+// SkipDirectoryVersions increases the versions of the Set map and the user list past any that were
+// published before a data loss. Otherwise nodes and clients would keep their cached copies, and
+// ignore later changes as outdated.
 func (m *Meta) SkipDirectoryVersions() {
 	if m.Directory == nil {
 		return
@@ -98,8 +99,8 @@ func (m *Meta) SkipDirectoryVersions() {
 	}
 }
 
-// isStale reports whether a session has received the reply to a batch that this state does not
-// include, which proves that the state is an old copy.
+// isStale reports whether an AllocSvr has received the reply to a batch that this state has not
+// applied, which proves that the stores were rolled back.
 func (m *Meta) isStale(id terms.SessionID, incarnation terms.Incarnation, acked terms.BatchSeq) bool {
 	if acked == 0 {
 		return false
@@ -111,7 +112,6 @@ func (m *Meta) isStale(id terms.SessionID, incarnation terms.Incarnation, acked 
 	return incarnation > ses.Incarnation || acked > ses.LastBatch
 }
 
-// closeAsStale closes the Set because one session has shown that the state is stale.
 func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.BatchSeq, rep *Reply) Refusal {
 	Close{Reason: fmt.Sprintf(
 		"session %d was answered batch %d, which the stores do not know: an old copy of their data was put back", id, acked)}.apply(s, index, rep)
@@ -125,13 +125,13 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 // applied on access, as a gap. A key without a record starts at Meta.Untouched. Every read and
 // write of a record that this Set serves must therefore use the functions below.
 
-// record returns a key's record with any pending restore margin applied. hole is the resulting gap,
-// which is not stored yet, or zero if there is none.
+// record returns a key's record with any pending restore margin added. It also returns the gap that
+// the margin creates, or zero if there is none. Neither is stored yet.
 func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
 
-// withMargin returns a record with any pending restore margin applied, and the resulting gap. It
-// never changes a record that a live owner holds, because closing the Set ends all sessions and no
-// key is acquired while it is closed.
+// withMargin adds any pending restore margin to a record, and also returns the resulting gap. A key
+// that an AllocSvr is serving never has a pending margin, because margins are added only while the
+// Set is closed and no key is reserved.
 func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	by := s.pendingMargin(&rec, known)
 	if by == 0 {
@@ -148,7 +148,6 @@ func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	}, hole
 }
 
-// pendingMargin returns the restore margin that has not been applied to a record yet.
 func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	switch {
 	case s.Bugs.ForgetRaise:
@@ -160,7 +159,7 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 }
 
 // touch returns a key's record for a command that may change it. It first stores any pending
-// restore margin, which does not change the key's visible value.
+// restore margin, which reads already include.
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {
@@ -180,14 +179,14 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 	s.put(k, *rec)
 }
 
-// put stores a record to which all restore margins have been applied.
+// put stores a record, which must already include all restore margins.
 func (s *State) put(k terms.Key, rec Record) {
 	rec.Raised = s.Meta.Raised
 	s.Keys.Put(k, rec)
 }
 
-// Gaps returns a key's gaps, including that of a pending restore margin. The caller must not modify
-// the slice.
+// Gaps returns a key's gaps, including the gap from a restore margin that is not stored yet. The
+// caller must not modify the slice.
 func (s *State) Gaps(k terms.Key) []Gap {
 	gaps := s.Keys.Gaps(k)
 	if _, hole := s.record(k); hole.To != 0 {

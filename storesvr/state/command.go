@@ -23,15 +23,14 @@ type Genesis struct {
 	Spaces    []terms.Space
 	// Directory is set if this Set holds the cluster's directory, and so bootstraps the cluster.
 	Directory bool
-	// Ranges are the ranges that the Set initially owns, in normal form. The directory Set owns
-	// everything (see OwningAll). Any other Set owns nothing, unless it starts closed to replace a
-	// lost Set.
+	// Ranges are the key ranges that the Set initially owns, sorted and merged. The directory Set
+	// owns all keys (see OwningAll). Any other Set owns none, unless it replaces a lost Set.
 	Ranges []sets.Range
 	// Founding is the Set's random bootstrap ID. A Set that is bootstrapped again gets a new one,
 	// even if the cluster ID stays the same.
 	Founding string
-	// Key is the secret from which session credentials are derived (see Pass). Only the stores know
-	// it.
+	// Key is the secret from which session credentials are derived (see Genesis.Pass). Only the
+	// stores know it.
 	Key string
 	// Closed, if not empty, makes the Set start closed and gives the reason.
 	Closed string
@@ -39,7 +38,8 @@ type Genesis struct {
 	Lease time.Duration
 }
 
-// OwningAll returns g as the Genesis of a cluster's directory Set, which initially owns all keys.
+// OwningAll returns a copy of g that bootstraps the cluster's first Set, which holds the directory
+// and initially owns all keys.
 func (g Genesis) OwningAll() Genesis {
 	g.Directory = true
 	g.Ranges = sets.WholeSpaces(g.Spaces)
@@ -57,33 +57,33 @@ type Register struct {
 	Node, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// Resume starts a session's next incarnation after its process died or lost its stream. All batches
-// of earlier incarnations are rejected from then on. Resume is rejected if the session is unknown
-// or has expired. It is also rejected if a batch of an incarnation after From has been applied,
-// because the sender's arena is then stale. Later incarnations without an applied batch only mean
-// that the replies to earlier Resumes were lost.
+// Resume continues a session after its process restarted or reconnected, and increments the
+// session's incarnation. All batches of earlier incarnations are rejected from then on.
+//
+// Resume is rejected if the session is unknown or has expired. It is also rejected if an
+// incarnation later than the From field has had a batch applied, because the sender's memory is
+// then stale. A later incarnation without an applied batch only means that the reply to an earlier
+// Resume was lost.
 type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked is the last batch for which the process received a reply, and Sent is the last batch
-	// that it may have sent, both as recorded in its arena. Both are 0 if the sender does not
-	// report them. The last applied batch must lie between them. Otherwise either the arena is
-	// stale (RefusedOldArena), or the stores' state is, which closes the Set (RefusedOldStore).
+	// Acked is the last batch for which the AllocSvr received a reply, and Sent is the last batch
+	// that it may have sent. Both are 0 if it does not report them. If the stores have applied a
+	// batch after Sent, the AllocSvr's memory is stale (RefusedOldArena). If they have not applied
+	// Acked, their own state is stale, and the Set closes (RefusedOldStore).
 	Acked, Sent terms.BatchSeq
 }
 
-// Expire records the leader's decision that an incarnation's lease has expired. The session ends,
-// and the current epochs of its sections become unclean. Expire is rejected if the session has
-// resumed as another incarnation since.
+// Expire ends a session whose lease has expired, and marks its sections as not cleanly released. It
+// is rejected if the session has resumed with a new incarnation in the meantime.
 type Expire struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 }
 
-// Leave marks a session as leaving. With Done set it ends the session, and is rejected while the
-// session owns a section. Resume clears the leaving mark, because the process that requested it has
-// died.
+// Leave announces that an AllocSvr is shutting down. If Done is set, it ends the session, and is
+// rejected while the session still owns a section. A later Resume command cancels the announcement.
 type Leave struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -107,12 +107,15 @@ type SetDraining struct {
 	Draining bool
 }
 
-// Settle records the gaps of an unclean epoch. For each listed key whose record still belongs to
-// that epoch, the reserved range becomes a gap (Floor = Bound). Done removes the epoch from the
-// unclean list. Before setting it, the sender must have scanned the whole section in a state in
-// which the epoch was unclean; such a scan is complete, because no record can join a past epoch.
-// Settle is rejected with RefusedHeld while the epoch is owned, and with RefusedEpoch if the epoch
-// is not unclean.
+// Settle records the gaps left by a section owner that was lost in the given epoch. For each listed
+// key that is still reserved in that epoch, the reserved range becomes a gap.
+//
+// Done removes the epoch from SectionState.Unclean. The sender may set it only after scanning the
+// whole section since the epoch ended. One scan is enough, because no key can be reserved in an
+// ended epoch.
+//
+// Settle is rejected with RefusedHeld if the epoch has not ended, and with RefusedEpoch if it is
+// not listed as unclean.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -120,30 +123,32 @@ type Settle struct {
 	Done    bool
 }
 
-// Close closes the Set. All sessions end, and OpExtend is rejected with RefusedClosed until the Set
-// is reopened. Owners stop serving when their leases expire, at the latest.
+// Close takes the Set out of service. All sessions end, and range reservations are rejected with
+// RefusedClosed until the Set is reopened. AllocSvrs stop serving at the latest when their leases
+// expire.
 type Close struct{ Reason string }
 
-// Reopen opens a closed Set and adds the restore margin, Margin, to every counter. Margin must
-// exceed the count of numbers that any key may have issued without this state's knowledge. The
-// proposer must first wait until all leases from before the Close have expired. Reopen is rejected
-// with RefusedOpen if the Set is open.
+// Reopen returns a closed Set to service, and adds Margin to every counter. Margin must exceed the
+// count of numbers that any key may have issued in the lost history. The proposer must first wait
+// until all leases granted before the Set closed have expired. Reopen is rejected with RefusedOpen
+// if the Set is open.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores are restore times to add to Meta.Recovery. If it is set, the margin is not applied
-	// to the cutover fence. It is a pointer so that Reopen stays comparable.
+	// Restores lists the times of restores, to be recorded in Meta.Recovery. If it is not nil, the
+	// key returned by CutoverFence is exempt from the margin. It is a pointer so that Reopen stays
+	// comparable.
 	Restores *[]int64 `since:"3"`
 }
 
-// SetLease changes the lease duration. SettleLease records that no lease of another duration is
-// outstanding, and is rejected with RefusedLease if TTL is not the current duration.
+// SetLease changes the lease duration. SettleLease records that all leases now have the new
+// duration, and is rejected with RefusedLease if TTL is not the current duration.
 type (
 	SetLease    struct{ TTL time.Duration }
 	SettleLease struct{ TTL time.Duration }
 )
 
-// Compare makes all stores compare a page of at most Limit keys that follow After, as of this
-// entry. It does not change the state.
+// Compare makes all stores compare their records of up to Limit keys, starting after the given key.
+// It does not change the state.
 type Compare struct {
 	After terms.Key
 	Limit uint32
@@ -151,15 +156,16 @@ type Compare struct {
 
 func (Compare) apply(*State, uint64, *Reply) Refusal { return OK }
 
-// Batch is a group of operations from one AllocSvr, which pass the session's fence together.
+// Batch is a group of operations from one AllocSvr. The whole batch is rejected if its session,
+// incarnation or sequence number is outdated.
 type Batch struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 	// Seq increases with each batch of a session, even across incarnations. A batch whose Seq is
 	// not above the last applied one is a delayed duplicate, and is ignored.
 	Seq terms.BatchSeq
-	// Acked is the last batch for which the sender received a reply, or 0 if there is none or it is
-	// not reported. See Resume.
+	// Acked is the last batch for which the sender received a reply, or 0 if unknown. See
+	// Resume.Acked.
 	Acked terms.BatchSeq
 	Ops   []Op
 }
@@ -168,31 +174,35 @@ type Batch struct {
 type OpKind uint8
 
 const (
-	// OpExtend is a range reservation: it acquires a key or increases its bound. It is the only way
-	// to obtain numbers in an ordinary space.
+	// OpExtend reserves a range of numbers for a key, either its first in this epoch or a further
+	// one. It is the only way to obtain numbers in an ordinary space.
 	OpExtend OpKind = 1
-	// OpReturn releases one key's unused range: Floor = Bound = Cur, and Epoch = 0.
+	// OpReturn releases the unused part of a key's reserved range. It sets the record's Floor and
+	// Bound to Op.Cur, and its Epoch to 0.
 	OpReturn OpKind = 2
-	// OpRelease is the last step of releasing a section. It marks the epoch clean, and frees the
-	// section or assigns it to Next. The section's keys must have been released by OpReturn in the
-	// same or earlier batches. It is rejected with RefusedCur if an OpReturn for the section was
-	// rejected that way in the same batch, because an epoch with an inconsistent release must not
-	// end cleanly.
+	// OpRelease gives up a section cleanly, and assigns it to Op.Next if that is set. The sender
+	// must already have released the section's keys with OpReturn, in this batch or an earlier one.
+	// If one of those operations in this batch failed with RefusedCur, OpRelease fails too, because
+	// that key's last number is then unknown.
 	OpRelease OpKind = 3
-	// OpVacate reports that the session has stopped serving a frozen migration chunk and has
-	// released all its keys in that range, in all sections, by OpReturn in the same or earlier
-	// batches. It applies to the whole session, so Epoch is 0. It is rejected with RefusedOldPart
-	// unless that chunk is frozen or sealed, and with RefusedCur like OpRelease.
+	// OpVacate reports that the session has stopped serving a frozen migration chunk. The sender
+	// must already have released all its keys in the chunk with OpReturn, in this batch or an
+	// earlier one. OpVacate covers all sections, so Op.Epoch is 0. It fails with RefusedOldPart
+	// unless the chunk is frozen or sealed, and with RefusedCur if releasing one of those keys in
+	// this batch did.
 	OpVacate OpKind = 4
-	// OpAdvance advances a key to To, and never lowers it. If the sender holds the key, it is first
-	// released at Cur, as by OpReturn. The skipped numbers are recorded as a gap and returned in
-	// the result, whose Floor is the key's value. RefusedLower means that the key was already at or
-	// above To; it has still been released. OpAdvance is allowed while the Set is closed.
+	// OpAdvance increases a key's counter to Op.To, and never lowers it. If the sender has a
+	// reserved range for the key, the range is first released as by OpReturn. The skipped numbers
+	// are recorded as a gap and returned in the result, whose Floor is the key's value.
+	// RefusedLower means that the counter was already at or above Op.To; the range is still
+	// released. OpAdvance is allowed while the Set is closed.
 	OpAdvance OpKind = 5
-	// OpAlloc issues Step numbers of a key in an exact space, once per ID. It needs no
-	// ownership, and Epoch is 0. The numbers are those above the result's Floor, up to its Bound.
+	// OpAlloc issues Op.Step numbers for a key in an exact space, at most once per request ID. The
+	// sender need not own the key's section, and Op.Epoch is 0. The issued numbers are (Floor,
+	// Bound] of the result.
 	OpAlloc OpKind = 6
-	// OpAdvanceExact is OpAdvance in an exact space. It needs no ownership; Epoch and Cur are 0.
+	// OpAdvanceExact is like OpAdvance for a key in an exact space. The sender need not own the
+	// key's section, and Op.Epoch and Op.Cur are 0.
 	OpAdvanceExact OpKind = 7
 )
 
@@ -202,10 +212,11 @@ type Op struct {
 	Kind OpKind
 	// IfNone makes an advance fail with RefusedLower if any number may have been issued.
 	IfNone bool
-	// Issued marks an advance whose numbers up to To were issued by another system, and so are not
-	// a gap. Such an advance creates a key that does not exist, even if To is 0.
+	// Issued makes an advance treat the skipped numbers as issued by another system, so that no gap
+	// is recorded. Such an advance also creates a missing key, even if its target is 0.
 	Issued bool `since:"2"`
-	// IfAbsent makes an advance with Issued fail with RefusedLower if the key exists.
+	// IfAbsent makes an advance fail with RefusedLower if the key exists. It is used together with
+	// the Issued flag.
 	IfAbsent bool `since:"2"`
 	// Section is the section that an OpRelease releases.
 	Section terms.Section
@@ -214,15 +225,14 @@ type Op struct {
 	Key terms.Key
 	// Cur is the last number that the owner issued, or 0 if it does not have the key in memory.
 	Cur terms.Seq
-	// Step is how many numbers an OpExtend reserves above the new floor, or an OpAlloc issues. It
-	// is in [1, MaxSeq].
+	// Step is how many numbers OpExtend reserves or OpAlloc issues. It is in [1, MaxSeq].
 	Step terms.Seq
 	// To is the value to which an advance sets the counter.
 	To terms.Seq
 	// Next is the next owner of a released section, or 0 for none. The leader fills it in. A
 	// session that is not eligible for sections (see Assign) counts as none.
 	Next terms.SessionID
-	// Move and Part identify the migration chunk that an OpVacate releases.
+	// Move is the migration ID and Part is the chunk number, for OpVacate.
 	Move sets.MoveID
 	Part sets.Part
 	// ID is the request ID of an OpAlloc.
@@ -250,31 +260,31 @@ type PutMap struct{ Published sets.Published }
 // These commands run on the source Set of a migration chunk. Each may arrive late, twice, or for a
 // chunk that this Set has never seen.
 type (
-	// Freeze stops reservations and advances in a range that this Set owns. Every session that owns
-	// a section at that moment stays in Outgoing.Waiting until it releases the range or ends.
+	// Freeze stops reservations and advances in a key range, so that it can migrate. The Set then
+	// waits for every session that owns a section to release its keys in the range or to end (see
+	// Outgoing.Waiting).
 	Freeze struct {
 		Move  sets.MoveID
 		Part  sets.Part
 		Range sets.Range
 		To    string
 	}
-	// Thaw unfreezes the range, so that this Set serves it again. Without Forced it is the source's
-	// own decision, and is rejected with RefusedSealed once the chunk is sealed. Forced carries the
-	// directory's decision to abort the chunk, and also prevents a chunk that is not frozen yet
-	// from being frozen later.
+	// Thaw unfreezes a migration chunk, so that the source Set serves it again. Forced means that
+	// the directory has aborted the chunk, and also blocks a delayed Freeze command for it. If
+	// Forced is not set, a sealed chunk is rejected with RefusedSealed.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
 		Forced bool
 	}
-	// Seal commits the source to keeping the range frozen until the directory commits or aborts the
-	// chunk.
+	// Seal is the source Set's promise to keep a migration chunk frozen until the directory commits
+	// or aborts it.
 	Seal struct {
 		Move sets.MoveID
 		Part sets.Part
 	}
-	// Drop removes the range from this Set. Published, or the cached map if it is newer, must
-	// assign the range to the target Set.
+	// Drop removes a migrated range from the source Set. The newest known Set map, either the
+	// command's or the cached one, must assign the range to the target Set.
 	Drop struct {
 		Move      sets.MoveID
 		Part      sets.Part
@@ -284,44 +294,44 @@ type (
 
 // These commands run on the target Set of a migration chunk.
 type (
-	// Import merges in records of a range that this Set does not own. For each key, the record with
-	// the higher floor wins, together with its gaps. A chunk's first Import opens the chunk, and
-	// may have no records.
+	// Import stores records of a range that is migrating into this Set. If a key already has a
+	// record, the one with the higher counter value is kept, together with its gaps. The first
+	// Import of a chunk creates the chunk, and may have no records.
 	Import struct {
 		Move    sets.MoveID
 		Part    sets.Part
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the value of the range's keys that have no record. It is the source's
-		// Meta.Untouched, read no earlier than the last comparison.
+		// Untouched is the counter value of keys that have no record in the source Set. It must be
+		// read no earlier than the final comparison of the two Sets' records.
 		Untouched terms.Seq
 	}
-	// Activate makes this Set the owner of the range. Published, or the cached map if it is newer,
-	// must assign the range to this Set; no other proof of the commit is accepted.
+	// Activate makes the target Set the owner of a migrated range. The newest known Set map, either
+	// the command's or the cached one, must assign the range to this Set.
 	Activate struct {
 		Move      sets.MoveID
 		Part      sets.Part
 		Published sets.Published
 	}
-	// Discard ends an aborted chunk, and prevents a chunk that is not open yet from being opened
-	// later.
+	// Discard abandons the import of an aborted migration chunk, and also blocks delayed Import
+	// commands for it.
 	Discard struct {
 		Move sets.MoveID
 		Part sets.Part
 	}
 )
 
-// EndMove removes all migrations up to Move, which the directory reports as ended. Move comes from
-// sets.Directory.EndedThrough, so it is not always the migration that ended last.
+// EndMove deletes the Set's state of all migrations with IDs up to the given one. That ID comes
+// from sets.Directory.EndedThrough, so it is not always the migration that ended last.
 type EndMove struct{ Move sets.MoveID }
 
-// Sweep deletes keys that are neither owned nor being imported by this Set. If any listed key is,
-// the whole command is rejected with RefusedRange.
+// Sweep deletes the records of keys that have migrated away. The whole command is rejected with
+// RefusedRange if this Set owns or is importing any listed key.
 type Sweep struct{ Keys []terms.Key }
 
-// These commands call the corresponding methods of sets.Directory. They are rejected with
-// RefusedDirectory, with the reason in Reply.Detail.
+// These commands call the corresponding methods of sets.Directory. If the method fails, the command
+// is rejected with RefusedDirectory, and Reply.Detail gives the reason.
 type (
 	CreateSet struct {
 		Name   string
@@ -358,8 +368,8 @@ type (
 		Move  sets.MoveID
 		Part  sets.Part
 		NowMS int64
-		// Next, if set, also opens the following chunk. Only logs converted from store format 1 set
-		// it.
+		// Next, if set, is the range of the following chunk, which the command then starts. Only
+		// logs converted from store format 1 set it.
 		Next sets.Range `since:"2"`
 	}
 	AbortMove struct {

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// changeDirectory applies a change to the directory, and puts the reason for any rejection in rep.
 func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Directory) error) Refusal {
 	d := s.Directory
 	if d == nil {
@@ -24,7 +23,7 @@ func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Direc
 	}
 	if d.Map.Version != version {
 		if s.Closed != "" && s.ClusterVersion() >= RoundVersion {
-			d.Map.Version += directoryVersionsSkipped // nodes may hold a lost map of the next version
+			d.Map.Version += directoryVersionsSkipped // skip versions that nodes may have seen before the data loss
 		}
 		s.Published = d.Published
 		s.RouteVersion = index
@@ -104,7 +103,6 @@ func (c PutMap) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// validMap reports whether p is a valid map of this cluster's spaces.
 func (m *Meta) validMap(p sets.Published) bool {
 	if p.Validate() != nil {
 		return false
@@ -132,7 +130,6 @@ func (m *Meta) cacheMap(index uint64, p sets.Published) {
 	}
 }
 
-// newest returns p or the cached map, whichever is newer.
 func (m *Meta) newest(p sets.Published) *sets.Published {
 	if p.Map.Version > m.Published.Map.Version {
 		return &p
@@ -140,22 +137,25 @@ func (m *Meta) newest(p sets.Published) *sets.Published {
 	return &m.Published
 }
 
-// The directory holds the users and the running cutover, and only the first four of these commands
-// change them. Every other Set caches a copy, so that its nodes can use them while the directory is
-// unreachable.
+// The directory Set holds the user list and the running Redis cutover, which the first four of
+// these commands change. Every other Set caches a copy, so that its nodes keep working while the
+// directory is unreachable.
 type (
-	// PutUser adds a user. Key becomes the nodes' shared key if there is none yet.
+	// PutUser adds a user. If the nodes have no shared secret yet, the Key field becomes that
+	// secret.
 	PutUser struct {
 		User access.User
 		Key  string
 	}
 	DropUser struct{ Name string }
-	// BeginCutover starts a cutover, during which the Redis ports consult another server for some
-	// keys. Key is as in PutUser.
+	// BeginCutover starts a cutover from Redis, during which the AllocSvrs consult the old Redis
+	// server for some keys. If the nodes have no shared secret yet, the Key field becomes that
+	// secret.
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
-		// Reconnect changes the address or login of the running cutover.
+		// Reconnect makes the command update the Redis address or login of the running cutover,
+		// instead of starting one.
 		Reconnect bool `since:"2"`
 	}
 	EndCutover struct{ ID string }
@@ -163,8 +163,6 @@ type (
 	PutUsers struct{ Users access.Users }
 )
 
-// changeUsers applies a change to the directory's users, and puts the reason for any rejection in
-// rep.
 func changeUsers(s *State, rep *Reply, change func(access.Users) (access.Users, error)) Refusal {
 	if s.Directory == nil {
 		return notTheDirectory(rep)
@@ -216,7 +214,6 @@ func (c PutUsers) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// checkKeysOf rejects a user whose space or prefix restriction cannot match any key.
 func checkKeysOf(u *access.User, spaces []terms.Space) error {
 	if u.Space == "" {
 		return nil
@@ -300,7 +297,7 @@ func (c Note) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// After iterates in order over the events with a higher number than number.
+// After iterates, oldest first, over the events whose sequence numbers are above the given one.
 func (e *Events) After(number uint64) iter.Seq2[uint64, Event] {
 	return func(yield func(uint64, Event) bool) {
 		at := e.Total - uint64(len(e.List))
@@ -312,7 +309,6 @@ func (e *Events) After(number uint64) iter.Seq2[uint64, Event] {
 	}
 }
 
-// size returns the approximate encoded size of an event in bytes.
 func (e *Event) size() int {
 	const numbers = 16
 	return numbers + len(e.Kind) + len(e.Set) + len(e.About) + len(e.User) + len(e.From) + len(e.Detail)
@@ -330,5 +326,6 @@ func shortened(t string) string {
 	return t[:n] + dots
 }
 
-// CheckKeysOf refuses a user whose space or prefix does not fit the cluster's spaces.
+// CheckKeysOf returns an error if a user is restricted to an unknown space, or to a name prefix in
+// a space that has no names.
 func (m *Meta) CheckKeysOf(u *access.User) error { return checkKeysOf(u, m.Spaces()) }

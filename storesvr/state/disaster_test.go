@@ -7,8 +7,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// disaster takes one random step: it copies the stores or an arena, restores an old copy, closes
-// the Set, or reopens it.
+// disaster simulates one random recovery event: it saves or restores a copy of the stores' or an
+// AllocSvr's state, closes the Set, or reopens it.
 func (w *world) disaster() {
 	switch w.intn(12) {
 	case 0, 1, 2:
@@ -41,9 +41,9 @@ func (a arena) clone() arena {
 	return a
 }
 
-// restoreOldArena restarts a node from an old copy of its arena. It picks only a copy that the
-// state machine can detect, because a later batch was applied. The leader detects other stale
-// arenas through heartbeats.
+// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. It uses only a copy
+// that predates an applied batch, because the state machine can detect only those. Other stale
+// copies are detected by the leader, which is not simulated here.
 func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return
@@ -58,8 +58,8 @@ func (w *world) restoreOldArena() {
 	w.start(n)
 }
 
-// restoreOldStores replaces the stores' state with an old copy. A node that has the reply to a
-// later batch then closes the Set. If there is no such node, the operator closes it.
+// restoreOldStores rolls the stores back to an old copy of their state. The Set is then closed,
+// either by an AllocSvr that knows of a later batch or by the simulated operator.
 func (w *world) restoreOldStores() {
 	if len(w.stores) == 0 {
 		return
@@ -88,8 +88,8 @@ func (w *world) mayLose(numbers terms.Seq) {
 	}
 }
 
-// reopen ends the leases from before the close, and reopens the Set with a margin that covers all
-// numbers unknown to the stores.
+// reopen expires the leases granted before the Set closed, and reopens the Set with a restore
+// margin that covers every issued number.
 func (w *world) reopen() {
 	if w.s.Meta.Closed == "" {
 		return

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Every reachable meta state must survive encoding, and a truncated or padded encoding must be
-// rejected.
+// The metadata of every simulated state must survive encoding, and a truncated or padded encoding
+// must be rejected.
 func TestMetaEncodingRoundTripsForReachableStates(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {

@@ -24,16 +24,18 @@ type (
 		Exact bool
 		NowMS int64
 	}
-	// FinishSwitch records that this Set has no reservation left from before a space became exact.
+	// FinishSwitch records that a space's switch to exact is complete in this Set, because none of
+	// its keys has a reserved range left.
 	FinishSwitch struct {
 		Space      terms.SpaceID
 		SwitchedMS int64
 	}
-	// ImportRequests takes request IDs of a migration chunk that is being imported.
+	// ImportRequests copies the request IDs of a migration chunk into the target Set, for
+	// deduplication.
 	ImportRequests struct {
 		Move sets.MoveID
 		Part sets.Part
-		// SinceMS is the time from which the source's IDs are complete.
+		// SinceMS is the time (Unix ms) from which the source Set has every request ID.
 		NowMS, SinceMS int64
 		// Entries are in the encoding of package requestlog.
 		Entries string
@@ -52,7 +54,8 @@ func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Switching reports whether a space has become exact, and may still have reservations in this Set.
+// Switching reports whether a space was switched to exact but may still have reserved ranges in
+// this Set.
 func (m *Meta) Switching(sp terms.Space) bool { return sp.Exact && m.Switched[sp.ID] < sp.SwitchedMS }
 
 func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
@@ -100,14 +103,14 @@ func (m *Meta) exact(k terms.Key) bool {
 	return false
 }
 
-// Reserved reports whether a record is held by the current owner of its section, which may have
-// issued numbers above the floor.
+// Reserved reports whether the current owner of the key's section has a reserved range for the key,
+// and so may have issued numbers that the record does not show.
 func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }
 
-// admitExact checks whether an operation that needs no ownership may use a key, and returns the
-// key's record.
+// admitExact returns a key's record if this Set serves the key, its space is exact, and no AllocSvr
+// has a reserved range for it.
 func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	if refusal := s.admitKey(k); refusal != OK {
 		return Record{}, refusal
@@ -122,8 +125,9 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	return rec, OK
 }
 
-// alloc issues numbers, or repeats those of an earlier operation with the same ID. The ID is
-// looked up first, so a refusal proves that no earlier attempt has taken numbers.
+// alloc issues numbers in an exact space, or returns the earlier result for a repeated request ID.
+// It looks up the ID before checking whether the key can be served, so a rejection by those checks
+// proves that no earlier attempt took numbers.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
 		return OpResult{Refusal: RefusedInvalid}
@@ -139,7 +143,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if refusal != OK {
 		return OpResult{Refusal: refusal}
 	}
-	if s.Untouched != 0 { // store the gap of any pending restore margin
+	if s.Untouched != 0 { // record the gap from any restore margin that is not stored yet
 		rec = s.touch(op.Key)
 	}
 	lost, last := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec), rec.Floor
@@ -156,7 +160,8 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if rec.HoleAtFloor {
 		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
-	// Moved lets the last owner repeat its release, whose reply it may not have received.
+	// Set the Moved flag so that the key's last owner can still retry releasing it, in case the
+	// first reply was lost.
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)

@@ -25,7 +25,7 @@ func newOneOwner(t *testing.T) *oneOwner {
 	return w
 }
 
-// apply passes a command through its encoding, as the log does.
+// apply encodes and decodes a command before applying it, as the Raft log does.
 func (w *oneOwner) apply(c Command) Reply {
 	w.t.Helper()
 	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
@@ -85,7 +85,7 @@ func TestAnySessionCanAllocateAndReplayInExactSpace(t *testing.T) {
 	w.expect(1, allocOp(1, 2), OpResult{Bound: 3, Refusal: RefusedCount})
 	w.expect(1, allocOp(3, 0), OpResult{Refusal: RefusedInvalid})
 	w.key.Hi++
-	w.expect(1, allocOp(1, 1), OpResult{Bound: 1}) // request IDs are scoped to their key
+	w.expect(1, allocOp(1, 1), OpResult{Bound: 1}) // the same request ID on another key is a new request
 
 	w.apply(Expire{Session: 1, Incarnation: 1})
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
@@ -101,7 +101,7 @@ func TestReservationAndExactAllocationExcludeEachOther(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
 	w.must(Op{Kind: OpReturn, Cur: 5})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
-	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner repeats its release
+	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner retries releasing the key
 
 	w.setExact(false)
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})

@@ -5,7 +5,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// session returns a session, and a refusal if it does not exist or has another incarnation.
+// session looks up a session, and rejects it if it does not exist or its incarnation differs from
+// the given one.
 func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*SessionState, Refusal) {
 	ses, ok := m.Sessions[id]
 	if !ok {
@@ -17,9 +18,9 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 	return ses, OK
 }
 
-// admitBatch accepts a batch of the current incarnation that is newer than all applied batches, and
-// records its sequence number so that duplicates and earlier batches are rejected. Otherwise a
-// delayed release could lower a bound below numbers that were issued since.
+// admitBatch accepts a batch only if it comes from the session's current incarnation and is newer
+// than all applied batches. Otherwise a delayed batch could release a reserved range from which
+// numbers have been issued since, and those numbers would be issued again.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
@@ -33,7 +34,6 @@ func (s *State) admitBatch(b *Batch) Refusal {
 	return OK
 }
 
-// admit accepts an op only from the section's owner in the current epoch.
 func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refusal {
 	switch {
 	case sec.Owner != session:
@@ -47,9 +47,9 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 // Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak reports whether this Set may answer reads of the key's counter. It may not once the
-// key's range is sealed, because the target Set may start serving before this Set learns of it. A
-// closed Set may not either, because its state may be stale.
+// MaySpeak reports whether this Set may answer reads of the key's counter. It returns false once
+// the key's range is sealed for migration, because the target Set may already be serving the key.
+// It also returns false while the Set is closed, because its state may be stale.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false
@@ -58,8 +58,8 @@ func (m *Meta) MaySpeak(k terms.Key) bool {
 	return o == nil || o.Phase != OutSealed
 }
 
-// admitKey is the fence for ranges. A key can be acquired, reserved or advanced only in the Set
-// that owns its position, and only while its range is not frozen.
+// admitKey allows a key to be reserved or advanced only if this Set owns the key's range, and that
+// range is not frozen for migration.
 func (m *Meta) admitKey(k terms.Key) Refusal {
 	switch {
 	case !m.Owns(k):

@@ -4,7 +4,8 @@ import "github.com/seqsvr/seqsvr/sets"
 
 // These commands occur only in Sets whose data was converted from store format 1.
 
-// SetKey gives a Set the session secret that format 1 did not have. An existing one is kept.
+// SetKey sets the secret from which session credentials are derived, which store format 1 did not
+// have. An existing secret is kept.
 type SetKey struct{ Key string }
 
 func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
@@ -14,8 +15,8 @@ func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Preload copies records of a migration before their chunk is opened. It is replayed from converted
-// logs and never proposed.
+// Preload imports a migration's records ahead of the chunk that contains them. It occurs only in
+// logs converted from store format 1.
 type Preload struct {
 	Move    sets.MoveID
 	Range   sets.Range

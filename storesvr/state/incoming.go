@@ -38,7 +38,8 @@ type Incoming struct {
 // Incomings holds the latest chunk of each migration into this Set.
 type Incomings map[sets.MoveID]*Incoming
 
-// inAt returns the incoming chunk that a command addresses, by the same rules as outAt.
+// inAt returns the incoming migration chunk that a command refers to, or nil if the chunk is new.
+// It rejects commands as outAt does.
 func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refusal) {
 	if move == 0 || p == 0 {
 		return nil, RefusedInvalid
@@ -58,10 +59,10 @@ func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refus
 	return in, OK
 }
 
-// apply merges records into a range that this Set does not serve. Of two records of a key, the one
-// with the higher floor is newer, whichever chunk, attempt or duplicate message it came from,
-// because floors only increase and equal floors have equal gaps. A leftover record from an earlier
-// migration is merged the same way, and its bound and epoch are discarded.
+// apply merges imported records into a range that this Set does not serve yet. If a key already has
+// a record, from a duplicate message or an earlier migration, the one with the higher Floor is kept
+// and any reservation is cleared. That is correct because Floor never decreases, and records with
+// the same Floor have the same gaps.
 func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -101,8 +102,8 @@ func (all Incomings) overlap(r sets.Range) bool {
 	return false
 }
 
-// validImport reports whether all records lie in the range and have the form that Effective
-// produces.
+// validImport reports whether all records lie in the range and are well formed, with no
+// reservation.
 func (m *Meta) validImport(r sets.Range, from string, records []KeyedRecord) bool {
 	if !validText(from) || from == m.Genesis.Set || len(records) > ImportMax || !m.inSpaces(r) {
 		return false
@@ -120,8 +121,9 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 	return r.Lo <= r.Last && sets.CoverAll(sets.WholeSpaces(m.Spaces()), r)
 }
 
-// mergeRecord keeps the newer record of a key, and reports whether anything changed. It applies no
-// restore margin, because the source has applied its own and any local leftover is older.
+// mergeRecord keeps the newer of an imported and an existing record, and reports whether anything
+// changed. It does not add this Set's restore margin, because the key was last served by the source
+// Set, whose margin is already included.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
@@ -129,7 +131,8 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 		next.Raised = s.Meta.Raised
 	}
 	if known && old.Floor >= next.Floor && !s.Bugs.OverwriteFloors {
-		// Either the local leftover covers the same numbers, or an older copy has arrived late.
+		// The existing record is at least as new as the imported one, so keep it and only clear its
+		// reservation.
 		if s.Bugs.KeepLeftovers {
 			return false
 		}
@@ -150,8 +153,8 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	return true
 }
 
-// apply makes this Set the owner of the range, but only if the newest known map assigns the range
-// to it. After a map has taken the range away, no later map assigns it back without a commit.
+// apply makes this Set the owner of a migrated range, but only if the newest known Set map assigns
+// the range to it. Such a map proves that the directory has committed the chunk.
 func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -199,7 +202,6 @@ func (c Discard) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply removes the state of migrations that have ended.
 func (c EndMove) apply(s *State, _ uint64, _ *Reply) Refusal {
 	m := &s.Meta
 	for id, o := range m.Out {
@@ -226,7 +228,6 @@ func (c EndMove) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply deletes leftover records of ranges that have migrated away.
 func (c Sweep) apply(s *State, _ uint64, _ *Reply) Refusal {
 	if len(c.Keys) > SweepMax {
 		return RefusedInvalid

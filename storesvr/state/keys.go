@@ -2,8 +2,8 @@ package state
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// extend makes a range reservation: it acquires a key or increases its bound. The owner may issue
-// numbers up to the returned bound once the entry is durable on a quorum.
+// extend reserves a range of numbers for a key. The owner may issue numbers up to the returned
+// bound once the log entry is durable on a quorum.
 func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	switch {
 	case op.Step == 0 || op.Step > terms.MaxSeq:
@@ -39,7 +39,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
-// acquired returns the record after the key's first reservation in this epoch.
+// acquired computes a key's record for the first range that its current owner reserves.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -63,8 +63,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord returns the record after a further reservation in the same epoch. Cur is 0 if the
-// owner lost the reply to its first reservation.
+// extendedRecord computes a key's record for a further range that the same owner reserves. Op.Cur
+// is 0 if the owner never received the reply to its first reservation.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -80,8 +80,8 @@ func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	return rec, OK
 }
 
-// releaseKey releases a key at exactly the last number that the owner issued. It is the only
-// operation that lowers a bound.
+// releaseKey gives up the unused part of a key's reserved range, so that the counter continues
+// after the last issued number. It is the only operation that lowers a bound.
 func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
@@ -96,7 +96,8 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 		// This is a retry of a release that was already applied.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Moved && last < rec.Floor:
-		// This is a retry too, and the key has since been migrated, seeded or allocated exactly.
+		// This is also a retry. The counter has since moved on through a migration, an import or an
+		// exact-space allocation.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
@@ -109,10 +110,10 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// onlyGapAbove reports whether all numbers between cur and the floor belong to the gap that ends at
-// the floor. An owner at cur is then consistent but has not learned of the gap, for example because
-// it lost the replies to a release and an advance. Any other cur below the floor means that the
-// owner has forgotten numbers that it issued.
+// onlyGapAbove reports whether the stored counter exceeds the owner's last issued number only
+// because of a gap. That is harmless: the owner has merely not learned of the gap, for example
+// because the reply to an advance was lost. Otherwise, a higher stored counter means that the owner
+// has forgotten numbers that it issued.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
@@ -121,7 +122,8 @@ func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	return from <= cur+1
 }
 
-// advance increases the counter of a key that the sender holds or that no one holds.
+// advance increases a key's counter. The key must have no reserved range, or one that belongs to
+// the sender.
 func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpResult {
 	if op.To > terms.MaxSeq {
 		return OpResult{Refusal: RefusedInvalid}
@@ -161,22 +163,22 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	return res
 }
 
-// Value returns the highest number that may have been issued for a key, as far as the stores know.
-// That is the last number issued, unless an owner holds the key, in which case the owner may have
-// issued more, or an owner died while holding it.
+// Value returns a key's counter value as far as the stores know. If an AllocSvr is serving the key,
+// it may have issued higher numbers. If the key's AllocSvr was lost, the value is the end of its
+// reserved range. Otherwise it is exactly the last number issued.
 func (s *State) Value(k terms.Key) terms.Seq {
 	value, _ := s.Lookup(k)
 	return value
 }
 
-// lost reports whether the record's epoch ended without a release of the key, so that any number up
-// to Bound may have been issued.
+// lost reports whether the AllocSvr that reserved the key's range was lost without releasing it, so
+// that any number in the range may have been issued.
 func (s *State) lost(sec terms.Section, k terms.Key, rec Record) bool {
 	return !s.held(sec, rec.Epoch) && !s.endedClean(sec, rec.Epoch) && !s.Out.vacated(sec, rec.Epoch, k)
 }
 
-// endedClean reports whether epoch e, which must have no live owner, ended cleanly. The floor of a
-// record of such an epoch is its last issued number.
+// endedClean reports whether the section's owner in the given past epoch released the section. If
+// so, Floor is the last issued number in each record of that epoch.
 func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	if s.Bugs.IgnoreCleanMark {
 		return e == 0
@@ -193,7 +195,6 @@ func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
 	return rec
 }
 
-// lossOf returns the gap that a lost epoch leaves in a record.
 func (m *Meta) lossOf(sec terms.Section, rec Record) Gap {
 	return Gap{From: rec.Floor + 1, To: rec.Bound, Cause: CauseMachineLoss, Epoch: m.Sections[sec].Epoch}
 }
@@ -215,8 +216,8 @@ func withGap(old []Gap, g Gap) []Gap {
 	return gaps
 }
 
-// mergeGaps returns a gap that spans both a and b. If either was caused by machine loss, so is the
-// result.
+// mergeGaps returns one gap that spans the two given gaps. If either was caused by machine loss, so
+// is the result.
 func mergeGaps(a, b Gap) Gap {
 	return Gap{From: a.From, To: b.To, Cause: dominantCause(a.Cause, b.Cause), Epoch: b.Epoch, Merged: true}
 }
@@ -228,9 +229,9 @@ func dominantCause(a, b Cause) Cause {
 	return b
 }
 
-// gapEndingAt returns the newest gap if it ends at floor, extended by the earlier gaps that are
-// adjacent to it. No number is known to have been issued between adjacent gaps, so clients may not
-// have been told of any of them.
+// gapEndingAt returns the run of adjacent gaps that ends at the given counter value, as one gap, or
+// zeros if there is none. Clients learn of a gap only with the next issued number, so they may not
+// have been told of any gap in the run.
 func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

@@ -8,9 +8,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// leaseExceedsMax simulates a leader that changes the lease duration, and sends SettleLease once
-// every holder has the new duration. It reports whether an outstanding lease ever exceeded
-// LeaseMax.
+// leaseExceedsMax simulates random changes of the lease duration, and reports whether any
+// outstanding lease was ever longer than Meta.LeaseMax.
 func leaseExceedsMax(seed uint64, bugs Bugs) bool {
 	r := rand.New(rand.NewPCG(seed, 5))
 	s := New(NewMapKeys())

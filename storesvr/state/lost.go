@@ -8,8 +8,8 @@ import (
 // LostNode is an AllocSvr whose last session expired.
 type LostNode struct{ Node, Addr string }
 
-// lostMax limits Meta.Lost in clusters that never reuse node names. The oldest entry is dropped
-// first.
+// lostMax limits the list of lost AllocSvrs, which would grow forever in a cluster that never
+// reuses node names. The oldest entry is dropped first.
 const lostMax = 1000
 
 // RemoveLost deletes a lost AllocSvr's entry and its drain flag.
@@ -24,7 +24,7 @@ func (c RemoveLost) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// recordLost notes an expired session, unless its node already has another one.
+// recordLost lists an expired session's node as lost, unless the node already has another session.
 func (m *Meta) recordLost(expired *SessionState) {
 	if m.ClusterVersion() < 2 {
 		return
@@ -37,7 +37,6 @@ func (m *Meta) recordLost(expired *SessionState) {
 	m.Lost = slices.Concat(m.Lost[max(0, len(m.Lost)+1-lostMax):], []LostNode{{expired.Node, expired.Addr}})
 }
 
-// clearLost reports whether the node was listed.
 func (m *Meta) clearLost(node string) bool {
 	i := slices.IndexFunc(m.Lost, func(n LostNode) bool { return n.Node == node })
 	if i >= 0 {

@@ -61,8 +61,8 @@ func (w *moveWorld) resolve(set string) {
 	}
 }
 
-// abandonTarget ends a migration without the target's acknowledgment. Sometimes it then runs enough
-// other migrations for the directory to forget this one.
+// abandonTarget ends a migration without the target Set's acknowledgment. Sometimes it then runs so
+// many other migrations that the directory drops this one from its history.
 func (w *moveWorld) abandonTarget(m sets.Move) {
 	w.post(m.From, Thaw{Move: m.ID, Part: m.Part, Forced: true})
 	if out := w.sets[m.From].Meta.Out[m.ID]; out == nil || out.Part != m.Part || out.Phase != OutThawed {
@@ -107,7 +107,6 @@ func (w *moveWorld) deliver() {
 	w.apply(p.set, p.c)
 }
 
-// export returns a Set's effective records in a range.
 func (w *moveWorld) export(set string, r sets.Range) (out []KeyedRecord) {
 	s := w.sets[set]
 	s.Keys.(*MapKeys).Each(func(k terms.Key, rec Record) bool {
@@ -128,8 +127,7 @@ func (w *moveWorld) digest(records []KeyedRecord) uint64 {
 	return codec.Digest(records)
 }
 
-// drive takes the next step of a random migration, using only the states of the directory, the
-// source and the target.
+// drive takes the next step of a random migration, using only the replicated state of the Sets.
 func (w *moveWorld) drive() {
 	d := w.dir.Meta.Directory
 	var running []sets.Move
@@ -198,20 +196,22 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		w.apply("a", AbortPart{Move: id, Part: p, Reason: "r"})
 	case len(o.Waiting) > 0 && !from.Bugs.SealWhileWaiting:
 	case o.Phase != OutSealed && w.intn(3) == 0:
-		// The seal and the comparison run concurrently, and the commit waits for both.
+		// Sealing the chunk and comparing the two Sets' records run concurrently, so seal first in
+		// some runs.
 		w.post(m.From, Seal{Move: id, Part: p})
 	default:
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// One delivered import must make the two Sets agree, because a frozen range does not
-			// change.
+			// A frozen range does not change, so the Sets must agree as soon as one import is
+			// delivered.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
 			return
 		}
-		// The driver may be slow, or die, between its comparison and the seal.
+		// The coordinator may be slow, or die, after comparing the records and before sealing the
+		// chunk.
 		w.post(m.From, Seal{Move: id, Part: p})
 		if w.intn(8) == 0 {
 			w.die(m.From)
@@ -231,8 +231,8 @@ func (w *moveWorld) importOf(m *sets.Move, records []KeyedRecord) Import {
 	}
 }
 
-// stuckImports lists the ended migrations for which a target Set is still importing after it has
-// consulted the directory.
+// stuckImports lists the finished migrations whose target Set is still importing, even after it has
+// asked the directory for the outcome.
 func (w *moveWorld) stuckImports() (out []string) {
 	for _, name := range w.names {
 		w.resolve(name)

@@ -14,37 +14,38 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// moveWorld is a single-threaded simulation of two Sets, one of which holds the directory, with
-// their owners and the migration driver. Any migration command may be lost, delayed, duplicated or
-// reordered. The driver keeps no state outside the directory, so it may die at any step, and owners
-// may die and lose their memory. The simulation records every issued number.
+// moveWorld is a single-threaded simulation of migrations between two Sets, each with one AllocSvr.
+// Any migration command may be lost, delayed, duplicated or reordered. The coordinator keeps no
+// state outside the directory, so it may die at any step, and AllocSvrs may die and lose their
+// memory. The simulation records every issued number.
 type moveWorld struct {
-	intn  func(int) int
-	index uint64
-	dir   *State
-	sets  map[string]*State
-	names []string
-	// owners maps each Set's name to its AllocSvr.
+	intn   func(int) int
+	index  uint64
+	dir    *State
+	sets   map[string]*State
+	names  []string
 	owners map[string]*setOwner
-	// flight holds the delayed and duplicated commands that are still in flight.
 	flight []inFlightCommand
 	keys   []terms.Key
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
 	highestRead map[terms.Key]terms.Seq
-	// early and lax simulate driver bugs: activating before the commit, and comparing only the
-	// floors.
+	// Simulated coordinator bugs. The early flag activates a chunk before it is committed. The lax
+	// flag compares only counter values between the Sets.
 	early, lax bool
-	// differs counts, for each chunk, the comparisons in which source and target differed.
+	// differs counts, for each migration chunk, how often the source's and the target's records did
+	// not match.
 	differs map[chunkID]int
 	moved   int
-	// raised is the sum of all restore margins.
+	// The sum of all restore margins applied so far.
 	raised terms.Seq
-	// givenUp counts the chunks that ended without their target's acknowledgment.
+	// givenUp counts the migration chunks that ended without an acknowledgment from their target
+	// Set.
 	givenUp int
-	// forgotten counts the imports whose migration the directory had already forgotten.
+	// forgotten counts the pending imports whose migration was no longer in the directory's
+	// history.
 	forgotten int
-	// listed holds the epochs whose keys have all been settled.
+	// listed holds the epochs of lost AllocSvrs for which the gaps of all keys have been recorded.
 	listed map[settling]bool
 	wrong  error
 }
@@ -55,7 +56,6 @@ type settling struct {
 	epoch   terms.Epoch
 }
 
-// setOwner is a Set's only AllocSvr.
 type setOwner struct {
 	session terms.SessionID
 	epoch   map[terms.Section]terms.Epoch
@@ -110,7 +110,6 @@ func (w *moveWorld) apply(set string, c Command) Reply {
 	return w.sets[set].Apply(w.index, c)
 }
 
-// register starts a new AllocSvr and assigns all sections to it.
 func (w *moveWorld) register(set string) {
 	r := w.apply(set, Register{Node: set, Addr: "x"})
 	m := &setOwner{session: r.Session.ID, epoch: map[terms.Section]terms.Epoch{}, cells: map[terms.Key]*cell{}}
@@ -141,7 +140,6 @@ func (w *moveWorld) run(steps int) {
 	}
 }
 
-// checkSingleOwner verifies that no key can be acquired in both Sets.
 func (w *moveWorld) checkSingleOwner() {
 	for _, k := range w.keys {
 		if w.sets["a"].AdmitKey(k) == OK && w.sets["b"].AdmitKey(k) == OK {
@@ -150,7 +148,6 @@ func (w *moveWorld) checkSingleOwner() {
 	}
 }
 
-// checkMonotonicReads verifies that a key never reads lower than it did before in any Set.
 func (w *moveWorld) checkMonotonicReads() {
 	for _, k := range append(w.keys, neverServed) {
 		for _, name := range w.names {
@@ -198,7 +195,8 @@ func (w *moveWorld) step() {
 	}
 }
 
-// batch sends ops of a Set's owner; the reply may get lost.
+// batch applies a batch from a Set's AllocSvr. It returns false if the batch is rejected or the
+// reply is lost.
 func (w *moveWorld) batch(set string, ops ...Op) ([]OpResult, bool) {
 	m := w.owners[set]
 	m.seq++
@@ -231,8 +229,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	if !heard || res[0].Refusal != OK {
 		return
 	}
-	// The simulated owner has no range check of its own, so it serves from any reservation that the
-	// state accepts.
+	// The simulated AllocSvr does not check which Set owns the key, so only the state machine
+	// prevents it from serving a migrated key.
 	if c == nil || c.closed {
 		c = &cell{cur: cur}
 		m.cells[k] = c
@@ -243,7 +241,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch reserves the keys in r that the owner does not have in memory, and drops the replies.
+// touch reserves numbers for the keys in the range that the AllocSvr does not have in memory, and
+// simulates losing the replies.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
@@ -262,7 +261,7 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	case n != h.last+1 && (c.holeTo != n-1 || c.holeFrom > h.last+1):
 		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, c.holeFrom, c.holeTo)
 	case h.last == 0 && n-1 <= h.excusable+w.raised:
-		// An unused key may start above the restore margins of its current or earlier Sets.
+		// A key's first number may skip the restore margins of all Sets that have owned it.
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: set %s issues %d after %d, which loses more than the %d that faults excuse", k, set, n, h.last, h.excusable)
 	}
@@ -270,7 +269,6 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	c.holeFrom, c.holeTo = 0, 0
 }
 
-// evict stops serving a random key and releases it.
 func (w *moveWorld) evict(set string) {
 	m := w.owners[set]
 	keys := slices.SortedFunc(maps.Keys(m.cells), terms.Key.Compare)
@@ -286,7 +284,6 @@ func (w *moveWorld) evict(set string) {
 	}
 }
 
-// closeOrReopen closes an open Set, or reopens a closed one with a random restore margin.
 func (w *moveWorld) closeOrReopen(set string) {
 	s := w.sets[set]
 	if s.Meta.Closed == "" {
@@ -301,7 +298,7 @@ func (w *moveWorld) closeOrReopen(set string) {
 	w.apply(set, Reopen{Margin: margin})
 }
 
-// allowGap lets each key that a Set owns or is importing skip that many more numbers.
+// allowGap increases the tolerated gap size for each key that the Set owns or is importing.
 func (w *moveWorld) allowGap(set string, numbers terms.Seq) {
 	coming := func(k terms.Key) bool {
 		for _, in := range w.sets[set].Meta.In {
@@ -318,8 +315,8 @@ func (w *moveWorld) allowGap(set string, numbers terms.Seq) {
 	}
 }
 
-// vacate releases every frozen range that is waiting for the owner, and sometimes repeats an
-// earlier release.
+// vacate makes the Set's AllocSvr release its keys in each range that is frozen for migration.
+// Sometimes it repeats this for a range that it has already released.
 func (w *moveWorld) vacate(set string) {
 	s, m := w.sets[set], w.owners[set]
 	for _, id := range slices.Sorted(maps.Keys(s.Meta.Out)) {
@@ -349,7 +346,7 @@ func (w *moveWorld) vacate(set string) {
 	}
 }
 
-// die simulates the machine loss of a Set's owner, and registers a replacement.
+// die simulates the loss of the machine that runs a Set's AllocSvr, and registers a replacement.
 func (w *moveWorld) die(set string) {
 	m := w.owners[set]
 	w.allowGap(set, 6)
@@ -357,8 +354,8 @@ func (w *moveWorld) die(set string) {
 	w.register(set)
 }
 
-// settleAll takes the next step for each unclean epoch. It settles the keys first, and marks the
-// epoch done in a later call.
+// settleAll records the gaps left by lost AllocSvrs. A later call marks each of their epochs as
+// done.
 func (w *moveWorld) settleAll(set string) {
 	for sec := range terms.Section(moveSections) {
 		for _, e := range w.sets[set].Meta.Sections[sec].Unclean {
@@ -394,7 +391,8 @@ func (w *moveWorld) advance(set string) {
 
 func (w *moveWorld) sweep(set string) { w.apply(set, Sweep{Keys: w.keys[w.intn(len(w.keys)):][:1]}) }
 
-// thaw makes the source try to unfreeze its chunks without the directory's decision.
+// thaw makes a source Set try to unfreeze its migration chunks before the directory has committed
+// or aborted them.
 func (w *moveWorld) thaw(set string) {
 	for _, id := range slices.Sorted(maps.Keys(w.sets[set].Meta.Out)) {
 		o := w.sets[set].Meta.Out[id]

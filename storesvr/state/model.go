@@ -18,19 +18,19 @@ type State struct {
 	Keys Keys
 	// Applied is the Raft index of the last applied command.
 	Applied uint64
-	// LostEpochs holds, for each section, the last epoch that ended without a release. Unlike
-	// Unclean, it is kept after the epoch is settled. It is not replicated, and covers only what
-	// this node has applied since it started.
+	// LostEpochs holds, for each section, the last epoch whose owner was lost. Unlike
+	// SectionState.Unclean, it keeps the epoch after its gaps are recorded. It is not replicated,
+	// and covers only what this node has applied since it started.
 	LostEpochs map[terms.Section]terms.Epoch
 	// Bugs disables safety mechanisms, for fault-injection tests only. It is not replicated. The
 	// zero value gives the correct behavior.
 	Bugs Bugs
-	// OnGrowth, if set, is called when a bound increases. jump is true for an advance or a restore
-	// margin, and false for a reservation or an allocation.
+	// OnGrowth, if set, is called when a key's upper bound increases. Its jump argument is true for
+	// an advance or a restore margin, and false for a reservation or an allocation.
 	OnGrowth func(k terms.Key, by uint64, jump bool)
 }
 
-// New returns a state machine that is not bootstrapped yet, and rejects every command but Genesis.
+// New returns a state machine that rejects all commands until a Genesis command bootstraps it.
 func New(k Keys) *State { return &State{Keys: k, LostEpochs: map[terms.Section]terms.Epoch{}} }
 
 // Meta is all state that is not per key; it is small and kept whole in memory.
@@ -51,44 +51,46 @@ type Meta struct {
 	Closed string
 	// Raised is the sum of the restore margins of all Reopen commands. It only increases.
 	Raised terms.Seq
-	// Untouched is the value of every key without a record; 1..Untouched is a gap for such a key.
-	// It is at least Raised, and is higher if ranges came from a Set with a larger total restore
-	// margin.
+	// Untouched is the counter value of every key that has no record, and the numbers up to it
+	// count as a gap. It is the Set's total restore margin, or the higher total of a Set from which
+	// keys have migrated here.
 	Untouched terms.Seq
 	// Lease is the duration of newly granted leases, and LeaseMax is the longest duration of any
-	// lease that may be outstanding. Lease ≤ LeaseMax. If the Genesis had no duration, both are 0
-	// until the first SetLease, and the leader uses its own configuration.
+	// lease that may be outstanding. Lease ≤ LeaseMax. If the Set was bootstrapped without a
+	// duration, both are 0 until the first SetLease command, and the leader uses its configured
+	// duration.
 	Lease, LeaseMax time.Duration
 
-	// Ranges are the ranges that this Set owns, in normal form. They alone determine what it
-	// serves. Slices of ranges are never modified in place.
+	// Ranges are the key ranges that this Set owns, sorted and merged. They, not the Set map,
+	// determine which keys it serves. The slice is never modified in place.
 	Ranges []sets.Range
-	// Published is the newest known map, and is used for routing. Its version only increases. In
-	// the directory Set it equals the directory's map.
+	// Published is the newest known Set map, and is used for routing. Its version only increases.
+	// In the directory Set it equals the directory's map.
 	Published sets.Published
 	// Directory is nil except in the directory Set.
 	Directory *sets.Directory
-	// Out and In hold the latest chunk of each migration out of and into this Set.
+	// Out and In hold the latest chunk of each outgoing and incoming migration, respectively.
 	Out Outgoings
 	In  Incomings
 	// Users lists the users and their permissions, as set in the directory. Events is the
 	// directory's event log.
 	Users  access.Users
 	Events Events
-	// MovesEnded is the ID up to which all migrations have ended. They never appear in Out or In
-	// again.
+	// MovesEnded is the ID up to which all migrations have ended. The Set keeps no state for them
+	// and rejects their commands.
 	MovesEnded sets.MoveID
-	// Version is 0 until the first SetVersion, and only grows. Read it with ClusterVersion.
+	// Version is the cluster version, or 0 until the first SetVersion command. It only increases.
+	// Read it with ClusterVersion.
 	Version uint32 `since:"2"`
 	// Lost lists lost AllocSvrs, oldest first. The slice is never changed in place.
 	Lost []LostNode `since:"2"`
-	// Recovery tracks growth, backups and restores.
+	// Recovery tracks counter growth, backups and restores.
 	Recovery Recovery `since:"3"`
-	// Switched holds, for each space, the SwitchedMS of the last finished switch to exact. The map
-	// is never modified in place.
+	// Switched identifies each space's last completed switch to exact mode, by the time (Unix ms)
+	// at which it began. The map is never modified in place.
 	Switched map[terms.SpaceID]int64 `since:"4"`
-	// Requests has the request IDs of exact spaces. It is large, so the state file and
-	// snapshots store it beside the encoded Meta. Backups leave it out.
+	// Requests is the deduplication cache of exact spaces. It is large, so the state file and
+	// snapshots store it separately from the other fields. Backups leave it out.
 	Requests requestlog.Log `since:"never"`
 }
 
@@ -117,9 +119,9 @@ type SectionState struct {
 	Owner terms.SessionID
 	// Epoch increases by one with each assignment, and is kept when the owner leaves.
 	Epoch terms.Epoch
-	// Unclean lists, in ascending order, the past epochs that ended without a complete release and
-	// whose keys are not settled yet. Any other epoch below Epoch, or equal to it while Owner is 0,
-	// ended cleanly.
+	// Unclean lists, in ascending order, the past epochs whose owner was lost and whose gaps are
+	// not all recorded yet. Any other past epoch counts as cleanly ended. The current epoch counts
+	// as past while the section has no owner.
 	Unclean []terms.Epoch
 	// Changed is the RouteVersion of the last change of Owner or Epoch.
 	Changed uint64
@@ -131,7 +133,7 @@ type SessionState struct {
 	Incarnation terms.Incarnation
 	// Acted is the last incarnation from which a batch was applied, or 0. Acted ≤ Incarnation.
 	Acted terms.Incarnation
-	// LastBatch is the highest batch sequence applied.
+	// LastBatch is the highest sequence number among the session's applied batches.
 	LastBatch terms.BatchSeq
 	Node      string
 	Addr      string
@@ -152,9 +154,9 @@ type StoreNode struct {
 	HTTPAddr string
 }
 
-// Keys holds the per-key part of the state. A disk-backed implementation must panic with its error
-// if it cannot read or write, because continuing would make the replicas diverge. A slice of gaps
-// must not be modified once it has been passed to PutGaps or returned by Gaps.
+// Keys holds the per-key part of the state. A disk-backed implementation must panic if it cannot
+// read or write, because continuing would make the replicas diverge. A slice of gaps must not be
+// modified once it has been passed in or returned.
 type Keys interface {
 	Get(terms.Key) (Record, bool)
 	Put(terms.Key, Record)
@@ -172,32 +174,31 @@ type Record struct {
 	Floor terms.Seq
 	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch is the section epoch in which the key was last acquired. It is 0 after a release or an
-	// advance, and then Floor == Bound.
+	// Epoch is the section epoch in which a range was last reserved for the key. It is 0 after the
+	// range is released or the counter is advanced, and then Floor == Bound.
 	Epoch terms.Epoch
-	// Raised is the value of Meta.Raised when the record was written. Any restore margin added
-	// since is applied on access (closed.go). Raised ≤ Meta.Raised, and they are equal while an
-	// owner holds the key.
+	// Raised is the Set's total restore margin (Meta.Raised) at the time when the record was
+	// written. Any margin added since is applied when the record is accessed (closed.go). The two
+	// values are equal while an AllocSvr is serving the key.
 	Raised terms.Seq
-	// HoleAtFloor is set if the key's newest gap ends at Floor. No number was issued after that
-	// gap, so no client has been told of it, and the next reservation reports it.
+	// HoleAtFloor is set if the key's newest gap ends at Floor. Clients learn of a gap with the
+	// next issued number, so the next reservation must report this gap.
 	HoleAtFloor bool
-	// Moved is set if the record was imported by a migration and has not been acquired since; Epoch
-	// is then 0. An owner that still tries to release the key held it before the range migrated
-	// away, and has already reported its value, so a release below the floor is treated as a retry.
-	// OpAlloc and an advance with Issued set Moved for the same reason.
+	// Moved is set if the counter was last set without a reservation: by a migration, an
+	// exact-space allocation, or an advance with Op.Issued. Epoch is then 0. While Moved is set, a
+	// former owner's attempt to release the key at a lower value is accepted as a harmless retry.
 	Moved bool
 }
 
-// releasedAt returns the record with the given last number and no reservation. Transitions
-// derive a record from the previous one, so that they keep the fields they do not know.
+// releasedAt returns a copy of the record with the given counter value and no reserved range. It
+// preserves all other fields.
 func (r Record) releasedAt(last terms.Seq) Record {
 	r.Floor, r.Bound, r.Epoch = last, last, 0
 	return r
 }
 
-// MostIssued returns the highest number that any owner may have issued for a record's key,
-// including any pending restore margin. Backups store this value.
+// MostIssued returns the highest number that may have been issued for a record's key, plus any
+// restore margin that is not stored yet. Backups store this value.
 func (m *Meta) MostIssued(rec Record) terms.Seq {
 	return min(rec.Bound+(m.Raised-rec.Raised), terms.MaxSeq)
 }
@@ -237,22 +238,22 @@ func (c Cause) String() string {
 // KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.
 type KeyedRecord struct {
 	Key terms.Key
-	// Floor and Bound are equal in a record that Effective returns for an owned key, because it has
-	// no reservation.
+	// Floor and Bound are equal if the exporting Set owns the key, because reservations are not
+	// exported.
 	Floor, Bound terms.Seq
-	// Epoch is 0 in a record that Effective returns for an owned key, because epochs are local to
-	// each Set.
+	// Epoch is 0 if the exporting Set owns the key, because epochs are local to each Set.
 	Epoch terms.Epoch
 	Gaps  []Gap
 }
 
-// Effective returns a key's record as it is exported, assuming that no further reservation is made.
-// If the record's epoch was lost, the gap is included exactly as Settle or the next owner would
-// record it. If a live owner holds the key, the result is the floor. That is a lower bound until
-// every owner has released the frozen range, and exact afterwards.
+// Effective returns a key's record in the form in which a migration exports it, with no reserved
+// range. It reads only the metadata of st.
 //
-// For a key that this Set does not own, Effective keeps the bound and epoch, so the result equals
-// the owning Set's only if it was fully imported. Effective reads only the meta state of st.
+// A range reserved by a lost AllocSvr is exported as a gap. If a live AllocSvr is serving the key,
+// the exported value is only a lower bound until all AllocSvrs have released the frozen range.
+//
+// For a key that this Set does not own, the bound and epoch are kept. An outdated leftover record
+// therefore fails the comparison with the source Set.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {
@@ -271,13 +272,11 @@ func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	return kr
 }
 
-// record converts an imported record to its stored form.
 func (kr *KeyedRecord) record() Record {
 	n := len(kr.Gaps)
 	return Record{Floor: kr.Floor, Bound: kr.Floor, HoleAtFloor: n > 0 && kr.Gaps[n-1].To == kr.Floor, Moved: true}
 }
 
-// check returns an error if the record is not valid for import.
 func (kr *KeyedRecord) check() error {
 	if kr.Epoch != 0 || kr.Floor != kr.Bound {
 		return fmt.Errorf("key %v still has a reservation", kr.Key)

@@ -12,7 +12,7 @@ import (
 type OutPhase uint8
 
 const (
-	// OutFrozen means that no key in the range can be acquired, reserved or advanced in this Set.
+	// OutFrozen means that no key in the range can be reserved or advanced in this Set.
 	OutFrozen OutPhase = 1
 	// OutSealed means that the range stays frozen until the directory commits or aborts the chunk.
 	OutSealed OutPhase = 2
@@ -35,24 +35,24 @@ type Outgoing struct {
 	Range sets.Range
 	To    string
 	Phase OutPhase
-	// Waiting lists, in ascending order, the sessions that owned a section at the freeze and have
-	// neither released the range nor ended. It is empty in every phase but OutFrozen, and must be
-	// empty before the chunk is sealed.
+	// Waiting lists, in ascending order, the sessions that must still release their keys in the
+	// range. It starts with all sessions that own a section when the range is frozen, and a session
+	// that ends is removed. It must be empty before the chunk is sealed, and is empty in all later
+	// phases.
 	Waiting []terms.SessionID
-	// Vacated lists the epochs that ended uncleanly after their session had released the range, and
-	// so count as clean for this range. It is sorted by section, then epoch.
+	// Vacated lists the section epochs whose owner was lost after it had released its keys in this
+	// range. Those losses cause no gaps in the range. The list is sorted by section, then epoch.
 	Vacated []OwnedSection
-	// Frozen is the Raft index of the freeze.
+	// Frozen is the Raft index at which the range was frozen.
 	Frozen uint64
 }
 
-// holds reports whether the chunk's range is frozen or sealed.
 func (o *Outgoing) holds() bool { return o.Phase == OutFrozen || o.Phase == OutSealed }
 
 // Outgoings holds the latest chunk of each migration out of this Set.
 type Outgoings map[sets.MoveID]*Outgoing
 
-// holding returns the frozen or sealed chunk that contains the key, or nil.
+// holding returns the frozen or sealed migration chunk that contains the key, or nil.
 func (out Outgoings) holding(k terms.Key) *Outgoing {
 	for _, o := range out {
 		if o.holds() && o.Range.Contains(k.Space, k.Position()) {
@@ -62,9 +62,9 @@ func (out Outgoings) holding(k terms.Key) *Outgoing {
 	return nil
 }
 
-// outAt returns the outgoing chunk that a command addresses, or nil if the chunk is new. It rejects
-// the command if the migration has ended, a later chunk has been seen, or an earlier chunk has not
-// ended.
+// outAt returns the outgoing migration chunk that a command refers to, or nil if the chunk is new.
+// It rejects the command if the migration has ended, a later chunk has been seen, or an earlier
+// chunk has not ended.
 func (m *Meta) outAt(move sets.MoveID, p sets.Part) (o *Outgoing, refusal Refusal) {
 	if move == 0 || p == 0 {
 		return nil, RefusedInvalid
@@ -114,7 +114,6 @@ func (out Outgoings) overlap(r sets.Range) bool {
 	return false
 }
 
-// owners returns the sessions that own a section, in ascending order.
 func (m *Meta) owners() []terms.SessionID {
 	var all []terms.SessionID
 	for i := range m.Sections {
@@ -171,8 +170,8 @@ func (c Seal) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply removes the range from this Set, but only if the newest known map assigns it to the target
-// Set.
+// apply removes a migrated range from this Set, but only if the newest known Set map assigns it to
+// the target Set.
 func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	m := &s.Meta
 	o, refusal := m.outAt(c.Move, c.Part)
@@ -189,7 +188,7 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 		m.cacheMap(index, c.Published)
 		return OK
 	case o.Phase == OutFrozen:
-		// Only a sealed chunk can have been committed.
+		// The chunk is not sealed yet, so the directory cannot have committed it.
 		return RefusedWaiting
 	case !sets.CoverAll(m.newest(c.Published).Map.Owned(o.To), o.Range):
 		return RefusedDirectory
@@ -201,8 +200,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// vacateUnless applies an OpVacate, unless the release of a key in its range was rejected in the
-// same batch. doubted lists the rejected keys.
+// vacateUnless applies an OpVacate. It rejects the operation if the chunk contains one of the given
+// keys, which this batch failed to release.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {
@@ -214,7 +213,6 @@ func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, 
 	return out.vacate(session, op)
 }
 
-// vacate records that a session has released all its keys in the chunk's range.
 func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	o := out[op.Move]
 	if o == nil || o.Part != op.Part || !o.holds() {
@@ -224,8 +222,9 @@ func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	return OK
 }
 
-// hasReleasedRange reports whether the key is in a frozen or sealed chunk that is not waiting for
-// the session. The session then cannot have issued a number that the record does not show.
+// hasReleasedRange reports whether the key is in a frozen or sealed migration chunk in which the
+// session has no keys left to release. The stored record then shows every number that the session
+// issued.
 func (out Outgoings) hasReleasedRange(session terms.SessionID, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {
@@ -243,9 +242,9 @@ func (out Outgoings) stopWaiting(o *Outgoing, session terms.SessionID) {
 	}
 }
 
-// endWaiting updates the frozen and sealed chunks when a session ends. If the session had not
-// released a chunk's range, its reservations there are lost with the rest of its epochs. Otherwise
-// its epochs are recorded as clean for that range.
+// endWaiting updates the frozen and sealed migration chunks when a session ends. If the session had
+// not released its keys in a chunk, its reserved ranges there become gaps. Otherwise its epochs are
+// added to the chunk's Vacated list, which prevents those gaps.
 func (s *State) endWaiting(session terms.SessionID) {
 	for _, o := range s.Meta.Out {
 		if !o.holds() {
@@ -270,8 +269,8 @@ func compareSections(a, b OwnedSection) int {
 	return cmp.Or(cmp.Compare(a.Section, b.Section), cmp.Compare(a.Epoch, b.Epoch))
 }
 
-// vacated reports whether the key is in a frozen or sealed chunk whose range the owner of epoch e
-// released before the epoch ended.
+// vacated reports whether the key is in a frozen or sealed migration chunk that the section's owner
+// in the given epoch released before it was lost.
 func (out Outgoings) vacated(sec terms.Section, e terms.Epoch, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {

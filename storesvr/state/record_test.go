@@ -46,8 +46,8 @@ func TestEveryRecordFieldIsStored(t *testing.T) {
 	}
 }
 
-// A new Record field fails this test for each transition that drops it, until the transition
-// preserves the field or lists it in changes.
+// When a field is added to Record, this test fails for each operation that resets it. Either
+// preserve the field, or add it to that operation's expected changes.
 func TestTransitionsChangeOnlyTheirRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		held    bool

@@ -12,10 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// RecoveryVersion is the cluster version that introduced Recovery.
+// RecoveryVersion is the cluster version that introduced the Recovery type.
 const RecoveryVersion = 3
 
-// restoresKept bounds Recovery.Restores.
 const restoresKept = 16
 
 // Recovery is what a Set records about its backups and restores.
@@ -23,8 +22,9 @@ type Recovery struct {
 	Growth growth.Reading
 	// Backup describes the newest backup that an operator has downloaded.
 	Backup Coverage
-	// Restores are the times (Unix ms, ascending) at which Meta.Untouched rose, up to the
-	// value Floor. ID generators need them. The slice is never changed in place.
+	// Restores holds the times (Unix ms, ascending) of recent restores, which ID generators need.
+	// Floor is the counter value of unused keys (Meta.Untouched) after the last one. The slice is
+	// never changed in place.
 	Restores []int64
 	Floor    terms.Seq
 }
@@ -33,17 +33,18 @@ type Recovery struct {
 type Coverage struct {
 	MadeMS      int64  `json:"made_ms"`
 	BootstrapID string `json:"bootstrap_id"`
-	// Growth and PeakRate come from a growth.Reading.
+	// Growth and PeakRate are the total counter growth and its peak rate when the backup was made;
+	// see growth.Reading.
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's ranges and, in the directory Set, of the times at which
-	// spaces were switched. Users is the version of the user list.
+	// Ranges is a checksum of the Set's key ranges. In the directory Set it also covers when each
+	// space last switched between exact and ordinary. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
 
-// Coverage returns what a backup taken now would cover.
+// Coverage describes the state that a backup taken now would contain.
 func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	var ranges []byte
 	for _, own := range m.Ranges {
@@ -64,7 +65,8 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	return c
 }
 
-// Outdated returns the reason why a backup does not cover the current state, or "" if it does.
+// Outdated returns the reason why a new backup is needed, or "" if this one still covers the
+// current state.
 func (c Coverage) Outdated(now Coverage) string {
 	grown := now.Growth - min(now.Growth, c.Growth)
 	margin := growth.Margin(c.PeakRate, time.Duration(now.MadeMS-c.MadeMS)*time.Millisecond)
@@ -72,8 +74,8 @@ func (c Coverage) Outdated(now Coverage) string {
 	case now.Floor > c.Floor:
 		return "a restore has advanced the counters"
 	case c.BootstrapID != now.BootstrapID && now.Growth == 0:
-		// A newly bootstrapped, empty Set must not trigger a backup that would supersede those of
-		// the Set it replaced.
+		// Do not back up a newly bootstrapped Set that is still empty. That backup would supersede
+		// the backups of the lost Set that it replaces.
 		return ""
 	case c.BootstrapID != now.BootstrapID:
 		return "the newest one is from an earlier release or bootstrap"
@@ -92,8 +94,8 @@ type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS is recorded as the restore time if Meta.Untouched has increased without one, as after a
-	// migration or an upgrade from an earlier release.
+	// NowMS is the current time. It is recorded as a restore time if unused keys start higher than
+	// at the last recorded restore, as can happen after a migration or an upgrade.
 	NowMS int64
 }
 
@@ -118,8 +120,9 @@ func (m *Meta) addRestores(times []int64) {
 	m.Recovery.Restores, m.Recovery.Floor = all[max(0, len(all)-restoresKept):], m.Untouched
 }
 
-// RestoreUsers replaces the directory's users and cutover in one step, because the first
-// user turns authentication on. The nodes keep their key if they have one.
+// RestoreUsers replaces the directory's user list and Redis cutover settings. It does so
+// atomically, because adding the first user turns authentication on. An existing shared secret of
+// the nodes is kept.
 type RestoreUsers struct{ Users access.Users }
 
 func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
@@ -130,9 +133,9 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	})
 }
 
-// CutoverFence returns the key that fences a running cutover by recording its latest switch between
-// Redis and this cluster. It returns the zero Key if no cutover is running. The key is not a
-// sequence, so neither restore margins nor growth apply to it.
+// CutoverFence returns the internal key that records a running cutover's latest switch between
+// Redis and this cluster, or the zero Key if no cutover is running. Its value is not a sequence
+// number, so it is exempt from restore margins and growth tracking.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
 		for _, space := range m.Spaces() {
@@ -144,7 +147,8 @@ func (m *Meta) CutoverFence() (key terms.Key) {
 	return key
 }
 
-// grew reports a key's new bound to OnGrowth. Loading a backup into a closed Set is not growth.
+// grew reports an increase of a key's bound to the OnGrowth callback. Increases in a closed Set are
+// ignored, because they come from loading a backup.
 func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
 	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {
 		s.OnGrowth(k, uint64(to-from), jump)

@@ -24,10 +24,10 @@ const (
 	RefusedOldBatch
 	// RefusedNotOwner means that the sender does not own the section.
 	RefusedNotOwner
-	// RefusedEpoch means that the section has another epoch.
+	// RefusedEpoch means that the given epoch is not the section's current epoch.
 	RefusedEpoch
-	// RefusedCur means that Cur is inconsistent with the record, so the sender's memory cannot be
-	// trusted.
+	// RefusedCur means that the last issued number that the sender reports (Op.Cur) contradicts the
+	// stored record, so the sender's memory cannot be trusted.
 	RefusedCur
 	// RefusedExhausted means that the key has reached MaxSeq.
 	RefusedExhausted
@@ -37,17 +37,18 @@ const (
 	RefusedLower
 	// RefusedInvalid means that a field is out of range.
 	RefusedInvalid
-	// RefusedRange means that this Set does not own the key's position. For a migration command, it
-	// means that the range's ownership does not allow the command.
+	// RefusedRange means that this Set does not own the key. For a migration command, it means that
+	// the command conflicts with the ranges that this Set owns or is migrating.
 	RefusedRange
 	// RefusedFrozen means that the key's range is frozen or sealed for a migration.
 	RefusedFrozen
-	// RefusedSealed means that the chunk is sealed, so only the directory's decision can unfreeze
-	// it.
+	// RefusedSealed means that the source Set has promised to keep the migration chunk frozen until
+	// the directory commits or aborts it.
 	RefusedSealed
-	// RefusedThawed means that the chunk was unfrozen and cannot continue.
+	// RefusedThawed means that the migration chunk was unfrozen, and so can no longer be migrated.
 	RefusedThawed
-	// RefusedWaiting means that some sessions have not released the chunk's range yet.
+	// RefusedWaiting means that some sessions have not released their keys in the migration chunk
+	// yet.
 	RefusedWaiting
 	// RefusedOldPart means that the command does not address the migration's current chunk.
 	RefusedOldPart
@@ -58,12 +59,12 @@ const (
 	// means that it is not closed.
 	RefusedClosed
 	RefusedOpen
-	// RefusedOldArena means that the sender's arena is stale. The sender must discard it, and start
-	// as after a machine loss.
+	// RefusedOldArena means that the AllocSvr's shared-memory file (its arena) is an outdated copy.
+	// The AllocSvr must discard it and start a new session.
 	RefusedOldArena
 	// RefusedOldStore means that the stores' state is stale, and the Set has therefore closed.
 	RefusedOldStore
-	// RefusedLease means that the lease duration has changed since.
+	// RefusedLease means that the command's lease duration is no longer the current one.
 	RefusedLease
 	// RefusedKind means that the operation needs an exact space and the key's space is ordinary, or
 	// the reverse.
@@ -76,8 +77,8 @@ const (
 // Reply is the result of Apply.
 type Reply struct {
 	Refusal Refusal
-	// Session is the session's state after a Register or Resume, including a Resume that is
-	// rejected with RefusedIncarnation.
+	// Session is the session's state after a Register or Resume command. It is also set if a Resume
+	// is rejected with RefusedIncarnation.
 	Session SessionState
 	// Owned lists the sections of a resumed session.
 	Owned []OwnedSection
@@ -85,13 +86,15 @@ type Reply struct {
 	Applied []Assignment
 	// Results has one entry per op of a batch.
 	Results []OpResult
-	// Move is the ID of the migration that a StartMove started.
+	// Move is the ID of the new migration, in the reply to a StartMove command.
 	Move sets.MoveID
 	// Detail explains a rejection by the directory, or why the Set is closed.
 	Detail string
-	// RequestsSinceMS is Meta.RequestsSinceMS after a batch with an OpAlloc.
+	// RequestsSinceMS is the time (Unix ms) from which the Set remembers all request IDs. It is set
+	// only for a batch that contains an OpAlloc.
 	RequestsSinceMS int64 `since:"4"`
-	// Batches has the reply to each batch of a Round. They are encoded one by one.
+	// Batches holds the reply to each batch of a Round command. These replies are encoded
+	// separately, not as part of this one.
 	Batches []Reply `since:"never"`
 }
 
@@ -104,20 +107,21 @@ type OwnedSection struct {
 // OpResult is the result of one op.
 type OpResult struct {
 	Refusal Refusal
-	// Floor and Bound are the key's values after a reservation or an advance. After a release both
-	// are Cur, or the end of a gap directly above Cur that the owner did not know of.
+	// Floor and Bound are the key's stored values after the operation. After a key is released,
+	// both equal its last issued number, or the end of a gap that directly follows that number.
 	Floor, Bound terms.Seq
-	// HoleFrom, HoleTo and HoleCause describe a gap that ends at Floor and that no client has been
-	// told of, because no number was issued after it. HoleTo is 0 if there is none. Each
-	// reservation reports the gap again until Cur has passed it. Adjacent gaps are reported as one,
-	// even if their causes differ.
+	// HoleFrom, HoleTo and HoleCause describe a gap that ends at Floor, which the owner must report
+	// to clients with the next number. HoleTo is 0 if there is none. Each reservation repeats the
+	// gap until the owner has issued a number above it. Adjacent gaps are reported as one, even if
+	// their causes differ.
 	HoleFrom, HoleTo terms.Seq
 	HoleCause        Cause
-	// SectionEpoch is the section's current epoch. It is also set in a rejection, for a sender that
-	// lost a reply. After a release without a next owner it is still the sender's epoch, and a
-	// retry gets RefusedNotOwner.
+	// SectionEpoch is the section's current epoch. It is set even if the operation is rejected,
+	// which helps a sender that missed an earlier reply. Releasing a section without a next owner
+	// does not change the epoch; a retry then gets RefusedNotOwner.
 	SectionEpoch terms.Epoch
-	// Existed reports whether the key existed before an advance with Issued.
+	// Existed reports whether the key already existed. It is set only for an advance with the
+	// Op.Issued flag.
 	Existed bool `since:"2"`
 	// Replayed is set if an OpAlloc returned the numbers of an earlier request with the same ID.
 	Replayed bool `since:"4"`

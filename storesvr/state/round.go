@@ -2,14 +2,16 @@ package state
 
 import "slices"
 
-// RoundVersion is the cluster version that introduced Round, the commit stream and exact spaces.
+// RoundVersion is the cluster version that introduced the Round command, the commit stream and
+// exact spaces.
 const RoundVersion = 4
 
-// Round is one log entry with the batches that the leader has combined. They are
-// applied in order, and each passes or fails its own fence.
+// Round is one log entry that combines several AllocSvr batches. They are applied in order, and
+// each is accepted or rejected independently.
 type Round struct {
-	// NowMS is the leader's time in Unix milliseconds, and RequestsMax is how many request IDs its
-	// memory budget allows. They are part of the entry so that all replicas evict the same IDs.
+	// NowMS is the leader's time in Unix milliseconds, and RequestsMax is the capacity of the
+	// deduplication cache. They are part of the log entry so that all replicas evict the same
+	// request IDs.
 	NowMS       int64
 	RequestsMax uint64
 	Batches     []Batch

@@ -37,7 +37,7 @@ func TestScripts(t *testing.T) {
 
 func (sc *script) apply(c Command) Reply {
 	sc.index++
-	// Pass the command through its encoding, as the Raft log does.
+	// Encode and decode the command, as the Raft log does.
 	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
 	if err != nil {
 		panic(err)
@@ -131,7 +131,7 @@ func (sc *script) lease() string {
 
 func uid(n uint64) terms.Key { return terms.Key{Space: 1, Hi: n} }
 
-// assignments reads lines "section to session".
+// assignments parses script lines of the form "SECTION to SESSION".
 func assignments(t *testing.T, d *datadriven.TestData) []Assignment {
 	var as []Assignment
 	for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {
@@ -158,8 +158,12 @@ func keysArg(t *testing.T, d *datadriven.TestData) []terms.Key {
 	return keys
 }
 
-// ops reads lines: extend KEY epoch=E cur=C step=S; return KEY epoch=E cur=C; release SECTION epoch=E next=N;
-// advance KEY epoch=E cur=C to=T if-none=1.
+// ops parses script lines of these forms:
+//
+//	extend KEY epoch=E cur=C step=S
+//	return KEY epoch=E cur=C
+//	release SECTION epoch=E next=N
+//	advance KEY epoch=E cur=C to=T if-none=1
 func ops(t *testing.T, d *datadriven.TestData) []Op {
 	var ops []Op
 	for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {
@@ -239,7 +243,7 @@ func (sc *script) key(k terms.Key) string {
 func (sc *script) section(sec terms.Section) string {
 	st := sc.s.Meta.Sections[sec]
 	var clean []terms.Epoch
-	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs that Close skipped
+	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs that were skipped when the Set was closed
 		if sc.s.Clean(sec, e) {
 			clean = append(clean, e)
 		}

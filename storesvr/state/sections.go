@@ -6,9 +6,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Clean reports whether an epoch has ended with no reservation outstanding, so that the floor of
-// each of its records is the last issued number. An epoch that is still owned is neither clean nor
-// unclean.
+// Clean reports whether a section's epoch has ended with no reserved range outstanding. If so,
+// Floor is the last issued number in each record of that epoch. It returns false for an epoch that
+// has not ended.
 func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	if int(sec) >= len(m.Sections) {
 		return false
@@ -18,7 +18,6 @@ func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	return over && !slices.Contains(st.Unclean, e)
 }
 
-// held reports whether e is the section's current epoch and has an owner.
 func (m *Meta) held(sec terms.Section, e terms.Epoch) bool {
 	st := &m.Sections[sec]
 	return st.Owner != 0 && st.Epoch == e
@@ -35,7 +34,6 @@ func (c Assign) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// give assigns an unowned section to a session, in a new epoch.
 func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = to
@@ -45,8 +43,8 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release ends the current epoch cleanly. For any key that the owner did not release, no number
-// above the floor was issued.
+// release records that a section's owner has given it up cleanly. The owner is then known to have
+// issued no number above any key's Floor, even for keys that it did not release individually.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -56,7 +54,8 @@ func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	}
 }
 
-// lose ends the current epoch uncleanly, without a release.
+// lose records that a section's owner was lost without releasing it, so that its reserved ranges
+// become gaps.
 func (s *State) lose(index uint64, sec terms.Section) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -86,8 +85,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedEpoch
 	}
 	for _, k := range c.Keys {
-		// Skip leftover records of ranges that have migrated away. Raising their floors would make
-		// them look newer than the owning Set's records.
+		// Skip keys that have migrated to another Set. Increasing their leftover records would make
+		// them look newer than that Set's records.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
 			continue
 		}
@@ -95,8 +94,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		switch {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
-			// Store the record as released, so that it stays at its floor even if the chunk is
-			// unfrozen before the epoch is settled.
+			// The owner released this migrating range before it was lost, so there is no gap. Clear
+			// the reservation now, because unfreezing the range would forget that fact.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

@@ -13,8 +13,9 @@ func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 	return value, terms.PresenceOf(exists, value)
 }
 
-// create seeds a key that does not exist. After a restore the key may have been used
-// beyond the seed, so it starts no lower than other unknown keys, above a gap.
+// create initializes a new key with a counter value from another system. After a restore, the key
+// may have existed and issued higher numbers. It therefore starts no lower than Meta.Untouched, and
+// the skipped numbers become a gap.
 func (s *State) create(op *Op) OpResult {
 	floor := max(op.To, s.Untouched)
 	if floor > op.To {
@@ -25,8 +26,8 @@ func (s *State) create(op *Op) OpResult {
 	return advanced(0, floor)
 }
 
-// advanced returns the result of an advance. Its gap fields report the skipped numbers, even if
-// they were not recorded as a gap.
+// advanced builds the result of an advance operation. The result reports the skipped numbers as a
+// gap, even if no gap was stored.
 func advanced(from, to terms.Seq) OpResult {
 	if to == from {
 		return OpResult{Floor: to, Bound: to}

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// apply creates a new session. It inherits nothing from the node's earlier sessions, because a
-// process without its arena does not know what they issued.
+// apply creates a new session. It inherits nothing from the node's earlier sessions, because the
+// new process does not know which numbers they issued.
 func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Node) || !validText(c.Addr) {
 		return RefusedInvalid
@@ -36,10 +36,10 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply starts the next incarnation, which invalidates all in-flight batches of earlier ones. It
-// accepts an older From if no later incarnation has applied a batch, because the reply to an
-// earlier Resume was then lost. Rejecting it would cost the process all its sections whenever a
-// leader failed at that moment.
+// apply starts the session's next incarnation, which invalidates all in-flight batches of earlier
+// ones. The sender may name an outdated incarnation if no later one has had a batch applied,
+// because it then only missed the reply to an earlier Resume. Rejecting it would make the AllocSvr
+// lose all its sections after an ill-timed leader failure.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
@@ -77,7 +77,7 @@ func (c Expire) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// end removes a session, and ends the epochs of its sections uncleanly.
+// end removes a session, and marks its sections as not cleanly released.
 func (s *State) end(index uint64, id terms.SessionID) {
 	s.endWaiting(id)
 	for i := range s.Meta.Sections {
@@ -152,7 +152,6 @@ func (c SettleLease) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// passBytes is the length of the credentials that Pass and Permit return.
 const passBytes = 16
 
 // Pass returns the credential that a session presents with every request, so that no other caller
@@ -165,14 +164,14 @@ func (g *Genesis) Pass(session terms.SessionID, node string) []byte {
 	return prove([]byte(g.Key), node, uint64(session))
 }
 
-// Shows reports whether pass is the session's valid credential.
+// Shows reports whether the given credential is valid for the session.
 func (g *Genesis) Shows(pass []byte, session terms.SessionID, node string) bool {
 	return hmac.Equal(pass, g.Pass(session, node))
 }
 
 // Permit returns the credential that a section's owner presents to the next owner during a
-// handover. It is valid for one owner, section and epoch. It is derived from the next owner's pass,
-// so both the leader and the next owner can compute it.
+// handover. It is valid for one owner, section and epoch. It is derived from the next owner's
+// session credential, so both the leader and the next owner can compute it.
 func Permit(pass []byte, from terms.SessionID, sec terms.Section, epoch terms.Epoch) []byte {
 	if len(pass) == 0 {
 		return nil

@@ -8,8 +8,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An owner releases a frozen range and is then lost. The chunk is unfrozen after the key is settled
-// but before the epoch is done. The key's value must not decrease.
+// An AllocSvr releases a range that is frozen for migration, and is then lost. The range is
+// unfrozen while the lost AllocSvr's gaps are being recorded. The key's value must not decrease.
 func TestValueDoesNotDecreaseWhenChunkUnfreezesDuringSettle(t *testing.T) {
 	if valueDecreasesDuringSettle(t, Bugs{}) {
 		t.Error("the value went back")
@@ -47,8 +47,8 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 	return falls
 }
 
-// A restore margin changes a frozen chunk's records after they were compared with the target's
-// copies. If the chunk were still sealed, its keys would continue too low in the target Set.
+// Reopening a Set adds a restore margin to a frozen migration chunk, but not to the target Set's
+// copy. If the migration continued, the target could issue numbers again that were already issued.
 func TestFrozenChunkCannotBeSealedAfterReopenWithMargin(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())

@@ -11,40 +11,39 @@ import (
 
 // world is a single-threaded simulation of a small cluster. It has AllocSvrs that follow the
 // protocol, a network that delays, drops, duplicates and reorders batches, a leader that assigns
-// sections and expires sessions, and process and machine crashes. All randomness comes from intn.
-// It records every issued number, so that it can detect violations.
+// sections and expires sessions, and process and machine crashes. All randomness comes from the
+// intn function. It records every issued number, so that it can detect violations.
 type world struct {
-	s     *State
-	index uint64
-	intn  func(n int) int
-	nodes []*node
-	// flight holds the Batch and Resume commands in flight. Delivering one may leave a duplicate.
+	s      *State
+	index  uint64
+	intn   func(n int) int
+	nodes  []*node
 	flight []message
-	// timeoutOdds makes a process time out on its batch with probability 1/timeoutOdds per delivery
-	// step. Lower values put more batches in flight.
+	// A node times out waiting for its batch with probability 1/timeoutOdds per delivery step.
+	// Lower values put more batches in flight.
 	timeoutOdds int
-	// stores and arenas hold old copies that may be restored. rewound is set once old stores have
-	// been restored.
+	// Saved copies of the stores' and AllocSvrs' state, which may be restored later. The rewound
+	// flag is set once the stores have been rolled back.
 	stores  []storeCopy
 	rewound bool
 	arenas  []arenaCopy
 	seen    map[terms.Key]*history
 	keys    []terms.Key
-	// wrong is the first violation of a guarantee. alarm is the first rejection that shows that an
-	// owner's memory and the record disagree.
+	// The wrong field holds the first violation of a guarantee. The alarm field holds the first
+	// rejection caused by an AllocSvr's memory contradicting the stores.
 	wrong, alarm error
 }
 
-// history is what callers have seen of one key.
+// history holds the numbers that clients have received for one key.
 type history struct {
 	issued map[terms.Seq]bool
 	last   terms.Seq
-	// excusable is how many numbers the injected faults allow to be skipped before the next issued
-	// number.
+	// excusable is the largest gap before the key's next number that the injected faults can
+	// explain.
 	excusable terms.Seq
 }
 
-// node is a simulated machine with an arena, and with a running process if alive is set.
+// node is a simulated AllocSvr machine. Its process is running if the alive flag is set.
 type node struct {
 	name  string
 	alive bool
@@ -52,7 +51,7 @@ type node struct {
 	// without one.
 	leased bool
 	seq    terms.BatchSeq
-	// awaits is the batch that is in flight, or 0 if there is none.
+	// awaits is the number of the batch whose reply the node is waiting for, or 0.
 	awaits terms.BatchSeq
 	arena  arena
 }
@@ -76,7 +75,7 @@ type message struct {
 type arena struct {
 	session     terms.SessionID
 	incarnation terms.Incarnation
-	// sent is the last batch that was sent, and acked is the last that was answered.
+	// The numbers of the last batch sent and of the last batch answered.
 	sent, acked terms.BatchSeq
 	sections    map[terms.Section]*holding
 	cells       map[terms.Key]*cell
@@ -89,9 +88,10 @@ type holding struct {
 
 type cell struct {
 	cur, max terms.Seq
-	// closed is set while the key is being released, and wanted while it needs a reservation.
+	// The closed flag is set while the key is being released. The wanted flag is set while the key
+	// needs a new range.
 	closed, wanted bool
-	// to is the target of a pending advance, or 0 if there is none.
+	// The target value of a pending advance, or 0 if there is none.
 	to               terms.Seq
 	holeFrom, holeTo terms.Seq
 }
@@ -128,7 +128,6 @@ func (w *world) violated(format string, args ...any) {
 	}
 }
 
-// run takes the given number of steps, and stops at the first violation.
 func (w *world) run(steps int) {
 	for range steps {
 		w.step()
@@ -187,7 +186,8 @@ func (w *world) rare(n *node) {
 	}
 }
 
-// issue simulates a client call, which reaches any node that serves the key.
+// issue simulates a client's request for a number. It is sent to every node that believes that it
+// owns the key.
 func (w *world) issue(k terms.Key) {
 	for _, n := range w.nodes {
 		if h := n.arena.sections[k.Section(worldSections)]; n.alive && n.leased && h != nil && !h.closed {
@@ -212,7 +212,8 @@ func (w *world) serve(n *node, k terms.Key) {
 	c.holeFrom, c.holeTo = 0, 0
 }
 
-// issued checks a number against everything that callers have seen.
+// issued records a newly issued number, and verifies that it is unique, in order, and preceded by
+// no unreported gap.
 func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
 	h := w.seen[k]
 	switch {
@@ -231,7 +232,6 @@ func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
 	h.last, h.excusable = max(h.last, n), 0
 }
 
-// send puts a batch with all the node's pending operations in flight.
 func (w *world) send(n *node) {
 	if !n.alive || n.awaits != 0 {
 		return
@@ -245,7 +245,7 @@ func (w *world) send(n *node) {
 			ops = append(ops, Op{Kind: OpAdvance, Epoch: h.epoch, Key: k, Cur: c.cur, To: c.to, IfNone: w.intn(4) == 0})
 		case h.closed || c.closed && !c.wanted:
 			if c.max == 0 {
-				continue // the node never acquired this key
+				continue // the node has no reserved range to release
 			}
 			ops = append(ops, Op{Kind: OpReturn, Epoch: h.epoch, Key: k, Cur: c.cur})
 		case c.wanted:
@@ -269,8 +269,8 @@ func (w *world) send(n *node) {
 	}})
 }
 
-// deliver picks a random in-flight command. It may leave a duplicate, drop the command, or drop the
-// reply.
+// deliver applies a random in-flight command. It may also duplicate the command, drop it, or drop
+// the reply.
 func (w *world) deliver() {
 	if len(w.flight) == 0 {
 		return
@@ -286,7 +286,7 @@ func (w *world) deliver() {
 	b, isBatch := c.(Batch)
 	if !isBatch {
 		w.apply(c)
-		return // a delayed Resume, whose sender no longer waits for the reply
+		return // this was a delayed Resume command, whose sender no longer waits for the reply
 	}
 	before := map[terms.Key]terms.Seq{}
 	for _, op := range b.Ops {
@@ -321,7 +321,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		n.arena, n.leased = arena{}, false
 		w.start(n)
 		return
-	case RefusedIncarnation: // a delayed Resume superseded this incarnation, so resume again
+	case RefusedIncarnation: // a delayed Resume command has started a newer incarnation, so resume again
 		w.resume(n)
 		return
 	default:
@@ -351,7 +351,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		case op.Kind == OpExtend && !h.closed:
 			if c.closed {
 				c.to = 0
-				c.max = 0 // the reservation from before the release is void
+				c.max = 0 // the key's previous range was released and must not be used
 			}
 			c.cur, c.max = max(c.cur, res.Floor), max(c.max, res.Bound)
 			c.closed, c.wanted = false, false
@@ -367,7 +367,6 @@ func (n *node) forget(sec terms.Section) {
 	maps.DeleteFunc(n.arena.cells, func(k terms.Key, _ *cell) bool { return k.Section(worldSections) == sec })
 }
 
-// evict stops serving a random key, so that the next batch releases it.
 func (w *world) evict(n *node) {
 	k := w.keys[w.intn(len(w.keys))]
 	if c := n.arena.cells[k]; n.alive && c != nil && !c.closed {
@@ -375,14 +374,12 @@ func (w *world) evict(n *node) {
 	}
 }
 
-// revoke makes a node release a section. The node never resumes serving it in that epoch.
 func (w *world) revoke(n *node) {
 	if h := n.arena.sections[terms.Section(w.intn(worldSections))]; n.alive && h != nil {
 		h.closed = true
 	}
 }
 
-// heartbeat renews a node's lease and updates the sections that it owns.
 func (w *world) heartbeat(n *node) {
 	if !n.alive {
 		return
@@ -405,7 +402,8 @@ func (w *world) heartbeat(n *node) {
 	}
 }
 
-// start simulates a process start, which resumes the arena's session or registers a new one.
+// start simulates a process start, which resumes the node's previous session or registers a new
+// one.
 func (w *world) start(n *node) {
 	if n.alive && n.arena.session != 0 {
 		return
@@ -423,8 +421,8 @@ func (w *world) start(n *node) {
 	w.heartbeat(n)
 }
 
-// resume returns false if the session has ended. The Resume may be delivered again later, and the
-// process may die before it gets the reply.
+// resume tries to resume the node's session, and returns false if the session has ended. The
+// command may be delivered again later, and the process may die before it gets the reply.
 func (w *world) resume(n *node) bool {
 	c := Resume{Session: n.arena.session, From: n.arena.incarnation, Addr: "x", Acked: n.arena.acked, Sent: n.arena.sent}
 	if !w.sessionMatches(n) {
@@ -440,7 +438,7 @@ func (w *world) resume(n *node) bool {
 		return false
 	case RefusedIncarnation:
 		if w.rewound {
-			return false // the restored stores predate this incarnation
+			return false // the stores were rolled back to before this incarnation began
 		}
 		fallthrough
 	default:
@@ -457,7 +455,6 @@ func (w *world) resume(n *node) bool {
 	return true
 }
 
-// assign assigns the unowned sections to random sessions.
 func (w *world) assign() {
 	var as []Assignment
 	for sec := range terms.Section(worldSections) {
@@ -471,7 +468,6 @@ func (w *world) assign() {
 	}
 }
 
-// expire ends a random subset of the sessions that hold no lease.
 func (w *world) expire() {
 	serving := map[terms.SessionID]bool{}
 	for _, n := range w.nodes {
@@ -510,8 +506,8 @@ func (w *world) settle(sec terms.Section) {
 	}
 }
 
-// advance makes a key's owner stop serving it and request an advance, whose target may be too low
-// to be accepted.
+// advance makes a key's owner stop serving the key and request that its counter be advanced. The
+// target value may be too low to be accepted.
 func (w *world) advance(k terms.Key) {
 	for _, n := range w.nodes {
 		if h := n.arena.sections[k.Section(worldSections)]; !n.alive || h == nil || h.closed {
@@ -534,8 +530,8 @@ func (w *world) operator() {
 	case 1:
 		w.apply(SetDraining{Node: w.nodes[w.intn(len(w.nodes))].name, Draining: w.intn(4) == 0})
 	case 2, 3:
-		// Simulate a read of a cold key through the section's owner, which does not have the key in
-		// memory.
+		// Simulate a read through the section's owner when it does not have the key in memory, and
+		// so asks the stores.
 		n := w.nodes[w.intn(len(w.nodes))]
 		h := n.arena.sections[k.Section(worldSections)]
 		if !n.alive || !n.leased || h == nil || h.closed || n.arena.cells[k] != nil || !w.s.MaySpeak(k) {

@@ -72,7 +72,6 @@ func TestLogBehavesLikeRaftBoltdb(t *testing.T) {
 	})
 }
 
-// assertSameContents compares everything that Raft can read from the two stores.
 func assertSameContents(t *rapid.T, ours *Log, twin *raftboltdb.BoltStore) {
 	first, _ := ours.FirstIndex()
 	last, _ := ours.LastIndex()

@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// checksum covers every field of an entry.
 func checksum(l *raft.Log) uint32 {
 	fixed := make([]byte, 0, 6*8)
 	at := l.AppendedAt
@@ -35,7 +34,6 @@ func withChecksum(l raft.Log) (*raft.Log, uint64) {
 // errMissing replaces raft.ErrLogNotFound, which Raft would interpret as a compacted entry.
 var errMissing = errors.New("it is missing")
 
-// readEntry reads an entry, and verifies and strips its checksum.
 func readEntry(db *raftboltdb.BoltStore, path string, index uint64, l *raft.Log) (uint64, error) {
 	*l = raft.Log{}
 	err := files.Guard(path, "a log entry cannot be read", func() error {

@@ -19,7 +19,6 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// logOf opens a new log with the entries 1 to n.
 func logOf(t *testing.T, dir string, n uint64) *Log {
 	t.Helper()
 	log, err := Open(dir, true)

@@ -22,13 +22,13 @@ type logHead struct {
 	Committed uint64
 	// Stable holds Raft's stable-store values: its term and its vote.
 	Stable map[string][]byte
-	// Deleted entries are no longer part of the log, but may still be in the file:
-	// raft-boltdb removes them in a transaction after the one that writes this head.
+	// Deleted is a range of entries that are no longer part of the log but may still be in the
+	// file. They are erased in a second transaction, after this summary record is written.
 	Deleted indexRange `json:",omitzero"`
 }
 
-// headIndex is the index under which the head is stored as a log entry. The head is thus written in
-// the same transaction as the entries that it describes, and needs no extra sync.
+// headIndex is the reserved log index at which the logHead summary is stored. Storing it as a log
+// entry puts it in the same transaction as the entries that it describes, with no extra fsync.
 const headIndex = math.MaxUint64
 
 // indexRange includes both ends. No entry has index 0, so the zero value is empty.
@@ -48,9 +48,9 @@ func (h *logHead) add(index, sum uint64) {
 // errNoHead means that the process died after creating the file and before its first write.
 var errNoHead = errors.New("it has no head")
 
-// ReadLog reads and verifies a whole raft.db, which no process may have open for writing. It calls
-// each, if not nil, for every entry, and returns the entries' checksums in sums. It returns
-// os.ErrNotExist if the file does not exist.
+// ReadLog reads and verifies a whole raft.db, which no process may have open for writing. It passes
+// every entry to the callback, if there is one, and returns the entries' checksums by index. It
+// returns os.ErrNotExist if the file does not exist.
 func ReadLog(path string, each func(*raft.Log) error) (head logHead, sums map[uint64]uint64, err error) {
 	sums = map[uint64]uint64{}
 	indexes, err := storedIndexes(path)
@@ -90,7 +90,8 @@ func ReadLog(path string, each func(*raft.Log) error) (head logHead, sums map[ui
 	return head, sums, nil
 }
 
-// storedIndexes checks the file's pages before bbolt follows them, and lists the entries.
+// storedIndexes lists the indexes of the stored entries. It first validates the file's pages, so
+// that bbolt never reads a corrupt page.
 func storedIndexes(path string) (indexes []uint64, err error) {
 	if err := files.CheckBolt(path); err != nil {
 		return nil, err

@@ -29,20 +29,19 @@ type Log struct {
 	once sync.Once
 	err  error
 
-	// writing is held during each write transaction.
+	// This mutex is held during each write transaction.
 	writing sync.Mutex
 	// broken is the error of the first failed write. Nothing is written after it.
 	broken error
 
 	mu   sync.RWMutex
 	head logHead
-	// sums holds each entry's checksum, because a damaged page may point to a stale entry with the
-	// same index.
+	// sums holds each entry's checksum. It detects a damaged database page that returns an
+	// overwritten version of an entry, whose own checksum is still valid.
 	sums map[uint64]uint64
-	// recent is a ring that caches the newest entries by index. Replication and applying mostly
-	// read entries that were just written.
-	recent [512]raft.Log
-	// committed is the highest index passed to NoteCommitted.
+	// recent is a ring buffer that caches the newest entries by index, because most reads are for
+	// entries that were just written.
+	recent    [512]raft.Log
 	committed atomic.Uint64
 }
 
@@ -61,7 +60,8 @@ var (
 	_ raft.StableStore = (*Log)(nil)
 )
 
-// Open opens dir's raft.db, creating it only if create is set.
+// Open opens the raft.db file in dir. It creates a missing file only if the create parameter is
+// true.
 func Open(dir string, create bool) (*Log, error) {
 	r := &Log{path: filepath.Join(dir, files.RaftFile)}
 	var err error
@@ -100,7 +100,6 @@ func openStore(path string, readOnly bool) (db *raftboltdb.BoltStore, err error)
 	return db, files.BoltError(path, "open", err)
 }
 
-// transact runs one synced transaction of raft-boltdb.
 func (r *Log) transact(tx func() error) error {
 	if r.broken == nil {
 		r.broken = files.BoltError(r.path, "write", files.Guard(r.path, "write", tx))
@@ -108,8 +107,9 @@ func (r *Log) transact(tx func() error) error {
 	return r.broken
 }
 
-// write stores entries and the head in one transaction. It then updates the in-memory head and
-// calls publish, if not nil, under one lock, so that readers see both changes together.
+// write stores entries and the log's summary record in one transaction. It then updates the
+// in-memory summary and runs the optional publish callback under one lock, so that readers see both
+// changes together.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
 	text, err := json.Marshal(h)
@@ -128,7 +128,8 @@ func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	return nil
 }
 
-// eraseDeleted is the second half of DeleteRange. Open repeats it after a crash.
+// eraseDeleted physically removes the entries that markDeleted has marked. Open calls it too, in
+// case a crash interrupted a deletion.
 func (r *Log) eraseDeleted() error {
 	gone := r.head.Deleted
 	if gone == (indexRange{}) {
@@ -257,8 +258,8 @@ func (r *Log) deleteRange(from, to uint64) error {
 	return r.eraseDeleted()
 }
 
-// markDeleted writes a head that excludes the given entries. This is the commit point of their
-// deletion.
+// markDeleted durably records that the given entries are deleted, without erasing them yet. This is
+// the commit point of the deletion.
 func (r *Log) markDeleted(gone indexRange) error {
 	h := logHead{Stable: r.head.Stable, Deleted: gone}
 	for index, sum := range r.sums {

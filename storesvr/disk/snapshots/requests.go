@@ -23,7 +23,6 @@ func (c *chunkWriter) requests(l *requestlog.Log) error {
 	return err
 }
 
-// requests reads the request IDs, if they come next.
 func (c *chunkReader) requests() (l requestlog.Log, err error) {
 	if next, _ := c.r.Peek(1); len(next) == 0 || next[0] != chunkRequests {
 		return l, nil

@@ -232,8 +232,8 @@ func Read(r io.Reader, sink Sink) (Summary, error) {
 	return c.sum, sink.Finish()
 }
 
-// NewSource reads the head of a snapshot stream. The result's Each reads and verifies
-// the rest, and can be called once.
+// NewSource reads the metadata at the start of a snapshot stream. The Each method of the returned
+// Source reads and verifies the rest, and may be called only once.
 func NewSource(r io.Reader) (_ Source, err error) {
 	c := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}
 	c.sum.Applied, c.sum.Meta, err = c.head()

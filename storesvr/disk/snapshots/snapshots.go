@@ -31,8 +31,7 @@ const (
 	HalfSnapshot  = ".tmp"
 	snapshotMeta  = "meta.json"
 	snapshotState = "state.bin"
-	// snapshotSeal is the file that holds the checksum of the metadata.
-	snapshotSeal = "meta.crc"
+	snapshotSeal  = "meta.crc"
 )
 
 // Open opens the snapshot store in a data directory. It fails if a snapshot's metadata is corrupt.

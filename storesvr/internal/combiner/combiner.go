@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// busyCallers is the number of callers at or above which a round waits for the previous round's
-	// callers to send their next requests.
+	// busyCallers is the minimum number of concurrent callers for which a commit is delayed, so
+	// that the callers answered by the previous commit can join it.
 	busyCallers = 12
 	// waitMax is the longest that a round waits for callers. The wait is also limited to the
 	// duration of the last commit.
@@ -28,7 +28,7 @@ type Batch struct {
 	// Data is the encoded state.Batch, and Ops the number of its operations.
 	Data []byte
 	Ops  int
-	// Callers is the number of operations that a caller is waiting for.
+	// Callers is how many of the batch's operations have a client waiting for the result.
 	Callers int
 	// Done receives the outcome. It must not block.
 	Done func(state.Reply, error)
@@ -40,21 +40,21 @@ type Commit func([]Batch) ([]state.Reply, error)
 // Combiner commits one round at a time. It runs a goroutine only while it has batches.
 type Combiner struct {
 	commit Commit
-	// limit returns how many batches and operations one commit can hold.
-	limit func() (batches, ops int)
-	// full is signaled when the waiting round has reached the expected number of callers.
+	limit  func() (batches, ops int)
+	// This channel is signaled when the expected number of callers is queued.
 	full chan struct{}
 
 	mu      sync.Mutex
 	queue   []Batch
-	callers int // total Callers of the queued batches
+	callers int // the sum of Batch.Callers over the queue
 	running bool
 	// The next round starts once it has the expected number of callers, or at the deadline.
 	expected int
 	deadline time.Time
 }
 
-// New returns a Combiner. limit returns how many batches and operations one commit can hold.
+// New returns a Combiner. The limit function returns how many batches and operations one commit can
+// hold.
 func New(commit Commit, limit func() (batches, ops int)) *Combiner {
 	return &Combiner{commit: commit, limit: limit, full: make(chan struct{}, 1)}
 }
@@ -89,7 +89,8 @@ func (c *Combiner) run() {
 	}
 }
 
-// gather returns the next round. An empty round tells the goroutine to exit.
+// gather waits for and returns the batches of the next commit. An empty result tells the goroutine
+// to exit.
 func (c *Combiner) gather() []Batch {
 	maxBatches, maxOps := c.limit()
 	c.mu.Lock()
@@ -121,9 +122,9 @@ func (c *Combiner) gather() []Batch {
 	return round
 }
 
-// expect makes the next round wait for most of the callers that the finished round answers.
-// Otherwise, busy callers split into two alternating groups, and each group also waits for the
-// other's commit.
+// expect makes the next commit wait until most of the callers that were just answered have sent new
+// requests. Without this wait, busy callers would split into two groups that commit alternately,
+// and each request would wait for two commits.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	_, maxOps := c.limit()
 	c.mu.Lock()

@@ -15,7 +15,6 @@ import (
 
 const commitTime = 2 * time.Millisecond
 
-// echo answers each batch with its first byte, and passes each round to seen.
 func echo(seen func([]Batch)) Commit {
 	return func(round []Batch) (replies []state.Reply, err error) {
 		seen(round)

@@ -47,7 +47,7 @@ func (e *Entry) Append(b []byte) []byte {
 	return le.AppendUint16(le.AppendUint32(le.AppendUint64(b, uint64(e.First)), e.Count), uint16(e.Space))
 }
 
-// ParseEntries reads a list of entries.
+// ParseEntries decodes a list of entries.
 func ParseEntries(b []byte) ([]Entry, error) {
 	if len(b)%EntryBytes != 0 {
 		return nil, fmt.Errorf("%d bytes is not a valid size for a list of request IDs", len(b))
@@ -66,7 +66,7 @@ func ParseEntries(b []byte) ([]Entry, error) {
 	return entries, nil
 }
 
-// ParseHead returns the Header in an encoded head, and how many entries follow it.
+// ParseHead decodes the output of AppendHead: the Header and the number of entries.
 func ParseHead(b []byte) (h Header, entries uint64, err error) {
 	var v head
 	if n, err := binary.Decode(b, le, &v); err != nil || n != len(b) {
@@ -75,7 +75,8 @@ func ParseHead(b []byte) (h Header, entries uint64, err error) {
 	return v.Header, v.Entries, nil
 }
 
-// Parse decodes a Log from its encoded head, calling nextChunk for each chunk that the head lists.
+// Parse decodes a Log from the output of AppendHead. It calls nextChunk to fetch each encoded chunk
+// of entries.
 func Parse(encodedHead []byte, nextChunk func(number uint64) ([]byte, error)) (l Log, err error) {
 	var left uint64
 	if l.Header, left, err = ParseHead(encodedHead); err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// Window is how long entries are kept, as far as the capacity allows.
+	// Window is how long entries are kept, unless the log reaches its capacity first.
 	Window = 20 * time.Minute
 	// ChunkEntries is the size of all chunks but the last.
 	ChunkEntries = 1024
@@ -30,7 +30,7 @@ const (
 type Request struct {
 	Space    terms.SpaceID
 	Position terms.Position
-	// ID is the request ID, combined with the rest of the key's fingerprint.
+	// ID is the request ID XORed with the bits of the key's hash that Position does not hold.
 	ID [2]uint64
 }
 
@@ -52,12 +52,13 @@ type Entry struct {
 // Request returns the request that the entry answers.
 func (e *Entry) Request() Request { return Request{e.Space, e.Position, e.ID} }
 
-// Answered returns the entry for a request and its numbers.
+// Answered returns the Entry that records the numbers allocated for this request.
 func (r Request) Answered(first terms.Seq, count uint32) Entry {
 	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
 }
 
-// Chunk is a run of entries. NowMS and AgeMS are copied from the Header whenever an entry is added.
+// Chunk is a group of consecutive entries. NowMS and AgeMS are the Header's clock values when the
+// last entry was added.
 type Chunk struct {
 	NowMS, AgeMS int64
 	Entries      []Entry
@@ -70,8 +71,8 @@ type Header struct {
 	// NowMS is the leader's time at the last Tick, in Unix milliseconds. AgeMS is the total elapsed
 	// time, with clock jumps limited to tickMax.
 	NowMS, AgeMS int64
-	// SinceMS is the time since which the log has every allocation, or 0 if it has never lacked
-	// one.
+	// SinceMS is the time (Unix ms) from which the log is complete. It is 0 if no entry was ever
+	// dropped.
 	SinceMS int64
 	// EvictedMS is the time of the newest entry that was evicted because the log was at capacity.
 	EvictedMS int64
@@ -84,11 +85,10 @@ type Header struct {
 type Log struct {
 	Header
 	Chunks []Chunk
-	// index is built from the entries on first use.
-	index *index
+	index  *index
 }
 
-// Clone returns a Log that later changes of l do not affect, and vice versa.
+// Clone returns an independent copy of the Log.
 func (l *Log) Clone() Log {
 	c := Log{Header: l.Header, Chunks: slices.Clone(l.Chunks)}
 	if n := len(c.Chunks); n > 0 {
@@ -114,12 +114,13 @@ func (l *Log) Start() uint64 { return l.First * ChunkEntries }
 // End returns the number that the next entry will get.
 func (l *Log) End() uint64 { return l.Start() + uint64(l.Len()) }
 
-// At returns the entry of a number in [Start, End).
+// At returns the entry with the given number, which must be in [Start, End).
 func (l *Log) At(number uint64) *Entry {
 	return &l.Chunks[number/ChunkEntries-l.First].Entries[number%ChunkEntries]
 }
 
-// Tick advances the clock, sets the capacity unless that is 0, and drops the chunks that have expired.
+// Tick advances the log's clock and drops expired chunks. A nonzero capacity replaces the current
+// limit.
 func (l *Log) Tick(nowMS int64, capacity uint64) {
 	l.AgeMS += min(max(nowMS-l.NowMS, 0), tickMax.Milliseconds())
 	if l.NowMS = nowMS; capacity != 0 {
@@ -153,8 +154,8 @@ func (l *Log) Retention(now time.Time) time.Duration {
 // Find returns the entry of a request, or nil.
 func (l *Log) Find(r Request) *Entry {
 	x := l.indexed()
-	// Entry numbers are stored plus one, so a hash chain ends at 0 or at an entry that has been
-	// dropped.
+	// The hash table stores each entry's number plus one, so that 0 means empty. A chain also ends
+	// when it reaches an entry that has been dropped.
 	for at, start := *x.head(r), l.Start(); at > start; {
 		if e := l.At(at - 1); e.Request() == r {
 			return e
@@ -184,11 +185,12 @@ func (l *Log) Add(e Entry) {
 type index struct {
 	seed  maphash.Seed
 	heads []uint64
-	// links has, for each entry, the distance to the next older one in its chain. It is a ring.
+	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
+	// the same hash chain.
 	links []uint32
 }
 
-// indexed returns an index that has room for one more entry.
+// indexed returns the hash index, and rebuilds it first if it has no room for another entry.
 func (l *Log) indexed() *index {
 	if l.index == nil || l.Len() >= len(l.index.links) {
 		size := 1 << bits.Len(uint(max(l.Len(), ChunkEntries-1)))

@@ -19,7 +19,6 @@ func fill(l *Log, entries int) {
 	}
 }
 
-// check looks up every entry that was ever added, and one that was not.
 func check(t *testing.T, l *Log) {
 	t.Helper()
 	for n := range l.End() + 1 {

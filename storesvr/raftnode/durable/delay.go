@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DelayWrites simulates a slow disk in tests. It delays every write to Raft's log and vote by the
-// duration that file currently contains, such as "2s". A missing or invalid file means no delay.
+// DelayWrites simulates a slow disk in tests. Before every write to Raft's log or vote, it reads a
+// duration such as "2s" from the named file and sleeps that long. A missing or invalid file means
+// no delay.
 func DelayWrites(st Storage, file string) Storage {
 	wait := func() {
 		b, err := os.ReadFile(file)

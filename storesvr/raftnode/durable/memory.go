@@ -16,9 +16,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// MemoryStorage returns a simulated disk that outlives the Group that is started on it. A simulated
-// crash loses only the key state, as if it had never been flushed, so a restart restores the last
-// snapshot and replays the log.
+// MemoryStorage returns in-memory storage that can be reused to restart a simulated node. A restart
+// loses only the key state, as if it had never been flushed, so the node restores the last snapshot
+// and replays the log.
 func MemoryStorage() Storage {
 	log := &MemoryLog{InmemStore: raft.NewInmemStore()}
 	keys := NewMemoryKeys()
@@ -72,11 +72,12 @@ func (l *MemoryLog) Committed() uint64          { return l.committed.Load() }
 type MemoryKeys struct {
 	mu   sync.RWMutex
 	keys *state.MapKeys
-	// cuts counts the open cuts.
+	// cuts counts the page views returned by the Cut method that are not closed yet.
 	cuts atomic.Int64
 }
 
-// close panics if a cut is still open, because closing a real state file would then block forever.
+// close panics if a page view is still open, because closing a real state file would then block
+// forever.
 func (m *MemoryKeys) close() {
 	if n := m.cuts.Load(); n != 0 {
 		panic(fmt.Sprintf("%d cuts of a storage that is closed are still open", n))

@@ -42,13 +42,14 @@ type Backend interface {
 	// Load returns the persisted meta state and its applied index, which is 0 if nothing was
 	// persisted.
 	Load() (applied uint64, meta *state.Meta, err error)
-	// Commit declares that the current state is the result of the entries up to index.
+	// Commit tells the backend that the current state reflects all log entries up to the given
+	// index.
 	Commit(index uint64, meta *state.Meta)
 	// Snapshot returns a point-in-time view of the current state.
 	Snapshot(index uint64, meta *state.Meta) (SnapshotView, error)
-	// Stage reads and verifies a snapshot, and returns a function, swap, that replaces the whole
-	// state with it. The state is unchanged until swap is called, and if the snapshot is corrupt or
-	// check rejects it.
+	// Stage reads and verifies a snapshot, and returns a function that replaces the whole state
+	// with it. The state is unchanged until that function is called. Stage fails if the snapshot is
+	// corrupt or the check callback rejects it.
 	Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error)
 	// Cut returns a point-in-time page of the records that the filter selects, in key order.
 	Cut(f disk.Filter, after terms.Key, limit int) Cut
@@ -71,8 +72,8 @@ type SnapshotView interface {
 // IdentityStore persists a node's identity.
 type IdentityStore interface {
 	Identity() disk.Identity
-	// SaveIdentity applies learn to the identity and saves it. A known cluster ID or bootstrap ID
-	// cannot be changed; see disk.Identity.Learn.
+	// SaveIdentity lets the callback modify the node's identity, and saves the result. A cluster ID
+	// or bootstrap ID cannot be changed once it is set; see disk.Identity.Learn.
 	SaveIdentity(learn func(*disk.Identity)) error
 }
 

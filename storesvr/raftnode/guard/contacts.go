@@ -17,7 +17,7 @@ const silentPeerWait = time.Second
 type Contacts struct {
 	events   chan raft.Observation
 	Observer *raft.Observer
-	// changed is signaled when a peer is removed from lost.
+	// This signal fires when a peer is no longer considered unresponsive.
 	changed *notify.Signal
 
 	mu   sync.Mutex
@@ -56,14 +56,14 @@ func (c *Contacts) note(o raft.Observation) {
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
 		}
-	case raft.RaftState: // a change of role invalidates what was known about the peers
+	case raft.RaftState: // this node's Raft role has changed, so its heartbeat results no longer apply
 		clear(c.lost)
 	}
 }
 
-// heartbeat records the outcome of a heartbeat of the current term. Raft's own observations are not
-// used for this because they carry no term, so a late failure could mark a healthy peer as
-// unresponsive forever.
+// heartbeat records whether a peer answered a heartbeat of the current term. Raft's own heartbeat
+// notifications are not used because they carry no term, so a late failure from an earlier term
+// could mark a healthy peer as unresponsive forever.
 func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,8 +88,8 @@ func (c *Contacts) Since(id raft.ServerID) time.Duration {
 }
 
 // await blocks until an unresponsive peer answers a heartbeat or silentPeerWait has passed, and
-// reports whether to retry. It returns false if the peer is not known to be unresponsive, or if
-// until is closed.
+// then returns true so that the caller retries. It returns false if the peer was not unresponsive,
+// or if the given channel is closed.
 func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
 	late := time.NewTimer(silentPeerWait)
 	defer late.Stop()

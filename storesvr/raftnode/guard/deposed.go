@@ -9,11 +9,10 @@ import (
 
 var errDeposed = errors.New("this node is no longer the leader of the request's term")
 
-// deposed returns an error if this node is no longer the leader of the given term.
-//
-// A replication goroutine that is backing off or retrying can outlive its leader's term by seconds.
-// Plain Raft tolerates its late requests, but a recovering non-voter has forgotten the current term
-// and relies on hearing only from a current leader.
+// deposed returns an error if this node is no longer the leader of the given term. Raft's
+// replication goroutines can keep sending for seconds after their leader steps down. A normal
+// follower rejects such requests by their term, but a wiped node has forgotten the current term and
+// would accept them.
 func (s *Transport) deposed(term uint64) error {
 	if s.Leads != nil && !s.Leads(term) {
 		return errDeposed

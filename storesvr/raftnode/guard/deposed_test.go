@@ -9,11 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// countingTransport counts the requests that reach the network.
 type countingTransport struct {
 	raft.Transport
-	sent int
-	// respond, if set, gives the outcome of AppendEntries.
+	sent    int
 	respond func() error
 }
 

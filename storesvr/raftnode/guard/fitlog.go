@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tail selects how fitLog treats the entries after the snapshot's index when the log has a
-// different term at that index.
+// tail selects what fitLog does with the log entries that follow a snapshot, if the log conflicts
+// with that snapshot.
 type tail int
 
 const (
 	// dropTail deletes the conflicting entries. It is used before Raft starts.
 	dropTail tail = iota
-	// keepTail leaves the conflicting entries while Raft is running. Raft caches the last entry's
-	// index and term, and expects the earlier entries to exist. It truncates them itself when the
-	// leader sends the first entry that differs.
+	// keepTail keeps the conflicting entries. It is used while Raft is running, because Raft caches
+	// the position of the last entry and expects the entries before it to exist. Raft truncates
+	// them itself when the leader sends a replacement.
 	keepTail
 )
 
@@ -60,7 +60,7 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	if err != nil {
 		return err
 	}
-	keepFrom := snap.Index // delete the entries before this index, which may be all of them
+	keepFrom := snap.Index // entries before this index are deleted
 	switch {
 	case last == 0 || first == snap.Index+1:
 		return log.StoreLog(placeholderEntry(snap))
@@ -86,9 +86,9 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(placeholderEntry(snap))
 }
 
-// placeholderEntry returns a substitute for a snapshot's last entry. If that entry was a membership
-// change, it is reconstructed exactly. This covers entry 1, the only entry that is replicated
-// without a predecessor.
+// placeholderEntry returns a log entry that stands in for the last entry covered by a snapshot. A
+// membership change is reconstructed exactly, because the first log entry is one, and it is the
+// only placeholder that a leader could replicate.
 func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {
@@ -97,8 +97,8 @@ func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	return l
 }
 
-// DropReplaced makes the log consistent with the newest snapshot before Raft starts, in case the
-// process died before Fit completed.
+// DropReplaced deletes the log entries that the newest snapshot supersedes. It runs before Raft
+// starts, in case the process died while installing that snapshot.
 func DropReplaced(log raft.LogStore, snap *raft.SnapshotMeta) error {
 	return fitLog(log, snap, dropTail)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 )
 
-// emptyLogs returns an empty in-memory log and an empty on-disk log.
 func emptyLogs(t *testing.T) map[string]raft.LogStore {
 	t.Helper()
 	d, err := raftlog.Open(t.TempDir(), true)
@@ -52,8 +51,8 @@ func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 func TestFitReconcilesLogWithInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// terms and want list the entries' terms from index 10 on, with 0 for a missing entry. The
-		// snapshot ends at index 13, term 2.
+		// The Raft terms of the log entries from index 10 on, before and after the call, with 0 for
+		// a missing entry. The snapshot ends at index 13, term 2.
 		terms, want []uint64
 	}{
 		{"it leads to the snapshot", []uint64{1, 1, 2, 2, 2}, []uint64{1, 1, 2, 2, 2}},
@@ -69,7 +68,7 @@ func TestFitReconcilesLogWithInstalledSnapshot(t *testing.T) {
 		for kind, log := range emptyLogs(t) {
 			storeTerms(t, log, 10, c.terms)
 			g := &Log{LogStore: log, Fail: func(err error) { t.Error(err) }, Applied: func() uint64 { return 0 }}
-			for range 2 { // Fit must be idempotent
+			for range 2 { // a second call must change nothing
 				if err := g.Fit(&raft.SnapshotMeta{Index: 13, Term: 2}); err != nil {
 					t.Fatal(err)
 				}
@@ -97,7 +96,7 @@ func TestCompactionKeepsLastSnapshotEntry(t *testing.T) {
 		storeTerms(t, log, 10, []uint64{1, 1, 1, 1, 1, 1})
 		del(10, 12, 0, 0, 1, 1, 1, 1)
 		del(12, 12, 0, 0, 1, 1, 1, 1)
-		del(10, 11, 0, 0, 1, 1, 1, 1) // a range that Fit has already removed
+		del(10, 11, 0, 0, 1, 1, 1, 1) // these entries are already gone, as after a snapshot is installed
 		del(14, 15, 0, 0, 1, 1)
 	}
 }
@@ -105,7 +104,7 @@ func TestCompactionKeepsLastSnapshotEntry(t *testing.T) {
 func TestStartupDropsEntriesReplacedBySnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// terms lists the entries' terms from index 10 on, with 0 for a missing entry.
+		// The Raft terms of the log entries from index 10 on, with 0 for a missing entry.
 		terms []uint64
 		want  []uint64
 	}{

@@ -17,8 +17,8 @@ import (
 type Log struct {
 	raft.LogStore
 	Fail func(error)
-	// Running is set once Raft's goroutines are the callers. Until then, errors are returned to
-	// Start.
+	// Running is set once Raft has started. Before that, errors are returned to the caller instead
+	// of ending its goroutine.
 	Running atomic.Bool
 	// broken is the error of the first failed write. Nothing is written after it, because the
 	// kernel may have dropped the data that it could not write, and a later successful write would
@@ -28,16 +28,17 @@ type Log struct {
 	Writing writeTimer
 	// Applied returns the last applied index. Entries up to it are known to be committed.
 	Applied func() uint64
-	// Watermark is nil for a log that does not persist the commit index. Commit returns Raft's
-	// current commit index.
+	// Watermark persists the commit index, and is nil if the log cannot do so. Commit returns
+	// Raft's current commit index.
 	Watermark Watermark
 	Commit    func() uint64
-	// deleting serializes deletions, because Raft compacts the log in one goroutine while another
-	// may call Fit.
+	// This mutex serializes deletions, because log compaction and snapshot installation run in
+	// different goroutines.
 	deleting sync.Mutex
 }
 
-// halt reports err through fail. If Raft is running, it then ends the calling goroutine.
+// halt passes the error to the fail callback. If Raft is running, it then ends the calling
+// goroutine.
 func halt(running *atomic.Bool, fail func(error), err error) {
 	fail(err)
 	if running.Load() {
@@ -45,8 +46,8 @@ func halt(running *atomic.Bool, fail func(error), err error) {
 	}
 }
 
-// Watermark is a commit index that the log persists across crashes. The state's applied index is
-// persisted only by a flush.
+// Watermark is implemented by logs that persist the commit index. After a crash, that index
+// identifies committed entries that the last flush of the state does not include.
 type Watermark interface {
 	// NoteCommitted records that all entries up to index are committed. The index is persisted with
 	// the next entries.
@@ -54,7 +55,6 @@ type Watermark interface {
 	Committed() uint64
 }
 
-// committed returns the highest index that is known to be committed.
 func (g *Log) committed() uint64 {
 	if g.Watermark == nil {
 		return g.Applied()

@@ -18,7 +18,6 @@ func (e *TermError) Error() string {
 	return fmt.Sprintf("request term %d is implausibly far ahead of this node's term %d", e.Term, e.Own)
 }
 
-// checkTerm rejects a request whose term is too far ahead of the node's own.
 func checkTerm(request any, own uint64) error {
 	var term uint64
 	switch q := request.(type) {

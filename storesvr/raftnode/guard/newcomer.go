@@ -33,12 +33,10 @@ type Newcomer struct {
 	raft.Transport
 	log   *zap.Logger
 	quiet time.Duration
-	// term returns the node's current term.
-	term func() uint64
-	// joined is called when the node has caught up, to record that on disk. An error fails the
-	// node.
+	term  func() uint64
+	// This callback durably records that the node has caught up. If it cannot, it stops the node.
 	joined func() error
-	// follow is called before the node first accepts entries or a snapshot from each new leader.
+	// This callback runs before the node first accepts entries or a snapshot from each new leader.
 	follow func(raft.Server) error
 
 	CaughtUp atomic.Bool
@@ -54,14 +52,13 @@ type Newcomer struct {
 	mu        sync.Mutex
 	heartbeat func(raft.RPC)
 	since     time.Time
-	// leader is the last leader that was passed to follow.
+	// leader is the last leader for which the follow callback succeeded.
 	leader raft.ServerID
 }
 
 const (
-	// A request with fewer than minFullBatch entries ends at the end of the leader's log. Raft
-	// sends all available entries up to MaxAppendEntries, which is at least this large in every
-	// release.
+	// minFullBatch is a lower bound on MaxAppendEntries in every release. Raft fills each request
+	// up to that limit, so a request with fewer entries must include the leader's last entry.
 	minFullBatch = 16
 )
 
@@ -137,7 +134,6 @@ func (n *Newcomer) run() {
 	}
 }
 
-// handleHeartbeat handles the heartbeats that the transport delivers on its own goroutines.
 func (n *Newcomer) handleHeartbeat(rpc raft.RPC) {
 	if err := n.checkRequest(rpc.Command); err != nil {
 		rpc.Respond(nil, err)
@@ -160,7 +156,7 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 	}
 	if err != nil {
 		if rpc.Reader != nil {
-			// The sender streams the snapshot regardless of the reply, so drain it.
+			// The leader streams a snapshot even if it is rejected, so read and discard the data.
 			_, _ = io.Copy(io.Discard, rpc.Reader)
 		}
 		rpc.Respond(nil, err)
@@ -193,7 +189,8 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 	}
 }
 
-// followSender calls follow if the request comes from a different leader than the previous request.
+// followSender runs the follow callback if the request comes from a different leader than the
+// previous request.
 func (n *Newcomer) followSender(cmd any) error {
 	c, ok := cmd.(raft.WithRPCHeader)
 	if !ok {
@@ -216,8 +213,8 @@ func (n *Newcomer) followSender(cmd any) error {
 	return nil
 }
 
-// reachesEnd reports whether a follower that accepts q holds the last entry of the leader's log,
-// and that entry is from the leader's term.
+// reachesEnd reports whether accepting the request brings a follower fully up to date: it then has
+// the leader's last entry, and that entry is from the leader's own term.
 func reachesEnd(q *raft.AppendEntriesRequest) bool {
 	if k := len(q.Entries); k > 0 {
 		return k < minFullBatch && q.Entries[k-1].Term == q.Term
@@ -231,7 +228,8 @@ func (n *Newcomer) join() {
 	}
 }
 
-// Begin makes the node a recovering non-voter again, and restarts the quiet period.
+// Begin stops the node from voting until it has caught up again, and restarts the period in which
+// it ignores leaders.
 func (n *Newcomer) Begin() {
 	n.mu.Lock()
 	n.since, n.leader = time.Now(), ""
@@ -239,7 +237,8 @@ func (n *Newcomer) Begin() {
 	n.CaughtUp.Store(false)
 }
 
-// IsQuiet reports whether the node is still in the quiet period, during which it ignores leaders.
+// IsQuiet reports whether the node is still in the initial period during which it ignores all
+// leaders.
 func (n *Newcomer) IsQuiet() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -262,7 +261,6 @@ func (n *Newcomer) pass(rpc raft.RPC) bool {
 	}
 }
 
-// checkRequest returns an error if the request must not reach Raft.
 func (n *Newcomer) checkRequest(cmd any) error {
 	if err := checkTerm(cmd, n.term()); err != nil || n.CaughtUp.Load() {
 		return err

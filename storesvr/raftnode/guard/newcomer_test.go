@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 )
 
-// replier is a fake transport that only delivers incoming requests.
 type replier struct {
 	raft.Transport
 	c chan raft.RPC

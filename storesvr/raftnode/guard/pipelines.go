@@ -18,7 +18,7 @@ type Pipelines struct {
 	open   map[raft.AppendPipeline]bool
 }
 
-// add registers a pipeline. It returns false after Close.
+// add registers a pipeline. It returns false if Close has already been called.
 func (p *Pipelines) add(one raft.AppendPipeline) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

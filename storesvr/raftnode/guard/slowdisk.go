@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StuckShare divides the Raft timeout to give the time that a log write may take before the leader
-// stops sending heartbeats.
+// StuckShare sets when a leader's disk counts as stuck: the leader stops sending heartbeats once a
+// log write has taken longer than the Raft timeout divided by StuckShare.
 const StuckShare = 2
 
 // writeTimer records when the current log write began. Raft writes entries only in its main loop,
@@ -23,7 +23,6 @@ func (w *writeTimer) begin() (end func()) {
 	return func() { w.since.Store(nil) }
 }
 
-// elapsed returns how long the current write has been running, or 0 if there is none.
 func (w *writeTimer) elapsed() time.Duration {
 	if t := w.since.Load(); t != nil {
 		return time.Since(*t)
@@ -43,14 +42,14 @@ type Transport struct {
 	Max time.Duration
 	// Open tracks the open pipelines, so that a stopping node can close them.
 	Open Pipelines
-	// Contact tracks the unresponsive peers. Closing Leaving ends any wait for such a peer.
+	// Contact tracks the unresponsive peers. Any wait for such a peer ends when the Leaving channel
+	// is closed.
 	Contact *Contacts
 	Leaving <-chan struct{}
 	// Leads reports whether this node is the leader of a term. If it is nil, terms are not checked.
 	Leads func(term uint64) bool
 }
 
-// stuck returns an error if the current log write has taken longer than Max.
 func (s *Transport) stuck() error {
 	if d := s.Log.elapsed(); d > s.Max {
 		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
@@ -60,9 +59,9 @@ func (s *Transport) stuck() error {
 
 // AppendEntries sends entries or a heartbeat to a follower.
 //
-// Raft backs off after each failed attempt, up to ten seconds, and the wait cannot be interrupted.
-// A store that comes back would lag for that long. Heartbeats continue meanwhile, so this method
-// holds the entries until one is answered and then retries, which Raft counts as a single attempt.
+// After a failed attempt, Raft backs off for up to ten seconds, so a restarted follower would lag
+// for that long. To avoid the backoff, this method does not return the failure. It waits until the
+// follower answers a heartbeat, and then sends the entries again.
 func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	for {
 		if err := errors.Join(s.deposed(q.Term), s.stuck()); err != nil {

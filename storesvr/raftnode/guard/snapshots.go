@@ -36,9 +36,9 @@ func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
-// Create begins a local snapshot or one from a leader. A local snapshot may be behind the applied
-// index. If it has the same index and term as the leader's last snapshot, it may be rejected too,
-// and Raft takes another later.
+// Create begins a snapshot, and rejects a stale one from a leader. A snapshot taken locally may be
+// behind the applied index. If it has the same index and term as the leader's last snapshot, it is
+// treated as the leader's and may be rejected; Raft then takes another later.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {
@@ -54,7 +54,7 @@ func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 	return g.SnapshotStore.Create(v, index, term, c, cindex, tr)
 }
 
-// Open returns a reader that carries the snapshot's metadata for SnapshotOf.
+// Open opens a snapshot. Pass the returned reader to SnapshotOf to get the snapshot's metadata.
 func (g *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, r, err := g.SnapshotStore.Open(id)
 	if err != nil {

@@ -8,22 +8,23 @@ import (
 	"time"
 )
 
-// Anyone who can reach the Raft port can claim to be a member. A forged preamble with a newer
-// generation token would stop this node from voting, and a forged vote request would end a term. A
-// node therefore calls back to the member's known address, and asks it to confirm the connection.
-// An impostor would have to control that address.
+// Anyone who can reach the Raft port can claim to be a member. A forged handshake could stop this
+// node from voting, and a forged vote request could depose the leader. A node therefore calls back
+// to the member's known address, and asks it to confirm the connection. An impostor would have to
+// control that address.
 
 // callbackTimeout limits one callback. It must fit within the timeout of the handshake that waits
 // for it.
 const callbackTimeout = time.Second
 
-// errCallbackOnly ends a connection that was opened only for a callback.
+// errCallbackOnly ends a connection that a peer opened only to verify this node's identity.
 var errCallbackOnly = errors.New("the connection was only an identity callback")
 
 // pendingNonces holds the nonces of this node's outgoing handshakes that are in progress.
 type pendingNonces map[string]bool
 
-// newNonce creates and registers the nonce of an outgoing handshake. end unregisters it.
+// newNonce creates and registers the nonce of an outgoing handshake. The returned function
+// unregisters it.
 func (l *streamLayer) newNonce() (word string, end func()) {
 	word = rand.Text()
 	l.mu.Lock()
@@ -36,8 +37,8 @@ func (l *streamLayer) newNonce() (word string, end func()) {
 	}
 }
 
-// answerCallback tells a peer whether the nonce in its callback belongs to one of this node's
-// handshakes.
+// answerCallback replies to a peer that is verifying this node's identity. It confirms only a nonce
+// that belongs to one of this node's outgoing handshakes.
 func (l *streamLayer) answerCallback(c net.Conn, h Host, asked *Preamble) error {
 	own := h.Preamble(asked.Node)
 	l.mu.Lock()
@@ -48,8 +49,9 @@ func (l *streamLayer) answerCallback(c net.Conn, h Host, asked *Preamble) error 
 	return send(c, &own)
 }
 
-// verifyCaller returns nil if a callback confirms the caller's identity, or if this node is not in
-// a group yet and knows no address for the caller.
+// verifyCaller confirms a caller's identity by connecting to the known addresses of the node that
+// it claims to be. A caller with no known address is accepted only while this node is not in a Raft
+// group yet.
 func (l *streamLayer) verifyCaller(h Host, caller *Preamble) error {
 	at, open := h.Whereabouts(caller.Node)
 	if len(at) == 0 && !open {
@@ -69,7 +71,8 @@ func (l *streamLayer) verifyCaller(h Host, caller *Preamble) error {
 	return nil
 }
 
-// callBack asks the node at addr to confirm that it opened the caller's connection.
+// callBack asks the node at addr to confirm that it opened the incoming connection that is being
+// verified.
 func (l *streamLayer) callBack(h Host, addr string, caller *Preamble) error {
 	c, err := l.connect(addr, callbackTimeout)
 	if err != nil {

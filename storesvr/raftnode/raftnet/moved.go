@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// Raft records each member's address, and can change it only with a quorum. So that members can
-// find each other after a majority has changed address, the transport also tries the configured
-// peer addresses and those that other members report. The node at such an address must have the
-// member's latest data, so that each data directory has one vote wherever it runs.
+// Raft can change a member's recorded address only with a quorum, which is impossible once a
+// majority has moved. The transport therefore also tries the configured peer addresses, and those
+// that other members report. A node found at such an address must have the member's latest data
+// directory, so that a copy of the directory cannot vote too.
 
-// dialMember connects to a member at its recorded address, or wherever it has moved.
+// dialMember connects to a member at the address in the Raft configuration, or at any other address
+// known for it.
 func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (net.Conn, Preamble, error) {
 	h, err := l.currentHost()
 	if err != nil {

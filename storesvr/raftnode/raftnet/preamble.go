@@ -19,8 +19,7 @@ const (
 	// preambleMax is the maximum size of a preamble's body, which follows the magic, version and
 	// length.
 	preambleMax = 16 << 10
-	// TextMax is the maximum length of each configured name, ID and address that appears in a
-	// preamble.
+	// TextMax is the maximum length of each configured name, ID and address in a handshake message.
 	TextMax = 255
 )
 
@@ -38,24 +37,25 @@ type Preamble struct {
 	// Founders lists the initial members with which the sender would bootstrap the Set, in order.
 	// It is empty if the sender is not configured to bootstrap.
 	Founders []string `json:"founders,omitempty"`
-	// FoundClosed is set if the Set is not bootstrapped yet, and the sender or one of its peers
-	// wants it to start closed.
+	// FoundClosed asks that a Set that is not bootstrapped yet start out closed. The sender sets it
+	// if it or one of its peers is configured that way.
 	FoundClosed bool `json:"found_closed,omitempty"`
 	// Members maps the members that the sender knows to their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
-	// Call is a random nonce for this connection. Asks is set in a callback, to the nonce that the
-	// recipient must confirm as its own (caller.go).
+	// Call is a random nonce for this connection. Asks is set only when the sender calls back to
+	// verify a peer's identity, and holds the nonce that the peer must confirm as its own
+	// (caller.go).
 	Call string `json:"call,omitempty"`
 	Asks string `json:"asks,omitempty"`
-	// Marks are the generation tokens of the sender's directory. Seen is the latest token that the
-	// sender has received from the recipient.
+	// Marks are the generation tokens that identify successive versions of the sender's data
+	// directory. Seen is the latest such token that the sender has received from the recipient.
 	Marks disk.Marks `json:"marks,omitempty"`
 	Seen  disk.Mark  `json:"seen"`
 	// Page is the sender's digest of the most recently compared page of keys.
 	Page *PageDigest `json:"page,omitempty"`
-	// Idle is set if the sender has not joined the group or accepted data from a leader. Peers do
-	// not record its generation tokens, so the sender's previous directory is still valid if it is
-	// put back.
+	// Idle is set if the sender has not joined the Raft group or accepted data from a leader. Peers
+	// then do not record its generation tokens, so an operator can still put the sender's previous
+	// data directory back.
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`
@@ -93,7 +93,6 @@ func (p *Preamble) encode() ([]byte, error) {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(text))), text...), nil
 }
 
-// readPreamble reads one preamble, and rejects a body larger than preambleMax.
 func readPreamble(r io.Reader) (p Preamble, err error) {
 	head := make([]byte, len(preambleMagic)+4)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -117,7 +116,8 @@ func readPreamble(r io.Reader) (p Preamble, err error) {
 	return p, json.Unmarshal(text, &p)
 }
 
-// Disagrees returns an error if the sender of in is not a valid peer of the node that p describes.
+// Disagrees returns an error if a peer's preamble is incompatible with this node's preamble, p, for
+// example because it names another cluster.
 func (p *Preamble) Disagrees(in *Preamble) error {
 	switch {
 	case in.Cluster != p.Cluster:
@@ -143,19 +143,20 @@ type Host interface {
 	Preamble(to string) Preamble
 	// Meet processes a peer's preamble, and returns an error if the connection must be rejected.
 	Meet(Preamble) error
-	// Whereabouts returns the Raft addresses at which a node may be found. open is true if unknown
-	// nodes are accepted too.
+	// Whereabouts returns the Raft addresses at which a node may be found. The second result is
+	// true if connections from unknown nodes are accepted.
 	Whereabouts(node string) (at []string, open bool)
 	// NodeAt returns the ID of the member with the given Raft address, or "".
 	NodeAt(addr string) string
 }
 
-// Introducer is implemented by Raft transports whose connections begin with preambles.
+// Introducer is implemented by Raft transports that begin each connection with a Preamble
+// handshake.
 type Introducer interface {
 	// SetHost sets the Host that creates and checks preambles. No connection succeeds before it is
 	// called.
 	SetHost(Host)
-	// Visit exchanges preambles with a node and closes the connection.
+	// Visit connects to a node, performs only the handshake, and returns the node's preamble.
 	Visit(node, raftAddr string) (Preamble, error)
 }
 

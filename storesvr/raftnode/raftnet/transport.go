@@ -26,7 +26,8 @@ const (
 	handshakesMax = 256
 	// PoolMax is how many idle connections are kept for each peer.
 	PoolMax = 3
-	// IOTimeout bounds one request, and a snapshot in proportion to its size.
+	// IOTimeout is the timeout of one Raft request. For a snapshot it is scaled by the snapshot's
+	// size.
 	IOTimeout   = 5 * time.Second
 	acceptPause = 50 * time.Millisecond
 )
@@ -100,7 +101,7 @@ func (t *Transport) Visit(node, raftAddr string) (Preamble, error) {
 
 var _ Introducer = (*Transport)(nil)
 
-// streamLayer is raft.StreamLayer whose connections begin with a preamble.
+// streamLayer implements raft.StreamLayer, and begins each connection with a handshake.
 type streamLayer struct {
 	ln         net.Listener
 	advertised raft.ServerAddress
@@ -108,10 +109,9 @@ type streamLayer struct {
 	certs      *certs.Own // nil if TLS is disabled
 	log        *zap.Logger
 
-	ctx      context.Context
-	cancel   context.CancelFunc
-	accepted chan net.Conn
-	// handshaking holds the connections that have not identified themselves yet.
+	ctx         context.Context
+	cancel      context.CancelFunc
+	accepted    chan net.Conn
 	handshaking *connlimit.Crowd
 	refused     connlimit.Tally
 	wg          sync.WaitGroup
@@ -120,7 +120,7 @@ type streamLayer struct {
 	host  Host
 	open  map[net.Conn]bool
 	calls pendingNonces
-	// reached has the address at which each node last answered.
+	// reached maps each node ID to the address at which the node last answered.
 	reached map[string]string
 }
 
@@ -223,7 +223,7 @@ func (l *streamLayer) handshake(c net.Conn) (Preamble, error) {
 	} else {
 		answer.Refused = refused.Error()
 	}
-	// Send the reason even to a rejected caller, since its preamble's magic shows that it is a
+	// Reply even to a rejected caller, to tell it why. Its valid handshake shows that it is a
 	// seqsvr node.
 	if err := errors.Join(refused, send(c, &answer)); err != nil {
 		return p, err
@@ -272,7 +272,6 @@ func (l *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.
 	return c, err
 }
 
-// connect opens a connection to a Raft address.
 func (l *streamLayer) connect(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
@@ -293,8 +292,8 @@ func (l *streamLayer) connect(addr string, timeout time.Duration) (net.Conn, err
 	return c, nil
 }
 
-// dial connects to a node, whose ID may be unknown, and exchanges preambles. check, if not nil, can
-// reject the peer before the host processes its preamble.
+// dial connects to a node, whose ID may be unknown, and performs the handshake. The optional check
+// function can reject the peer before anything about it is recorded.
 func (l *streamLayer) dial(node, addr string, timeout time.Duration, check func(own, peer *Preamble) error) (net.Conn, Preamble, error) {
 	c, err := l.connect(addr, timeout)
 	if err != nil {
@@ -364,7 +363,8 @@ func (l *streamLayer) Close() error {
 	return err
 }
 
-// track registers a connection for Close. It returns false if the layer is already closed.
+// track registers a connection so that it is closed on shutdown. It returns false if shutdown has
+// already begun.
 func (l *streamLayer) track(c net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -382,7 +382,6 @@ func (l *streamLayer) drop(c net.Conn) {
 	c.Close()
 }
 
-// trackedConn is a connection that unregisters itself from the layer when it is closed.
 type trackedConn struct {
 	net.Conn
 	layer *streamLayer

@@ -19,11 +19,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// testHost is a Host with a fixed preamble.
 type testHost struct {
 	says  Preamble
 	wants string
-	// at maps node IDs to addresses. If it is nil, the host accepts unknown nodes.
+	// Known addresses by node ID. If the map is nil, the host accepts unknown nodes.
 	at map[string]string
 }
 
@@ -65,7 +64,7 @@ func testLayerOf(t *testing.T, id, cluster, set string, own *certs.Own) *streamL
 	return l
 }
 
-// want makes the layer expect the given node at every address.
+// want sets the node ID that outgoing connections expect, whatever address they dial.
 func (l *streamLayer) want(node string) {
 	h := l.host.(testHost)
 	h.wants = node

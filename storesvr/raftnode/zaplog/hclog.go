@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// connectionEnded is the error that Raft's transport logs whenever a connection ends.
 const connectionEnded = "failed to decode incoming command"
 
 // New returns an hclog.Logger that writes to z.

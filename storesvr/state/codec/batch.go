@@ -15,7 +15,7 @@ const (
 	opKindMask    = 0x0f
 	opFingerprint = 0x10
 	opIfNone      = 0x20
-	// opIssued and opIfAbsent exist from version 2 on.
+	// These two flags exist from cluster version 2 on.
 	opIssued   = 0x40
 	opIfAbsent = 0x80
 	// The minimum encoded sizes of a batch, an op and a result.
@@ -24,8 +24,8 @@ const (
 	resultBytesMin = 4
 )
 
-// EncodeRound appends the encoding of a round whose batches EncodeCommand has encoded
-// already. They take the place of c.Batches.
+// EncodeRound appends the encoding of a Round command to dst. It ignores c.Batches, and instead
+// uses the given batches, which must already be encoded by EncodeCommand.
 func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
 	dst = binary.AppendVarint(append(dst, state.RoundVersion, tagRound), c.NowMS)
 	dst = pack.Len(pack.Uvarint(dst, c.RequestsMax), len(batches))
@@ -133,13 +133,14 @@ func (r reader) op(op *state.Op) {
 	}
 }
 
-// A result's first byte holds its refusal in the low bits. resultHole is set if a gap follows.
+// A result's first byte holds its state.Refusal in the low bits. resultHole is set if the result
+// includes a gap.
 const (
 	resultRefusalMask = 0x1f
 	resultHole        = 0x20
-	// resultExisted exists from version 2 on.
+	// This flag exists from cluster version 2 on.
 	resultExisted = 0x40
-	// resultReplayed exists from version 4 on.
+	// This flag exists from cluster version 4 on.
 	resultReplayed = 0x80
 )
 

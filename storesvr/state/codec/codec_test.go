@@ -76,8 +76,8 @@ func TestDecodersRejectMalformedInput(t *testing.T) {
 	reply := func(b []byte) error { _, err := DecodeReply(b); return err }
 	record := func(b []byte) error { _, _, err := DecodeRecord(b); return err }
 	meta := func(b []byte) error { _, err := DecodeMeta(b); return err }
-	emptyReply := EncodeReply(nil, state.Reply{}) // the last three bytes encode Results, Move and Detail
-	// Build a Meta with a section whose owning session does not exist.
+	emptyReply := EncodeReply(nil, state.Reply{}) // the last three bytes encode the Results, Move and Detail fields
+	// Build invalid metadata, in which a section is owned by a session that does not exist.
 	s := state.New(state.NewMapKeys())
 	s.Apply(1, state.Genesis{Cluster: "c", ClusterID: "i", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll())
 	s.Meta.Sections[0].Owner = 7

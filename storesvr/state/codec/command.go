@@ -12,8 +12,8 @@ import (
 // encodings.
 const tagBatch, tagRound = 1, 49
 
-// commands lists every command by its tag, the second byte of its encoding. Tags are stored in
-// logs, so they must never be renumbered.
+// This table lists every command type by its tag, the second byte of its encoding. Tags are stored
+// in logs, so they must never be renumbered.
 var commands = [...]state.Command{
 	tagBatch: state.Batch{}, 2: state.Genesis{}, 3: state.PutStore{}, 4: state.DropStore{},
 	5: state.Register{}, 6: state.Resume{}, 7: state.Expire{}, 8: state.Leave{},
@@ -101,8 +101,9 @@ func EncodeMeta(dst []byte, m *state.Meta) []byte {
 	return encode(dst, reflect.ValueOf(m).Elem())
 }
 
-// EncodeStoredMeta is EncodeMeta for the state file. From state.RoundVersion on, it is in the format
-// of the cluster version even if it uses no new field, so that an older binary refuses the file at start.
+// EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it always
+// uses the cluster version's format, even if no new field is set. An older binary then rejects the
+// file at startup.
 func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
 	v := reflect.ValueOf(m).Elem()
 	version := versionOf(v)
@@ -112,14 +113,14 @@ func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
 	return putFields(append(dst, version), v, version)
 }
 
-// DecodeMeta reads what EncodeMeta wrote; its error is a *pack.Error. It
-// refuses a Meta whose parts contradict each other.
+// DecodeMeta decodes the output of EncodeMeta, and rejects metadata that violates an invariant. Its
+// error is a *pack.Error.
 func DecodeMeta(b []byte) (m state.Meta, err error) {
 	if err = decode("meta", b, &m); err != nil {
 		return m, err
 	}
 	if b[0] >= state.RoundVersion && b[0] > versionOf(reflect.ValueOf(m)) {
-		return DecodeMeta(EncodeMeta(nil, &m)) // re-encode a stored value so that unused fields are nil, as on other replicas
+		return DecodeMeta(EncodeMeta(nil, &m)) // re-encode in the oldest format that fits, so that unused fields decode as nil, as on other replicas
 	}
 	if err := state.Check(&state.State{Meta: m}); err != nil {
 		return state.Meta{}, &pack.Error{What: "meta", Offset: len(b), Problem: err.Error()}

@@ -71,7 +71,6 @@ func putItems(dst []byte, v reflect.Value, version byte) []byte {
 	return dst
 }
 
-// compareKeys orders map keys, which are strings or unsigned integers.
 func compareKeys(a, b reflect.Value) int {
 	if a.Kind() == reflect.String {
 		return strings.Compare(a.String(), b.String())
@@ -79,8 +78,8 @@ func compareKeys(a, b reflect.Value) int {
 	return cmp.Compare(a.Uint(), b.Uint())
 }
 
-// fields decodes the output of putFields into v, which must be zero. An empty slice decodes as nil,
-// and an empty map as non-nil.
+// This method decodes the output of putFields into v, which must be zero. An empty slice decodes as
+// nil, and an empty map as non-nil.
 func (r reader) fields(v reflect.Value) {
 	switch t := v.Type(); v.Kind() {
 	case reflect.Bool:
@@ -134,7 +133,7 @@ func (r reader) items(v reflect.Value) {
 	}
 }
 
-// entries decodes a map, whose keys must be in ascending order.
+// This method decodes a map, whose keys must be in ascending order.
 func (r reader) entries(v reflect.Value) {
 	t := v.Type()
 	v.Set(reflect.MakeMap(t))
@@ -174,10 +173,9 @@ func leastBytes(t reflect.Type) (n int) {
 	return 1
 }
 
-// reader decodes the value types of package state.
 type reader struct {
 	*pack.Reader
-	// version selects the fields that are present.
+	// version is the format version of the input, which determines the fields that are present.
 	version byte
 }
 
@@ -188,7 +186,7 @@ func (r reader) seq(field string) terms.Seq {
 }
 func (r reader) epoch() terms.Epoch { return terms.Epoch(r.Uvarint("epoch")) }
 
-// putKey appends a key. A hashed position is written at full width, and a plain uid as a varint.
+// putKey appends a key. A hashed key is written as 16 bytes, and a plain uid as a varint.
 func putKey(dst []byte, k terms.Key) []byte {
 	dst = pack.Uvarint(dst, k.Space)
 	if k.Lo != 0 {
@@ -224,7 +222,6 @@ func DecodePublished(b []byte) (p sets.Published, err error) {
 	return p, nil
 }
 
-// decode decodes all of b, a version followed by a value, into v.
 func decode[T any](what string, b []byte, v *T) error {
 	r := newVersionedReader(what, b)
 	r.fields(reflect.ValueOf(v).Elem())

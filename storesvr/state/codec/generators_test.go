@@ -12,8 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// genNum generates numbers from 0 to most, inclusive.
-
 func genNum[T ~uint8 | ~uint16 | ~uint32 | ~uint64](most uint64) *rapid.Generator[T] {
 	return rapid.Map(rapid.Uint64Range(0, most), func(v uint64) T { return T(v) })
 }

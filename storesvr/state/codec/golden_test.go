@@ -59,11 +59,12 @@ var (
 	}
 )
 
-// sampler fills every field of one format version with a value derived from the field's path.
+// sampler builds a sample value for one format version. Each field's value is derived from the
+// field's name and position in the type.
 type sampler struct {
 	version int
-	// layout lists the fields in order. It also reveals changes that leave the
-	// sample's bytes alone, such as two swapped booleans.
+	// layout lists the fields in order. Comparing it detects changes that the encoded sample would
+	// not show, such as two swapped booleans.
 	layout []byte
 }
 
@@ -111,8 +112,8 @@ func (s *sampler) fill(v reflect.Value, path string) {
 	}
 }
 
-// sampleOf checks the field layout of like's type against the golden file, and returns a value of
-// that type with every field set.
+// sampleOf returns a value of the same type as its last argument, with every field set. It also
+// checks the type's field layout against the golden file.
 func sampleOf[T any](g *golden.File, version int, like T) T {
 	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
 	s.fill(v, "")
@@ -132,7 +133,8 @@ func pin[T any](t *testing.T, g *golden.File, version int, like T, enc func([]by
 	}
 }
 
-// decodeUnchecked skips the invariants, which a generated sample does not satisfy.
+// decodeUnchecked decodes a value without checking its invariants, which a generated sample does
+// not satisfy.
 func decodeUnchecked[T any](b []byte) (v T, err error) {
 	err = decode("sample", b, &v)
 	return v, err

@@ -12,9 +12,9 @@ import (
 const (
 	keyedFingerprint = 0x01
 	keyedGaps        = 0x02
-	// keyedReserved is set if the record has a bound above its floor, or an epoch.
+	// keyedReserved is set if the record's Bound and Epoch are encoded. They are omitted if the key
+	// has no reservation.
 	keyedReserved = 0x04
-	// keyedBytesMin is the minimum encoded size of a KeyedRecord.
 	keyedBytesMin = 4
 )
 
@@ -61,7 +61,6 @@ func (r reader) keyedRecords() []state.KeyedRecord {
 	return out
 }
 
-// putKeyedHead appends a record without its gaps.
 func putKeyedHead(dst []byte, kr *state.KeyedRecord) []byte {
 	flags := byte(0)
 	if kr.Key.Lo != 0 {
@@ -94,8 +93,9 @@ func (r reader) keyedHead(kr *state.KeyedRecord) (hasGaps bool) {
 	return flags&keyedGaps != 0
 }
 
-// Digest returns the sum of the records' hashes, so that the digests of pages add up to the same
-// total however the records are paged. It omits the epochs of gaps, which are local to each Set.
+// Digest returns a checksum of the records. It is a sum of per-record hashes, so the total over a
+// range does not depend on how the range is split into pages. It omits the gaps' epochs, which are
+// local to each Set.
 func Digest(records []state.KeyedRecord) (sum uint64) {
 	var buf []byte
 	for i := range records {

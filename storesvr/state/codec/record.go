@@ -12,8 +12,7 @@ const (
 	// recordRaised is set if the record's Raised field follows, and recordGaps if its gaps follow.
 	recordRaised = 0x04
 	recordGaps   = 0x08
-	// gapBytesMin is the minimum encoded size of a gap.
-	gapBytesMin = 5
+	gapBytesMin  = 5
 )
 
 // EncodeRecord appends a key's record and gaps to dst. The encoding has no version byte, because

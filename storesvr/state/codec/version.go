@@ -9,15 +9,16 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An encoding starts with the lowest cluster version that can represent its value.
-// A field tagged `since:"N"` is present from version N on, so a value that leaves
-// such fields zero has the bytes that older binaries read and write.
+// An encoding starts with the lowest cluster version that can represent its value. A field tagged
+// `since:"N"` is encoded only from version N on. A value in which such fields are zero is therefore
+// still readable by older binaries.
 
-// commandSince is the version that introduced a command.
+// commandSince returns the cluster version that introduced a command.
 func commandSince(c state.Command) byte {
 	switch c := c.(type) {
 	case state.SetVersion:
-		// A binary that lacks the new version must stop at this entry.
+		// Encode the command with the version that it enables, so that an older binary cannot
+		// decode it and stops.
 		return byte(max(2, c.Version))
 	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
@@ -29,15 +30,15 @@ func commandSince(c state.Command) byte {
 	return 1
 }
 
-// schema holds a type's `since` tags.
+// schema caches the `since` struct tags of a type.
 type schema struct {
-	// since is the version of each field of a struct.
+	// since holds, for each field of a struct, the cluster version that introduced it.
 	since []byte
-	// newest is the highest version anywhere in the type.
+	// newest is the highest version that any field needs, including nested fields.
 	newest byte
 }
 
-var schemas sync.Map // reflect.Type to *schema
+var schemas sync.Map // maps reflect.Type to *schema
 
 func schemaOf(t reflect.Type) *schema {
 	if s, ok := schemas.Load(t); ok {
@@ -60,7 +61,7 @@ func schemaOf(t reflect.Type) *schema {
 	return s
 }
 
-// never is the version of a field that is tagged `since:"never"`, and so is not encoded.
+// This pseudo-version marks a field that is tagged `since:"never"` and is not encoded.
 const never = math.MaxUint8
 
 func fieldSince(f reflect.StructField) byte {
@@ -78,7 +79,7 @@ func fieldSince(f reflect.StructField) byte {
 	return byte(n)
 }
 
-// versionOf is the highest version among v's fields that are in use.
+// versionOf returns the lowest cluster version that can encode all nonzero fields of v.
 func versionOf(v reflect.Value) byte {
 	version, s := byte(1), schemaOf(v.Type())
 	if s.newest == 1 || unused(v) {
@@ -104,8 +105,8 @@ func versionOf(v reflect.Value) byte {
 	return version
 }
 
-// opsVersion and resultsVersion compute versionOf without reflection, because every commit has long
-// lists of ops and results.
+// opsVersion and resultsVersion are faster equivalents of versionOf that avoid reflection, because
+// every commit has long lists of operations and results.
 func opsVersion(ops []state.Op) byte {
 	version := byte(1)
 	for i := range ops {
@@ -141,13 +142,11 @@ func unused(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// encode appends v's version and its fields.
 func encode(dst []byte, v reflect.Value) []byte {
 	version := versionOf(v)
 	return putFields(append(dst, version), v, version)
 }
 
-// newVersionedReader reads the version that b starts with.
 func newVersionedReader(what string, b []byte) reader {
 	r := newReader(what, b)
 	r.version = r.Format(1, state.MaxVersion)

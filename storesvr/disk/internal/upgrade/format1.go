@@ -26,8 +26,8 @@ func convertFormat1(src, dst string, build BuildState) error {
 	return convertSnapshot1(src, dst)
 }
 
-// BootstrapID is the bootstrap ID of a Set from format 1, which had none. All
-// replicas must derive the same one.
+// BootstrapID derives a bootstrap ID for a Set converted from store format 1, which had no such
+// IDs. All replicas must derive the same ID.
 func BootstrapID(clusterID, set string) string {
 	if clusterID == "" {
 		return ""
@@ -72,7 +72,6 @@ func copyLog1(path string, w *logWriter) error {
 	})
 }
 
-// readEntry1 verifies an entry and re-encodes its command.
 func readEntry1(db raft.LogStore, index uint64) (*raft.Log, error) {
 	l := new(raft.Log)
 	if err := db.GetLog(index, l); err != nil {

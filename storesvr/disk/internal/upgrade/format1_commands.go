@@ -12,9 +12,9 @@ import (
 // retagged maps a format 1 command tag to the current tag, for commands whose fields are encoded
 // identically in cluster version 1.
 var retagged = map[byte]byte{
-	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // PutStore, DropStore, Register, Expire, Leave, Assign, SetDraining
-	16: 19, 17: 20, 21: 24, 22: 25, // Thaw, Seal, Discard, EndMove
-	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36, // CreateSet, UpdateSet, RetireSet, AbortPart, EndPart, AbortMove
+	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // the tags of PutStore, DropStore, Register, Expire, Leave, Assign and SetDraining
+	16: 19, 17: 20, 21: 24, 22: 25, // the tags of Thaw, Seal, Discard and EndMove
+	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36, // the tags of CreateSet, UpdateSet, RetireSet, AbortPart, EndPart and AbortMove
 }
 
 func decodeCommand1(b []byte) (state.Command, error) {
@@ -24,17 +24,16 @@ func decodeCommand1(b []byte) (state.Command, error) {
 	return c, r.End()
 }
 
-// command decodes any command that a format 1 release could write.
 func (r reader1) command(tag byte) state.Command {
 	if today, same := retagged[tag]; same {
 		return r.current(today, r.rest())
 	}
 	switch tag {
-	case 5: // Resume, which lacked Acked and Sent in format 1
+	case 5: // a Resume command, which had no Acked and Sent fields in format 1
 		return r.current(6, append(r.rest(), 0, 0))
 	case 10:
 		return state.Settle{Section: r.section(), Epoch: r.epoch(), Done: r.Bool("done"), Keys: list(r, r.key)}
-	case 12: // Batch, which lacked Acked in format 1
+	case 12: // a Batch command, which had no Acked field in format 1
 		var fence []byte
 		for _, field := range []string{"session", "incarnation", "batch"} {
 			fence = pack.Uvarint(fence, r.Uvarint(field))
@@ -71,14 +70,13 @@ func (r reader1) command(tag byte) state.Command {
 	return nil
 }
 
-// current decodes a command's fields with the current codec.
 func (r reader1) current(tag byte, fields []byte) state.Command {
 	c, err := codec.DecodeCommand(append([]byte{1, tag}, fields...))
 	r.check(err)
 	return c
 }
 
-// records decodes the remaining input as a list of records, which is always a command's last field.
+// A record list is always a command's last field, so this method consumes all remaining input.
 func (r reader1) records() []state.KeyedRecord {
 	records, err := codec.DecodeRecords(append([]byte{1}, r.rest()...))
 	r.check(err)

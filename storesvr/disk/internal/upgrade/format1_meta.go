@@ -8,7 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// head1 is the applied index and the meta state, as state.db and snapshots store them.
+// head1 holds the applied Raft index and the cluster metadata, as stored in format 1 state files
+// and snapshots.
 type head1 struct {
 	applied uint64
 	meta    *state.Meta

@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// reader1 reads the values of format 1. Go evaluates the calls in a struct
-// literal from left to right, so a literal lists its fields in stored order.
+// reader1 decodes values in store format 1. Struct literals that call it must list their fields in
+// the stored order, because Go evaluates the calls from left to right.
 type reader1 struct {
 	*pack.Reader
 	size int
@@ -21,7 +21,6 @@ func (r reader1) check(err error) {
 	}
 }
 
-// rest consumes the remaining input and returns a copy of it.
 func (r reader1) rest() []byte {
 	b := make([]byte, r.size-r.Offset())
 	r.Copy("rest", b)
@@ -30,7 +29,7 @@ func (r reader1) rest() []byte {
 
 func list[T any](r reader1, item func() T) []T { return pack.Items(r.Reader, r.Count("list", 1), item) }
 
-// nested reads a value that has its own length and version.
+// nested reads a value that is prefixed with its own length and version.
 func nested[T any](r reader1, value func(reader1) T) T {
 	inner := newReader1("set map", r.Bytes("set map"))
 	inner.Format(1, 1)

@@ -23,8 +23,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A snapshot of format 1 is a 12-byte header followed by chunks: kind (1) · length (4) ·
-// checksum (4) · payload. The head comes first, then all records, all gaps and a trailer.
+// A format 1 snapshot is a 12-byte header followed by chunks. Each chunk has a kind (1 byte), a
+// length (4), a checksum (4) and a payload. The metadata chunk comes first, then all records, all
+// gaps and a trailer.
 const (
 	snapshotHeaderBytes1 = 12
 	chunkHeaderBytes1    = 9
@@ -98,7 +99,6 @@ func newestSnapshot(dir string) (newest snapshotMeta, err error) {
 	return newest, nil
 }
 
-// snapshot1 presents a verified snapshot file as a snapshot source.
 type snapshot1 struct {
 	head1
 	file io.ReaderAt
@@ -120,7 +120,8 @@ func openSnapshot1(f *os.File, crc []byte) (*snapshot1, error) {
 	return s, err
 }
 
-// Each joins records and gaps, which are both in key order.
+// Each visits every record with its gaps. The file stores records and gaps separately, both in key
+// order.
 func (s *snapshot1) Each(visit visitRecord) error {
 	records, ledgers := s.cursor(chunkRecords1), s.cursor(chunkGaps1)
 	moreGaps := ledgers.next()
@@ -144,7 +145,6 @@ func (s *snapshot1) Each(visit visitRecord) error {
 	return fmt.Errorf("key %v has gaps but no record", ledgers.key)
 }
 
-// cursor1 iterates over the items in the chunks of one kind.
 type cursor1 struct {
 	file   io.ReaderAt
 	kind   byte

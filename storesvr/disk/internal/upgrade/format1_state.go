@@ -23,7 +23,6 @@ import (
 
 type visitRecord = func(terms.Key, state.Record, []state.Gap) error
 
-// state1 presents a format 1 state.db as a snapshot source.
 type state1 struct {
 	head1
 	path string
@@ -35,7 +34,7 @@ func convertState1(path, dst string, build BuildState) error {
 	if err != nil {
 		return err
 	}
-	if head.meta == nil { // never flushed: everything is in the log or a snapshot
+	if head.meta == nil { // the state was never flushed, so all data is in the log or a snapshot
 		return build(dst, nil)
 	}
 	db, err := files.OpenBolt(path, readOnly())
@@ -115,8 +114,9 @@ func (s state1) readName(key, value []byte, visit func(terms.Key, state.Record) 
 	return visit(k, rec)
 }
 
-// readBlock reads: version (1) · byte widths of floor, span, epoch and flags (4) ·
-// bitmap of the 256 slots (32) · those four little-endian numbers for each used slot.
+// readBlock decodes the records of 256 consecutive uids. A block has a version (1 byte), four field
+// widths (1 byte each) and a bitmap of used slots (32 bytes). Each used slot then has four
+// little-endian fields: floor, bound minus floor, epoch and flags.
 func (s state1) readBlock(key, value []byte, visit func(terms.Key, state.Record) error) error {
 	const slots = 256
 	var widths [4]byte

@@ -71,7 +71,8 @@ func readLog3(path string, each func(*raft.Log) error) (*logHead3, error) {
 	return head, err
 }
 
-// decodeEntry3 reads: term (8) · append time in ns (8) · type (1) · length of extensions (4) · extensions · data.
+// decodeEntry3 decodes a format 3 log entry: term (8 bytes), append time in nanoseconds (8), type
+// (1), length of the extensions (4), extensions and data.
 func decodeEntry3(key, v []byte) (*raft.Log, error) {
 	const fixed = 8 + 8 + 1 + 4
 	le := binary.LittleEndian

@@ -11,14 +11,14 @@ import (
 // logBatchBytes bounds the entries that are held in memory between two writes.
 const logBatchBytes = 8 << 20
 
-// logWriter fills a new Raft log.
 type logWriter struct {
 	*raftlog.Log
 	batch []*raft.Log
 	bytes int
 }
 
-// writeLog creates the Raft log in dir, and reads it back after fill.
+// writeLog creates a Raft log in dir, calls the fill function to write its entries, and verifies
+// the log by reading it back.
 func writeLog(dir string, fill func(*logWriter) error) error {
 	log, err := raftlog.Open(dir, true)
 	if err != nil {

@@ -32,7 +32,8 @@ var parts = []string{files.RaftFile, files.StateFile, snapshots.SnapshotsDir}
 // BuildState writes a state file from a snapshot stream, or an empty one if the stream is nil.
 type BuildState func(dir string, snapshot io.Reader) error
 
-// converters write to dst the parts of src that differ in the current format.
+// converters has one function per old format. Each reads the directory src, and writes to dst only
+// the files whose format has changed.
 var converters = map[int]func(src, dst string, build BuildState) error{
 	1: convertFormat1,
 	3: convertFormat3,
@@ -73,7 +74,7 @@ func Finish(dir string) error {
 		if !exists(from) {
 			continue
 		}
-		if name == snapshots.SnapshotsDir { // rename does not replace a directory
+		if name == snapshots.SnapshotsDir { // os.Rename cannot replace an existing directory
 			if err := remove(to); err != nil {
 				return err
 			}
@@ -88,8 +89,8 @@ func Finish(dir string) error {
 	return errors.Join(remove(staging), files.SyncDir(dir))
 }
 
-// View fills the empty directory view with dir's data in the current format, and leaves
-// dir unchanged. Parts that need no conversion are symbolic links.
+// View writes a current-format copy of dir into an empty directory (the view parameter), and leaves
+// dir unchanged. Files that need no conversion become symbolic links.
 func View(dir, view string, format int, build BuildState) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
