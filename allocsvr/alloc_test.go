@@ -128,7 +128,7 @@ func TestAllocFailsIfLeaseExpiresWhileWaiting(t *testing.T) {
 	})
 }
 
-func TestColdKeyFailsBeforeTimeoutWithoutLeader(t *testing.T) {
+func TestAllocOfNewKeyReturnsBusyBeforeTimeoutIfNoLeader(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		r.store.SetReady(false)

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 )
 
-func TestQuietKeyRecordsFloorOnceAndStaysWarm(t *testing.T) {
+func TestIdleKeyPersistsItsLastNumberOnceAndStaysInMemory(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")

@@ -256,7 +256,7 @@ func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
 
 // The process dies after a migration freeze has closed its keys. The freeze ends before the
 // restart, so the new process finds closed keys without knowing why.
-func TestKeysClosedByEndedFreezeAreReleasedOnNextCall(t *testing.T) {
+func TestKeysAreServedAgainAfterCrashDuringCanceledFreeze(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -357,7 +357,7 @@ func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
 
 // A section is handed over while a migration freeze is still releasing its keys. The node must not
 // report the frozen range as released until those keys are released.
-func TestRangeReleaseWaitsForKeysOfReleasedSection(t *testing.T) {
+func TestFrozenRangeReleaseWaitsForConcurrentHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)

@@ -92,7 +92,7 @@ func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 }
 
 // With a full arena, the work must be proportional to the keys served, not to the keys waiting.
-func TestFullArenaNeedsFewChecksPerKey(t *testing.T) {
+func TestWaitingKeysAreNotPolledExcessivelyWhenArenaIsFull(t *testing.T) {
 	testenv.Long(t)
 	if raceEnabled {
 		t.Skip("it counts millions of looks, for minutes; the tests below race over the same room")

@@ -383,7 +383,7 @@ func TestStopWithoutLeaderKeepsTheArena(t *testing.T) {
 	})
 }
 
-func TestOnlyNodeRestartsWithoutGap(t *testing.T) {
+func TestRestartOfSingleNodeLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		for i := range 5 {

@@ -82,7 +82,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next := &serving{cfg: &l.cfg, hub: l.hub, Table: sections.New(sections.Config{
 		ClusterID: w.ClusterId, Set: w.Set, Session: id.Session, Pass: w.Pass, Spaces: spaces, Sections: w.Sections, Addr: l.cfg.Addr,
 		Arena: l.arena, Queue: l.queue, Window: l.window, Routes: l.hub, Steps: l.cfg.stepsOf, DialPeer: l.cfg.DialPeer,
-		Count: &l.sectionCounters, Logger: l.log, Changed: l.changed, Abandon: l.session.Abandon,
+		Count: &l.sectionCounters, Logger: l.log, Changed: l.notifyChange, Abandon: l.session.Abandon,
 		Bugs: l.cfg.Bugs,
 	})}
 	next.evicter = evict.Start(evict.Config{
@@ -99,7 +99,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		News: l.changes.Wait, Settled: l.settled.Wait, Stopping: l.dying, Leaving: l.leaving.Load, Jitter: l.cfg.Jitter, Count: &l.issueCounters,
 	})
 	l.serving.Store(next)
-	l.changed()
+	l.notifyChange()
 	return nil
 }
 
@@ -150,7 +150,7 @@ func (l *leader) Routed(pb *seqpb.RouteTable) error {
 	if sv := l.serving.Load(); sv != nil {
 		sv.RoutedWith(d.Spaces)
 	}
-	l.changed()
+	l.notifyChange()
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (l *leader) Lost(reason string) {
 	if sv := l.serving.Load(); sv != nil {
 		sv.Lose()
 	}
-	l.changed()
+	l.notifyChange()
 }
 
 // Outdated implements storelink.Handler. It sets the stale arena aside immediately. Otherwise, if
@@ -213,14 +213,14 @@ func (l *leader) Ended() {
 		sv.Lose()
 	}
 	l.endOnce.Do(func() { close(l.ended) })
-	l.changed()
+	l.notifyChange()
 }
 
 // Refused implements storelink.Handler.
 func (l *leader) Refused(err *storelink.RefusedError) { l.fail(err) }
 
 // Renewed implements storelink.Handler.
-func (l *leader) Renewed() { l.changed() }
+func (l *leader) Renewed() { l.notifyChange() }
 
 // Load implements storelink.Handler.
 func (l *leader) Load(hb *seqpb.Heartbeat) {

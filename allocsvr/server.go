@@ -261,7 +261,7 @@ func (s *Server) Ready() error {
 }
 
 // notifyChange wakes all waiters after a change of sections, routes or the lease.
-func (s *Server) changed() {
+func (s *Server) notifyChange() {
 	s.changes.Give()
 	if !isClosed(s.starting) && s.Ready() == nil {
 		s.started()

@@ -178,7 +178,7 @@ func TestAdaptiveStepsLeaveNoGapAfterProcessCrash(t *testing.T) {
 	})
 }
 
-func TestMachineLossSkipsAtMostTenNumbersOfQuietNameByDefault(t *testing.T) {
+func TestMachineLossSkipsAtMostTenNumbersOfRarelyUsedName(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Steps{} })
 		conv, _ := terms.DefaultSpaces()[1].NameKey("c")

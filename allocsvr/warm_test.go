@@ -87,7 +87,7 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 
 // The old owner sends its key list only so that the new owner can prefetch. If the list is lost,
 // nothing is prefetched, but the numbers are still correct.
-func TestKeysStayColdIfKeyListIsLost(t *testing.T) {
+func TestHandoverWithLostKeyListSkipsPrefetchAndLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		r.peers.Hook(func(*seqpb.TakeWindowRequest) bool { return false })
@@ -124,7 +124,7 @@ func TestCallerHasPriorityOverHandoverPrefetches(t *testing.T) {
 
 // A handover pauses between groups of sections. Otherwise the next owner would receive keys faster
 // than it can prefetch them, and nearly every caller would have to wait.
-func TestHandoverPacingLimitsColdKeys(t *testing.T) {
+func TestHandoverPausesSoThatNewOwnerCanPrefetch(t *testing.T) {
 	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const keys = 5000

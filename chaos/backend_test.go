@@ -28,7 +28,7 @@ type backend struct {
 
 // Covers the bulk operations that a chat back end needs (fan-out, bulk reads and watches) over each
 // protocol.
-func TestChatBackendBulkOperationsOverEachProtocol(t *testing.T) {
+func TestBulkAllocationsReadsAndWatchesWorkOverEachProtocol(t *testing.T) {
 	testenv.Long(t)
 	w := startProxies(t, "a1", "a2")
 	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {

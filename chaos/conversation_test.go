@@ -53,7 +53,7 @@ func (c *conversation) runCallers(t *testing.T, clients []*client.Client, caller
 }
 
 // awaitResults waits until the callers have received n more results.
-func (c *conversation) more(t *testing.T, n int64) {
+func (c *conversation) awaitResults(t *testing.T, n int64) {
 	t.Helper()
 	until := c.many.Load() + n
 	for deadline := time.Now().Add(30 * time.Second); c.many.Load() < until; pause(t, 10*time.Millisecond) {
@@ -96,7 +96,7 @@ func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray
 
 // Thousands of callers share one key while its owner is killed and restarted, and then while the
 // owner's machine is lost.
-func TestHotKeyResultsFormOneChainAcrossKillAndMachineLoss(t *testing.T) {
+func TestHotKeyNumbersAreAllAccountedForAfterKillAndMachineLoss(t *testing.T) {
 	testenv.Long(t)
 	const callers, step = 2000, 5000
 	settings := func(node string) map[string]string {
@@ -120,11 +120,11 @@ func TestHotKeyResultsFormOneChainAcrossKillAndMachineLoss(t *testing.T) {
 
 	begin := time.Now()
 	c.runCallers(t, clients, callers, func() {
-		c.more(t, answers)
+		c.awaitResults(t, answers)
 		node := owner()
 		must(t, f.Kill(node))
 		must(t, f.process(node).StartReady(t.Context()))
-		c.more(t, answers)
+		c.awaitResults(t, answers)
 		if now := owner(); now != node {
 			t.Errorf("killed and started again, %s lost the conversation to %s", node, now)
 		}
@@ -137,11 +137,11 @@ func TestHotKeyResultsFormOneChainAcrossKillAndMachineLoss(t *testing.T) {
 
 	before := last
 	c.runCallers(t, clients, callers, func() {
-		c.more(t, answers)
+		c.awaitResults(t, answers)
 		node := owner()
 		must(t, f.Kill(node))
 		must(t, f.LoseMemory(node))
-		c.more(t, answers)
+		c.awaitResults(t, answers)
 		must(t, f.process(node).StartReady(t.Context()))
 	})
 	last, missing, declared, stray = c.chain(t)

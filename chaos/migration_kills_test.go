@@ -300,7 +300,7 @@ func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	default:
 		k.at = m.From
 	}
-	k.owns(ctx, k.at)
+	k.checkOwner(ctx, k.at)
 }
 
 // ctlRun is a seqctl process. It is nil if the process was never started.
@@ -394,7 +394,7 @@ func (k *moveKills) checkStatusCommand(ctx context.Context, id uint64) {
 }
 
 // checkOwner checks that the directory assigns all the migrating keys to the given Set.
-func (k *moveKills) owns(ctx context.Context, set string) {
+func (k *moveKills) checkOwner(ctx context.Context, set string) {
 	k.t.Helper()
 	must(k.t, k.f.setAdmin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		rep, err := c.SetList(ctx, &seqpb.SetListRequest{})

@@ -37,7 +37,7 @@ type idProtocol struct {
 	name  string
 	alloc func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error)
 	// isInvalid reports whether an error is the protocol's invalid-argument error.
-	wrong func(error) bool
+	isInvalid func(error) bool
 }
 
 func (f *fleet) idProtocols(t *testing.T) []idProtocol {
@@ -58,7 +58,7 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 			r, err := clients[mathrand.IntN(len(clients))].AllocN(t.Context(), client.Name("conv", conv), n, client.WithRequestID(id))
 			return idResult{r.First, r.Replayed, r.WindowSince}, err
 		},
-		wrong: func(err error) bool { return errors.Is(err, client.ErrInvalidArgument) },
+		isInvalid: func(err error) bool { return errors.Is(err, client.ErrInvalidArgument) },
 	}, {
 		name: "grpc",
 		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
@@ -71,7 +71,7 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 			}
 			return idResult{int64(rep.First[0]), len(rep.Replayed) > 0, time.UnixMilli(int64(rep.WindowSinceMs))}, nil
 		},
-		wrong: func(err error) bool { return status.CodeOf(err) == seqpb.Code_CODE_INVALID_ARGUMENT },
+		isInvalid: func(err error) bool { return status.CodeOf(err) == seqpb.Code_CODE_INVALID_ARGUMENT },
 	}}
 }
 
@@ -99,7 +99,7 @@ func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 					t.Errorf("%s: %+v", conv, a)
 				}
 				first[conv] = a
-				if _, err := d.alloc(t, conv, 6, ids[conv]); !d.wrong(err) {
+				if _, err := d.alloc(t, conv, 6, ids[conv]); !d.isInvalid(err) {
 					t.Errorf("%s: the same id for another count: %v", conv, err)
 				}
 				if other, err := d.alloc(t, conv+"-other", 5, ids[conv]); err != nil || other.replayed || other.first != 1 {

@@ -23,7 +23,7 @@ import (
 // Injects faults into the stores and their disks. No call on a warm key may fail. A call on a cold
 // key must return a correct number or an error by its deadline. A store whose disk has failed must
 // exit with an explanation.
-func TestStoreFaultsFailNoCallsOnWarmKeys(t *testing.T) {
+func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
 	delay := func(node string) string { return filepath.Join(dir, node+".delay") }

@@ -66,7 +66,7 @@ func (w *watcher) locked(f func()) {
 }
 
 // awaitAtLeastCurrent waits until the watcher has seen at least the current number of each key.
-func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []client.Reading) {
+func (b *backend) awaitAtLeastCurrent(t *testing.T, w *watcher, keys []client.Key) (now []client.Reading) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -92,9 +92,9 @@ func (b *backend) reaches(t *testing.T, w *watcher, keys []client.Key) (now []cl
 
 // awaitCurrent waits until the watcher has seen exactly the current number of each key. No
 // allocations may be running.
-func (b *backend) newest(t *testing.T, w *watcher, keys []client.Key) {
+func (b *backend) awaitCurrent(t *testing.T, w *watcher, keys []client.Key) {
 	t.Helper()
-	now := b.reaches(t, w, keys)
+	now := b.awaitAtLeastCurrent(t, w, keys)
 	w.locked(func() {
 		for _, r := range now {
 			if w.told[r.Key] != r.Current {
@@ -128,7 +128,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 	}
 	all()
 	sdk := b.watch(t, keys)
-	b.newest(t, sdk, keys)
+	b.awaitCurrent(t, sdk, keys)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	plain, err := b.conn(t, b.proxies["a1"].addr()).WatchKeys(ctx, &seqpb.WatchKeysRequest{Space: "uid", Uids: uids})
@@ -161,7 +161,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 	before := 0
 	sdk.locked(func() { before, sdk.hold = sdk.calls, nil })
 	close(hold)
-	b.newest(t, sdk, keys)
+	b.awaitCurrent(t, sdk, keys)
 	missed := uint32(0)
 	for behind := true; behind; {
 		m := take()
@@ -222,7 +222,7 @@ func (b *backend) watchAcrossFailures(t *testing.T) {
 	act := func(what string, do func()) {
 		before, began := calls(), time.Now()
 		do()
-		b.reaches(t, w, keys)
+		b.awaitAtLeastCurrent(t, w, keys)
 		t.Logf("%-28s %v, told in %d calls", what, time.Since(began).Round(time.Millisecond), calls()-before)
 	}
 	act("at first", func() {})
@@ -244,5 +244,5 @@ func (b *backend) watchAcrossFailures(t *testing.T) {
 	})
 	stop()
 	writing.Wait()
-	b.newest(t, w, keys)
+	b.awaitCurrent(t, w, keys)
 }

@@ -318,7 +318,7 @@ func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
 	})
 }
 
-func TestColdKeysDoNotDelayWarmKeys(t *testing.T) {
+func TestKeysWaitingForStoresDoNotDelayKeysInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		var down atomic.Bool
@@ -347,7 +347,7 @@ func TestColdKeysDoNotDelayWarmKeys(t *testing.T) {
 }
 
 // This simulates a section move, during which keys become warm one at a time.
-func TestNewlyWarmKeyDoesNotWaitForColdKeys(t *testing.T) {
+func TestNewlyLoadedKeyIsNotDelayedByKeysWaitingForStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
@@ -368,7 +368,7 @@ func TestNewlyWarmKeyDoesNotWaitForColdKeys(t *testing.T) {
 	})
 }
 
-func TestColdKeyTakesOneRequest(t *testing.T) {
+func TestKeyWaitingForStoresNeedsOnlyOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 20*time.Millisecond }

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestDiffReportsMissingAndAheadCounts(t *testing.T) {
+func TestDiffReportsHowFarReaderIsBehindOrAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)

@@ -42,7 +42,7 @@ func newExactNodes() *exactNodes {
 
 // nodeFor returns the node chosen for a Set's exact spaces, or the zero Node if the Set has no
 // nodes.
-func (e *exactNodes) of(set *router.SetRoutes, random *lockedRand) router.Node {
+func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.Node {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	chosen := e.chosen[set.Name]
@@ -111,7 +111,7 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 		return route, false, err
 	}
 	if !callersID || !sp.Overlaps() {
-		route.Owner = r.exact.of(t.Set(route.Set), r.opts.rand)
+		route.Owner = r.exact.nodeFor(t.Set(route.Set), r.opts.rand)
 	}
 	return route, true, nil
 }

@@ -36,7 +36,7 @@ func TestWithLoggerAcceptsSlogAndZap(t *testing.T) {
 	}
 }
 
-func TestDialRejectsOtherLoggers(t *testing.T) {
+func TestDialRejectsUnsupportedLoggerTypes(t *testing.T) {
 	addrs := clienttest.Listen(t, 1).Addrs()
 	for _, logger := range []any{nil, (*slog.Logger)(nil), (*zap.Logger)(nil), "debug", os.Stderr} {
 		_, err := client.Dial(t.Context(), addrs, client.WithLogger(logger))

@@ -16,7 +16,7 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 }
 
 // Epochs of different Sets are not comparable.
-func TestHintsAreComparedWithinTheirSet(t *testing.T) {
+func TestRedirectEpochsAreComparedOnlyWithinOneSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint
 		// The table field is the client's route when the node rejects the key. The later field is

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestRetryDecisionForEachFailureCode(t *testing.T) {
+func TestFailureCodeDeterminesWhetherCallIsRetried(t *testing.T) {
 	const (
 		notOwner    = seqpb.Code_CODE_NOT_OWNER
 		stale       = seqpb.Code_CODE_STALE_EPOCH

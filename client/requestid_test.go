@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-func TestParseRequestID(t *testing.T) {
+func TestParseRequestIDKeepsUUIDsAndHashesOtherText(t *testing.T) {
 	const id = "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11"
 	for _, text := range []string{id, strings.ToUpper(id), "{" + id + "}", "urn:uuid:" + id, strings.ReplaceAll(id, "-", "")} {
 		if got, err := client.ParseRequestID(text); err != nil || got != uuid.MustParse(id) {

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestCallEndsWithinBudget(t *testing.T) {
+func TestCallEndsWithinItsTimeLimit(t *testing.T) {
 	for _, code := range []seqpb.Code{
 		seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
@@ -188,7 +188,7 @@ func TestUnsentCallIsRetried(t *testing.T) {
 	})
 }
 
-func TestGapsIsRetriedWithinItsBudget(t *testing.T) {
+func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)

@@ -76,7 +76,7 @@ func TestRouteSubscriptionFailsOver(t *testing.T) {
 	})
 }
 
-func TestRouteSubscriptionLeavesRemovedSilentNode(t *testing.T) {
+func TestRouteSubscriptionFailsOverWhenUnresponsiveNodeIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)

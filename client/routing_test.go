@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestOwnerHintIsFollowedWithoutBackoff(t *testing.T) {
+func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true

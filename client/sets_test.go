@@ -52,7 +52,7 @@ func newTwoSets(t *testing.T) twoSets {
 	return s
 }
 
-func TestClientDiscoversSetOwnersThroughItsStores(t *testing.T) {
+func TestClientFetchesRoutesOfAnotherSetFromThatSetsStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
@@ -227,7 +227,7 @@ func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 
 // A key's gaps are stored in its own Set, so the client must query that Set even if it knows no
 // owner there.
-func TestGapsQueriesSetThatOwnsKey(t *testing.T) {
+func TestGapQueryIsSentToSetThatOwnsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		for name, f := range s {

@@ -48,7 +48,7 @@ func TestEveryAlertHasATestAndARunbook(t *testing.T) {
 	}
 }
 
-func TestRulesWithPromtool(t *testing.T) {
+func TestAlertRulesPassPromtoolTests(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "promtool")
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "prometheus/alerts_test.yml").CombinedOutput(); err != nil {

@@ -43,7 +43,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
-func TestChartComparesTheArenaWithTheMemoryLimit(t *testing.T) {
+func TestChartRejectsMemoryLimitTooSmallForArena(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for limit, fits := range map[string]bool{

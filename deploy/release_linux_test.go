@@ -93,7 +93,7 @@ func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
 	}
 }
 
-func TestGoInstallFromAGitURL(t *testing.T) {
+func TestGoInstallBuildsVersionedBinaryFromGit(t *testing.T) {
 	if os.Getenv("SEQ_LONG") == "" {
 		t.Skip("adds the current commit to the module cache: set SEQ_LONG=1")
 	}

@@ -63,7 +63,7 @@ func TestFiftyProcessesGetSessionIDsBeforeAndAfterARestore(t *testing.T) {
 	})
 }
 
-func TestLanesNeverOverlapWorkersOfProcessesWithoutLanes(t *testing.T) {
+func TestSharedAndExclusiveWorkerClaimsNeverOverlap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		plain := newCluster()
 		sharing := &sharingCluster{RestorableCounter: restoredCluster{cluster: plain}}

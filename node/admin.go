@@ -89,7 +89,7 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 
 // callStore sends a call to the stores' leader, waiting for an election if necessary. It returns
 // nil for a permanent rejection, because the caller receives that in the reply.
-func (f *adminForwarder) callLeader(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
+func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, adminTimeout)
@@ -115,7 +115,7 @@ func (f *adminForwarder) callLeader(ctx context.Context, retry adminrpc.Retry, a
 
 // Call is the transport for the generated stubs of both services.
 func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
-	return f.callLeader(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
+	return f.callStore(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
 // Status answers requests for traffic samples locally, and forwards all others.
@@ -163,7 +163,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 		return send(m)
 	})
 	// The stream outlives this attempt, so open it with the caller's context.
-	err := f.callLeader(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+	err := f.callStore(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {
 			streamErr = err

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFollowedMethodsAreAdminRPCs(t *testing.T) {
+func TestMethodsForwardedToLeaderExistInAdminService(t *testing.T) {
 	for _, method := range followedMethods {
 		if _, ok := reflect.TypeFor[*storeAdmin]().MethodByName(method); !ok {
 			t.Errorf("there is no call %s", method)

@@ -95,13 +95,13 @@ func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingRe
 	replies := make([]*seqpb.FoundingReply, len(addrs))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
-		wg.Go(func() { replies[i] = a.callLeader(ctx, addr) })
+		wg.Go(func() { replies[i] = a.callStore(ctx, addr) })
 	}
 	wg.Wait()
 	return replies
 }
 
-func (a *admission) callLeader(ctx context.Context, addr string) *seqpb.FoundingReply {
+func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingReply {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	conn, err := a.dialer.Store(addr)
@@ -156,7 +156,7 @@ func (a *admission) checkMemberList(ctx context.Context, own storesvr.Standing, 
 	}
 	m := members[i]
 	if m.RaftAddr != cfg.RaftAddr {
-		if there := a.callLeader(ctx, m.Addr); there.GetNode() == cfg.ID && there.RaftAddr != cfg.RaftAddr {
+		if there := a.callStore(ctx, m.Addr); there.GetNode() == cfg.ID && there.RaftAddr != cfg.RaftAddr {
 			return refusedf("another node named %s is running at %s: give this one its own name", cfg.ID, m.Addr)
 		}
 		if !a.store.HasGeneration(m.Generation) {

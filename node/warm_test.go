@@ -23,7 +23,7 @@ import (
 
 // This test measures a complete node over real sockets, with metrics enabled and a user who has a
 // scope and a rate limit.
-func TestWarmRequestsDoNotAllocate(t *testing.T) {
+func TestRequestsForInMemoryKeysMakeNoHeapAllocations(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", LeaseTTL: 10 * time.Second})
 	guard := c.Alloc(0).Guard()

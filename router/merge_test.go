@@ -252,7 +252,7 @@ func TestMapChangeKeepsKnownOwners(t *testing.T) {
 	}
 }
 
-func TestMergedTableForwardsChangesInDeltas(t *testing.T) {
+func TestDeltaFromMergedTableIncludesMergedChanges(t *testing.T) {
 	source := demo(t)
 	near, far := source, source
 	moved := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{

@@ -36,7 +36,7 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 // A store loses its disk and then receives only the start of a long log. It has entries of the
 // leader's term, but lacks later ones that it had acknowledged. This store and a store that was
 // partitioned must not elect each other.
-func TestPartlyRecoveredStoreCannotElectLeader(t *testing.T) {
+func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
 		name     string

@@ -36,7 +36,7 @@ func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 	})
 }
 
-func TestNextOwnerReceivesKeysHeldByLostOwner(t *testing.T) {
+func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		const keys = 10_000

@@ -111,7 +111,7 @@ func (w *multiSet) tryMove(dry bool) *seqpb.SetMoveReply {
 	return rep
 }
 
-func TestFreeReportsAvailableDiskSpace(t *testing.T) {
+func TestFreeDiskSpaceIsReportedOnlyForExistingDirectory(t *testing.T) {
 	if free, err := files.Free(t.TempDir()); err != nil || free == 0 {
 		t.Errorf("%d bytes free, %v", free, err)
 	}

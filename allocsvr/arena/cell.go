@@ -266,7 +266,7 @@ func (c Cell) clear() {
 	c.setMax(0)
 }
 
-func (c Cell) use() {
+func (c Cell) markUsed() {
 	defer c.lock().Unlock()
 	c.setMax(maxUnknown)
 	c.setCur(seal(0, false, c.salt))

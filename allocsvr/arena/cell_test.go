@@ -165,7 +165,7 @@ func TestCrashBetweenCellWritesNeverRepeatsNumber(t *testing.T) {
 		"raise":        {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell) { c.Extend(2, 20) }, 4, 1, true},
 		"jump":         {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell) { c.Extend(15, 20) }, 4, 2, false},
 		"free":         {func(c Cell) { c.Extend(0, 10); c.Take(4); c.Close() }, func(c Cell) { c.clear() }, 4, 3, false},
-		"use":          {func(c Cell) { c.clear() }, func(c Cell) { c.use() }, 0, 2, false},
+		"use":          {func(c Cell) { c.clear() }, func(c Cell) { c.markUsed() }, 0, 2, false},
 	} {
 		t.Run(what, func(t *testing.T) {
 			a := heapArena(t)

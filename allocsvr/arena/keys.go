@@ -138,7 +138,7 @@ func (m *memory) ensureUID(s *section, k terms.Key) (Cell, error) {
 	}
 	c := m.cell(uidCell(meta.mem, k.Hi), k)
 	if c.w[0].Load() == 0 {
-		c.use()
+		c.markUsed()
 		meta.used++
 		s.keys.Add(1)
 	}
@@ -182,7 +182,7 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 	e[0].Store(k.Hi)
 	e[1].Store(k.Lo)
 	c := m.cell(nameCell(e), k)
-	c.use()
+	c.markUsed()
 	t.indexPut(k.Lo, local)
 	s.keys.Add(1)
 	return c, nil

@@ -10,7 +10,7 @@ import (
 )
 
 // Wherever the process crashes, either the record is stored and its numbers are issued, or neither.
-func TestTakeNotedIsAtomicAcrossCrashes(t *testing.T) {
+func TestAllocationAndItsRecordAreAtomicAcrossCrashes(t *testing.T) {
 	k := uid(77)
 	for what, tc := range map[string]struct {
 		prepare func(c Cell)
@@ -80,7 +80,7 @@ func TestTakeNotedIsAtomicAcrossCrashes(t *testing.T) {
 	}
 }
 
-func TestFailedIntentCommitLeavesNumbersUnissued(t *testing.T) {
+func TestNumbersStayUnissuedIfRecordCannotBeStoredAfterCrash(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	c := ensure(t, a, uid(1))
@@ -106,7 +106,7 @@ func TestFailedIntentCommitLeavesNumbersUnissued(t *testing.T) {
 	}
 }
 
-func TestConcurrentTakeAndTakeNotedIssueUniqueNumbers(t *testing.T) {
+func TestConcurrentAllocationsWithAndWithoutRecordsAreUnique(t *testing.T) {
 	a := heapArena(t)
 	const each = 5000
 	c := ensure(t, a, uid(1))

@@ -28,7 +28,7 @@ func availablePages(a *Arena) int64 {
 }
 
 // Settle reclaims a page once all of its names are freed, even if its section is not used again.
-func TestSettleReclaimsPageWithoutNames(t *testing.T) {
+func TestPageIsReclaimedAfterAllItsNamesAreFreed(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", namesPerSlot)
 	before := availablePages(a)

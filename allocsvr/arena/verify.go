@@ -127,7 +127,7 @@ func (v *verifier) slots() error {
 		}
 		p.count(d, 1)
 		if d.kind == kindRecords {
-			if err := v.records(slot, d); err != nil {
+			if err := v.addRecordPage(slot, d); err != nil {
 				return err
 			}
 			continue
@@ -173,7 +173,7 @@ func (v *verifier) dirBase(slot uint32) int64 {
 
 // openedSection returns the section that a slot belongs to. It fails if the section was never
 // opened.
-func (v *verifier) opened(no terms.Section, slot uint32) (*section, error) {
+func (v *verifier) openedSection(no terms.Section, slot uint32) (*section, error) {
 	s := v.m.sections[no]
 	if epoch, _ := s.state(); epoch == 0 {
 		return nil, v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has keys of section %d, which was never open", slot, no)
@@ -185,7 +185,7 @@ func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error 
 	if d.no > sp.MaxUID>>terms.BlockShift {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has uids from %d×256, beyond the largest of its space", slot, d.no)
 	}
-	s, err := v.opened(terms.SectionOf(terms.Position(d.no<<terms.BlockShift), v.m.header.sections), slot)
+	s, err := v.openedSection(terms.SectionOf(terms.Position(d.no<<terms.BlockShift), v.m.header.sections), slot)
 	if err != nil {
 		return err
 	}
@@ -213,11 +213,11 @@ func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error 
 
 // addRecordPage adds a page of the deduplication cache to its section. The cache itself verifies
 // the page's content.
-func (v *verifier) records(slot uint32, d dirEntry) error {
+func (v *verifier) addRecordPage(slot uint32, d dirEntry) error {
 	if d.no >= uint64(len(v.m.sections)) || d.space != 0 {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has records of section %d of %d", slot, d.no, len(v.m.sections))
 	}
-	s, err := v.opened(terms.Section(d.no), slot)
+	s, err := v.openedSection(terms.Section(d.no), slot)
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 	if int(no) >= len(v.m.sections) || first >= nameTableSlots {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has names of section %d of %d", slot, no, len(v.m.sections))
 	}
-	s, err := v.opened(no, slot)
+	s, err := v.openedSection(no, slot)
 	if err != nil {
 		return err
 	}

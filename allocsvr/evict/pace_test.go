@@ -23,7 +23,7 @@ func lap(p *pace, aging, crowded bool, ages ...int) (chosen int) {
 	return chosen
 }
 
-func TestPassEvictsOldestPagesKeptByPreviousPass(t *testing.T) {
+func TestEvictionPassSelectsOldestRemainingPages(t *testing.T) {
 	p := newPace(0)
 	for i, l := range []struct {
 		aging, crowded bool

@@ -203,7 +203,7 @@ func (kw *keyWatch) poll() (doubtful []int) {
 	var found []int
 	rest := kw.sections[:0]
 	for _, ws := range kw.sections {
-		found = kw.pollAt(&ws, moved, found)
+		found = kw.pollSection(&ws, moved, found)
 		if len(ws.keys) > 0 {
 			rest = append(rest, ws)
 		}
@@ -217,9 +217,9 @@ func (kw *keyWatch) poll() (doubtful []int) {
 	return append(doubtful, found...)
 }
 
-// pollAt polls the keys of one section. It holds the guard for that section only, so that closing a
+// pollSection polls the keys of one section. It holds the guard for that section only, so that closing a
 // section does not wait for all of a large subscription.
-func (kw *keyWatch) pollAt(ws *watchedSection, moved bool, doubtful []int) []int {
+func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) []int {
 	defer kw.s.cfg.Arena.Guard().Enter().Exit()
 	live := ws.keys[:0]
 	for _, i := range ws.keys {

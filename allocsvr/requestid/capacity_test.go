@@ -47,7 +47,7 @@ func TestDefaultCapacityCoversRetentionAt8000RequestsPerSecond(t *testing.T) {
 	}
 }
 
-func TestCacheShrinksForCountersAndReportsRetention(t *testing.T) {
+func TestCacheShrinksWhenCountersNeedArenaSpace(t *testing.T) {
 	const n, now = 20_000, start + 20_000
 	f := sizedFixture(t, 2<<20) // an arena of 256 pages
 	f.send(uid(0), n)
@@ -79,7 +79,7 @@ func TestCacheShrinksForCountersAndReportsRetention(t *testing.T) {
 	}
 }
 
-func TestEvictionSparesRecentRequestsOfAQuietSpace(t *testing.T) {
+func TestEvictionKeepsRecentRequestsOfRarelyUsedSpace(t *testing.T) {
 	f := newFixture(t, 8*pageEntries)
 	quiet := terms.Key{Space: 2, Hi: 1}
 	for i := range uint64(5000) {
@@ -103,7 +103,7 @@ func TestOversizedSectionExportsItsNewestRequests(t *testing.T) {
 	}
 }
 
-func TestLargeCacheIsIndexedAfterTheResume(t *testing.T) {
+func TestLargeCacheIsIndexedLazilyAfterRestart(t *testing.T) {
 	testenv.Slow(t)
 	const n = resumeEntries + 1000
 	f := newFixture(t, 0)

@@ -47,7 +47,7 @@ func seal(q *seqpb.TakeWindowRequest) *seqpb.TakeWindowRequest {
 }
 
 // keepChunks removes all chunks from q except those with the given indexes.
-func only(q *seqpb.TakeWindowRequest, parts ...int) *seqpb.TakeWindowRequest {
+func keepChunks(q *seqpb.TakeWindowRequest, parts ...int) *seqpb.TakeWindowRequest {
 	all := q.Parts
 	q.Parts = nil
 	for _, i := range parts {
@@ -71,12 +71,12 @@ func TestStagedCacheIsUsedOnlyIfComplete(t *testing.T) {
 		ok   bool
 	}{
 		"all at once":              {[]*seqpb.TakeWindowRequest{request(three, 1)}, 5, true},
-		"one by one, in any order": {[]*seqpb.TakeWindowRequest{only(request(three, 1), 2), only(request(three, 1), 0), only(request(three, 1), 1)}, 5, true},
-		"with copies":              {[]*seqpb.TakeWindowRequest{only(request(three, 1), 2, 2), only(request(three, 1), 0, 1, 0)}, 5, true},
-		"the first is missing":     {[]*seqpb.TakeWindowRequest{only(request(three, 1), 1, 2)}, 5, false},
-		"the last is missing":      {[]*seqpb.TakeWindowRequest{only(request(three, 1), 0, 1)}, 5, false},
-		"of two takings":           {[]*seqpb.TakeWindowRequest{only(request(three, 1), 0, 1), only(request(three, 2), 2)}, 5, false},
-		"taken again":              {[]*seqpb.TakeWindowRequest{only(request(three, 1), 0, 1), request(three, 2), only(request(three, 1), 2)}, 5, true},
+		"one by one, in any order": {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 2), keepChunks(request(three, 1), 0), keepChunks(request(three, 1), 1)}, 5, true},
+		"with copies":              {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 2, 2), keepChunks(request(three, 1), 0, 1, 0)}, 5, true},
+		"the first is missing":     {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 1, 2)}, 5, false},
+		"the last is missing":      {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 0, 1)}, 5, false},
+		"of two takings":           {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 0, 1), keepChunks(request(three, 2), 2)}, 5, false},
+		"taken again":              {[]*seqpb.TakeWindowRequest{keepChunks(request(three, 1), 0, 1), request(three, 2), keepChunks(request(three, 1), 2)}, 5, true},
 		"at another epoch":         {[]*seqpb.TakeWindowRequest{request(three, 1)}, 6, false},
 		"at an epoch before":       {[]*seqpb.TakeWindowRequest{request(three, 1)}, 4, false},
 		"never":                    {nil, 5, false},
@@ -100,7 +100,7 @@ func TestStagedCacheIsUsedOnlyIfComplete(t *testing.T) {
 	}
 }
 
-func TestStagedCacheSurvivesOpenAtEarlierEpoch(t *testing.T) {
+func TestStagedCacheIsKeptUntilSectionOpensAtItsEpoch(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.must(t, request(3, 1), seqpb.RefusalCode_REFUSAL_NONE)
 	if _, ok := s.Open(3, 4); ok {
@@ -136,7 +136,7 @@ func TestStagedCachesAreBoundedAndExpire(t *testing.T) {
 	})
 }
 
-func TestStageEvictsOwnCopiesForIncomingCaches(t *testing.T) {
+func TestIncomingCacheEvictsCopiesKeptAfterHandover(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.limit = 3 * entryBytes * partEntries
 	s.Keep(7, 2, Export{Since: 900, Entries: records(2 * partEntries)})

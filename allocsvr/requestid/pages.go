@@ -169,7 +169,7 @@ func byAge(a, b *page) int {
 }
 
 // moveToEnd moves a page that has just become full to the end of the section's list.
-func (s *section) filled(p *page) {
+func (s *section) moveToEnd(p *page) {
 	for i, q := range slices.Backward(s.pages) {
 		if q == p {
 			s.pages = append(slices.Delete(s.pages, i, i+1), p)

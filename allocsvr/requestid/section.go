@@ -203,7 +203,7 @@ func (s *section) reserveLocked(space terms.SpaceID, now uint64) (reserved, erro
 	}
 	r := reserved{p, p.next}
 	if p.next++; p.next == pageEntries {
-		s.filled(p)
+		s.moveToEnd(p)
 	}
 	p.reserved++
 	p.newest = max(p.newest, now)

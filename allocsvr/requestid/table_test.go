@@ -140,7 +140,7 @@ func TestRequestIDsSurviveRestart(t *testing.T) {
 	}
 }
 
-func TestNewEpochClearsCacheAndAdvancesSince(t *testing.T) {
+func TestNewEpochClearsCacheAndRestartsRetention(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	o, _ := f.table.Begin(0, uid(2), reqID(1), 1, start)
@@ -169,7 +169,7 @@ func TestNewEpochClearsCacheAndAdvancesSince(t *testing.T) {
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 }
 
-func TestSinceIsLaterOfFirstUseAndRetentionStart(t *testing.T) {
+func TestCacheCoverageStartsAtFirstUseAndMovesWithExpiry(t *testing.T) {
 	f := newFixture(t, 0)
 	for _, tc := range []struct {
 		space       terms.SpaceID
@@ -187,7 +187,7 @@ func TestSinceIsLaterOfFirstUseAndRetentionStart(t *testing.T) {
 	}
 }
 
-func TestFullCacheEvictsOldestRecordsAndAdvancesSince(t *testing.T) {
+func TestFullCacheEvictsOldestRecordsAndShortensRetention(t *testing.T) {
 	f := newFixture(t, 8*pageEntries)
 	const n = 40 * pageEntries
 	for i := range uint64(n) {
@@ -260,7 +260,7 @@ func TestReserveFailsWhenNoPageCanBeEvicted(t *testing.T) {
 	}
 }
 
-func TestFailedTakeDoesNotLeakCacheEntries(t *testing.T) {
+func TestFailedAllocationDoesNotLeakCacheEntries(t *testing.T) {
 	f := newFixture(t, 0)
 	o, _ := f.table.Begin(0, uid(0), reqID(1), 1, start)
 	defer o.Token.Abort()
@@ -279,7 +279,7 @@ func TestFailedTakeDoesNotLeakCacheEntries(t *testing.T) {
 	}
 }
 
-func TestCorruptRecordDiscardsSectionCacheAndAdvancesSince(t *testing.T) {
+func TestCorruptRecordDiscardsCacheOfItsSection(t *testing.T) {
 	for what, spoil := range map[string]func(p *arena.Page){
 		"a number":   func(p *arena.Page) { w := &entryAt(p.Words, 1)[2]; w.Store(w.Load() + 1) },
 		"a digest":   func(p *arena.Page) { w := &entryAt(p.Words, 1)[0]; w.Store(w.Load() ^ 1<<63) },

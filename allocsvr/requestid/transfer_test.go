@@ -44,7 +44,7 @@ func TestNewOwnerDeduplicatesImportedRequestIDs(t *testing.T) {
 	to.want(uid(0), reqID(499), 1, now, 500, true)
 }
 
-func TestImportAfterFirstRequestDoesNotLowerSince(t *testing.T) {
+func TestImportAfterFirstRequestDoesNotExtendRetention(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 0)
 	from.want(uid(0), reqID(1), 1, start, 1, false)
 	e, _ := from.table.Export(0, start+minute)
@@ -58,7 +58,7 @@ func TestImportAfterFirstRequestDoesNotLowerSince(t *testing.T) {
 	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true) // the imported record still deduplicates
 }
 
-func TestImportIntoFullCacheAdvancesSincePastEvictedRecords(t *testing.T) {
+func TestImportIntoFullCacheShortensRetention(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 2*pageEntries)
 	for i := range uint64(5 * pageEntries) {
 		from.want(uid(0), reqID(i), 1, start+i, terms.Seq(i+1), false)

@@ -87,7 +87,7 @@ func TestEachMigrationChunkHasItsOwnFreeze(t *testing.T) {
 	}
 }
 
-func TestEachSectionVisitsEverySectionOfRange(t *testing.T) {
+func TestRangeIterationVisitsAllSectionsOfRange(t *testing.T) {
 	for _, c := range []struct {
 		r    sets.Range
 		want int

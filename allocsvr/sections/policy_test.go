@@ -60,7 +60,7 @@ func TestAdaptiveStepConvergesToTargetDuration(t *testing.T) {
 	}
 }
 
-func TestAdaptiveStepShrinksToMinimumForQuietKey(t *testing.T) {
+func TestAdaptiveStepShrinksToMinimumForRarelyUsedKey(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute}
 	p := newSpaceSteps("", s)
 	k, now, cur := terms.Key{Space: 1, Hi: 7}, time.Now(), terms.Seq(1)
@@ -78,7 +78,7 @@ func TestAdaptiveStepShrinksToMinimumForQuietKey(t *testing.T) {
 }
 
 // Many keys that are each reserved once must not displace a hot key from the adaptive-step table.
-func TestColdKeysDoNotDisplaceAHotOne(t *testing.T) {
+func TestRarelyUsedKeysDoNotResetStepOfBusyKey(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute, Keys: 64}
 	p := newSpaceSteps("", s)
 	hot, now := terms.Key{Space: 1, Hi: 1 << 40}, time.Now()
@@ -98,7 +98,7 @@ func TestColdKeysDoNotDisplaceAHotOne(t *testing.T) {
 	}
 }
 
-func TestPrefetchTriggersAtHalfStepAndEachFurtherHalving(t *testing.T) {
+func TestPrefetchTriggersEachTimeRemainingNumbersHalve(t *testing.T) {
 	for _, c := range []struct {
 		steps Steps
 		step  terms.Seq

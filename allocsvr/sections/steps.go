@@ -93,7 +93,7 @@ type SpaceSteps struct {
 
 // withSpaces returns a copy that holds the given spaces. Existing spaces keep their adaptive steps
 // and statistics.
-func (s *Spaces) with(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
+func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
 	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
 	for i, sp := range all {
 		if sp.Exact || sp.SwitchedMS != 0 {

@@ -150,7 +150,7 @@ func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 func (t *Table) updateSpaces(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
-		t.spaces.Store(old.with(all, t.cfg.Steps))
+		t.spaces.Store(old.withSpaces(all, t.cfg.Steps))
 	}
 }
 

@@ -124,7 +124,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	case one:
 		return []action{outlived{foundings: f}}
 	default:
-		return m.bar(now, fmt.Sprintf("the stores have different bootstrap IDs (%v): make sure that stores and peers "+
+		return m.suspend(now, fmt.Sprintf("the stores have different bootstrap IDs (%v): make sure that stores and peers "+
 			"name the same nodes everywhere, and wipe the stores that were bootstrapped by mistake", f))
 	}
 	var out []action
@@ -138,7 +138,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 }
 
 // suspend revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
-func (m *machine) bar(now time.Duration, why string) []action {
+func (m *machine) suspend(now time.Duration, why string) []action {
 	m.revoke()
 	m.barred = true
 	err := &RefusedError{Code: seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, Message: why}

@@ -49,7 +49,7 @@ func TestSessionFromEarlierBootstrapIsDiscardedOrBlocksServing(t *testing.T) {
 	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "refused")
 	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "")
 	p.expect(p.handleBootstrapIDs("one", "one", "one"), "outlived")
-	p.expect(p.m.bar(p.now, "it has keys"), "refused, disconnect")
+	p.expect(p.m.suspend(p.now, "it has keys"), "refused, disconnect")
 	p.expect(p.handleBootstrapIDs("one", "one", "one"), "outlived")
 	p.expect(p.m.forget(p.now, "it has none"), "lost, disconnect, connect s3")
 	p.expect(p.opened(), "hello 0/0")

@@ -179,7 +179,7 @@ func (l *loop) execute(acts []action) {
 func (l *loop) outlived(f bootstrapIDs) {
 	now, was := l.s.cfg.Clock.Now(), nameOf(l.m.id.ClusterID, l.m.id.Founding)
 	if err := l.s.cfg.Handler.Outlived(f.String()); err != nil {
-		l.execute(l.m.bar(now, err.Error()))
+		l.execute(l.m.suspend(now, err.Error()))
 		return
 	}
 	l.execute(l.m.forget(now, fmt.Sprintf("the set was bootstrapped again: its stores have bootstrap ID %v, the session had %s", f, was)))

@@ -102,7 +102,7 @@ const (
 	expired   = seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED
 )
 
-func TestSessionFollowsLeaderHint(t *testing.T) {
+func TestSessionFollowsRedirectToLeader(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.expect(p.start(), "connect s1")
 	p.expect(p.opened(), "hello 0/0")
@@ -130,7 +130,7 @@ func TestLeaseRunsFromHeartbeatSendTime(t *testing.T) {
 	}
 }
 
-func TestSessionLeavesUnresponsiveLeaderBeforeLeaseExpires(t *testing.T) {
+func TestSessionDisconnectsFromUnresponsiveLeaderBeforeLeaseExpires(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
@@ -195,7 +195,7 @@ func TestSessionBacksOffOnlyAfterTryingEveryStore(t *testing.T) {
 	}
 }
 
-func TestCircularLeaderHintsEndInBackoff(t *testing.T) {
+func TestSessionBacksOffWhenStoresRedirectInCircle(t *testing.T) {
 	p := newHarness(t, Identity{}, "s1", "s2")
 	p.start()
 	for i := 0; p.m.phase != backingOff; i++ {
@@ -211,7 +211,7 @@ func TestCircularLeaderHintsEndInBackoff(t *testing.T) {
 	}
 }
 
-func TestHelloTimeoutDoubles(t *testing.T) {
+func TestHandshakeTimeoutDoublesAfterEachUnansweredAttempt(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.start()
 	var waits []time.Duration
@@ -242,7 +242,7 @@ func TestExpiredSessionIsReplacedByNewOne(t *testing.T) {
 	p.expect(p.welcome(8, 1), "welcomed, beat 2")
 }
 
-func TestDeniedResumeDropsOldSessionFirst(t *testing.T) {
+func TestFailedResumeDropsOldSessionBeforeUsingNewSession(t *testing.T) {
 	p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
 	p.start()
 	p.expect(p.opened(), "hello 7/3")
@@ -270,7 +270,7 @@ func TestSessionThatExpiresWhileLeavingIsNotReplaced(t *testing.T) {
 	p.expect(p.refuse(expired, ""), "lost, ended, disconnect")
 }
 
-func TestUnsolicitedGoodbyeIsIgnored(t *testing.T) {
+func TestGoodbyeMessageIsIgnoredUnlessNodeIsLeaving(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}}), "")

@@ -204,7 +204,7 @@ func TestFullQueueRejectsUrgentItemsButAcceptsReleases(t *testing.T) {
 	})
 }
 
-func TestNoLaneStarves(t *testing.T) {
+func TestEveryPriorityClassGetsShareOfFullBatch(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{BatchOps: 16}, func(q *Queue) {
 		submit(t, q, Urgent, &item{})

@@ -62,7 +62,7 @@ func pipelined(t *testing.T, f func(add func(Lane, terms.Seq), expect func(strin
 	})
 }
 
-func TestReservationsArePipelinedUpToTheDepth(t *testing.T) {
+func TestReservationBatchesArePipelinedUpToInFlightLimit(t *testing.T) {
 	pipelined(t, func(add func(Lane, terms.Seq), expect func(string) []sentBatch) {
 		for step := range terms.Seq(5) {
 			add(Urgent, step)
@@ -72,7 +72,7 @@ func TestReservationsArePipelinedUpToTheDepth(t *testing.T) {
 	})
 }
 
-func TestReleaseIsAloneInFlight(t *testing.T) {
+func TestBatchWithReleaseIsNeverSentConcurrentlyWithOthers(t *testing.T) {
 	pipelined(t, func(add func(Lane, terms.Seq), expect func(string) []sentBatch) {
 		add(Urgent, 1)
 		add(HandBack, 2)
@@ -86,7 +86,7 @@ func TestReleaseIsAloneInFlight(t *testing.T) {
 	})
 }
 
-func TestFailedBatchesAreRepeatedInOrderOnceNoneIsInFlight(t *testing.T) {
+func TestFailedBatchesAreRetriedInOrderAfterOtherBatchesFinish(t *testing.T) {
 	pipelined(t, func(add func(Lane, terms.Seq), expect func(string) []sentBatch) {
 		for step := range terms.Seq(3) {
 			add(Urgent, step)

@@ -162,7 +162,7 @@ func TestGoodHistoriesPass(t *testing.T) {
 	}
 }
 
-func TestBadHistoriesAreRejectedByTheRightGuarantee(t *testing.T) {
+func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 	cases := []struct {
 		name, text string
 		want       Kind

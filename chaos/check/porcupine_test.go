@@ -86,7 +86,7 @@ func accepts(h *history.History) (bool, *Report) {
 
 // The checker and Porcupine must agree on valid histories, and on histories with a few randomly
 // changed results.
-func TestAgreesWithPorcupineOnSmallHistories(t *testing.T) {
+func TestCheckerAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, unknown: true})
@@ -109,7 +109,7 @@ func TestAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 	}
 }
 
-func TestAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
+func TestCheckerAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
@@ -152,7 +152,7 @@ func change(t *rapid.T, h *history.History) {
 	}
 }
 
-func TestAgreesWithPorcupineOnScriptedHistories(t *testing.T) {
+func TestCheckerAgreesWithPorcupineOnScriptedHistories(t *testing.T) {
 	for _, text := range []string{
 		"1-2 alloc 1\n3-? alloc n=1\n4-5 alloc 4",
 		"1-? alloc n=3\n1-? alloc n=5\n2-3 alloc 9",

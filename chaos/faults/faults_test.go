@@ -121,7 +121,7 @@ func TestRunEndsActiveFaultBeforeReturning(t *testing.T) {
 	}
 }
 
-func TestSlowRestartCountsAsALoss(t *testing.T) {
+func TestSlowRestartIsRecordedAsPossibleMachineLoss(t *testing.T) {
 	for startup, losses := range map[time.Duration]int{300 * time.Millisecond: 0, 900 * time.Millisecond: 1} {
 		h, err := play(t, &fakeCluster{startup: startup}, Config{Names: []string{"kill-alloc"}, Count: 1}, time.Hour)
 		if err != nil {
@@ -171,7 +171,7 @@ func TestPlanSkipsUnsupportedFaultsAndRejectsUnknownNames(t *testing.T) {
 	}
 }
 
-func TestMigrationStartsFromPreviousTargetSet(t *testing.T) {
+func TestEachMigrationFaultMovesKeysFromTheirCurrentSet(t *testing.T) {
 	p := &fakeCluster{}
 	if _, err := play(t, p, Config{Names: []string{"migrate"}, Count: 12, Seed: 5}, time.Hour); err != nil {
 		t.Fatal(err)

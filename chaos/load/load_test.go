@@ -145,7 +145,7 @@ func TestRunOnServiceThatSkipsNumbersFailsChecker(t *testing.T) {
 	}
 }
 
-func TestRateLimitsEachClient(t *testing.T) {
+func TestConfiguredCallRateAppliesToEachClient(t *testing.T) {
 	h := run(t, newMemory(), Config{Keys: keys(1), Clients: 3, Rate: 10, Mix: Mix{Alloc: 1}}, 10*time.Second+time.Millisecond)
 	if n := len(h.Ops); n < 300 || n > 306 { // Finish adds a few calls
 		t.Fatalf("%d calls of 3 clients in 10 s at 10 a second", n)
@@ -184,7 +184,7 @@ func (down) Alloc(context.Context, Request) history.Op {
 	return history.Op{Outcome: history.Failed, Err: "unavailable"}
 }
 
-func TestNoKeysIsAnError(t *testing.T) {
+func TestRunRejectsConfigWithoutKeys(t *testing.T) {
 	if err := Run(t.Context(), Config{}, history.NewRecorder(), nil); err == nil {
 		t.Fatal("ran on nothing")
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // Seed 1 keeps the stores in files, seed 2 keeps them in memory, and seed 4 runs two Sets.
-func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
+func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{1, 2, 4} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestExactSpacesAndSwitchesUnderAllFaults(t *testing.T) {
 // Each seed reproduces a race while a space changes between ordinary and exact mode. In seed 22, a
 // key is read while its unused range is being released. In seed 72, a Set learns of the change
 // late. In seed 236, a node misses a second change.
-func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
+func TestSpaceModeChangesKeepReadsAndDeduplicationCorrectWhenNodesLag(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{22, 72, 236} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSwitchesWithLaggingNodesKeepReadsAndRequestIDs(t *testing.T) {
 
 // Rolling back the stores undoes changes of a space's mode that nodes and clients have already
 // seen.
-func TestSwitchesSurviveRollbackOfAllStores(t *testing.T) {
+func TestGuaranteesHoldWhenStoreRollbackUndoesSpaceModeChanges(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{
 		Faults:    Faults{"switch-space": 6, "old-stores": 1},

@@ -137,7 +137,7 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 
 // Drains and restarts are tested separately. A stopping node hands its deduplication cache to a
 // peer, and would lose the cache if all peers were drained.
-func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
+func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{
 		"drains":   {"drain": 1},
@@ -152,7 +152,7 @@ func TestPlannedOperationsForgetNoRequestID(t *testing.T) {
 	}
 }
 
-func TestLostMachineIsReplacedWithinTheLease(t *testing.T) {
+func TestKeysOfLostMachineAreServedAgainSoonAfterLeaseExpires(t *testing.T) {
 	testenv.Slow(t)
 	ttl := 2 * time.Second
 	runSeeds(t, Options{

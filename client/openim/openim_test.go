@@ -147,7 +147,7 @@ func (c *batchingCache) SetMinSeqs(_ context.Context, seqs map[string]int64) err
 	return nil
 }
 
-func TestMinSeqsGoToTheCacheInOneBatch(t *testing.T) {
+func TestSetMinSeqsWritesToCacheInOneBatch(t *testing.T) {
 	cache := &batchingCache{mongo: mongo{}}
 	s := openim.New(nil, "conv", cache)
 	if err := s.SetMinSeqs(t.Context(), map[string]int64{"a": 1, "b": 2}); err != nil || cache.batches != 1 {

@@ -54,7 +54,7 @@ func TestCheckOfBadHistoryExitsOneAndPrintsViolation(t *testing.T) {
 	}
 }
 
-func TestUnreadableHistoryExitsOneWithLineNumber(t *testing.T) {
+func TestMalformedHistoryFailsWithLineNumber(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "h")
 	if err := os.WriteFile(path, []byte("{\"history\":1}\nhello\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestEarlierRunIsNotOverwritten(t *testing.T) {
 	}
 }
 
-func TestWrongUsageExitsTwo(t *testing.T) {
+func TestInvalidUsageExitsWithStatusTwo(t *testing.T) {
 	for _, args := range [][]string{
 		{"check"},
 		{"check", "a", "b"},

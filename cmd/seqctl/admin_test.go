@@ -33,7 +33,7 @@ func healthy() *seqpb.StatusReply {
 	}}}
 }
 
-func TestStatusAsJSONAndTable(t *testing.T) {
+func TestStatusPrintsJSONAndTable(t *testing.T) {
 	s := scripted(t, replies{"Status": {healthy()}})
 	golden(t, s.addr, []struct{ args, want string }{
 		{"status --output json", `{"cluster":"demo","cluster_id":"id-1","sets":[{"name":"s1","ranges":["uid:0-4294967296"],` +

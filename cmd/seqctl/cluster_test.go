@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestCommandsAgainstARealCluster(t *testing.T) {
+func TestCommandsPrintExpectedOutputOnRealCluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	c := cluster.StartFor(t, cluster.Options{})

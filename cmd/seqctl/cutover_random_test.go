@@ -32,7 +32,7 @@ var randomCutoverKeys = []string{"seq:1", "seq:2", "seq:\xff"}
 func startRandomCutover(t *testing.T) *cutoverRig {
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "MSET "+strings.Join(randomCutoverKeys, " 57 ")+" 57", "OK")
+	r.expectReply(r.old, "MSET "+strings.Join(randomCutoverKeys, " 57 ")+" 57", "OK")
 	r.succeeds("start")
 	return r
 }
@@ -76,12 +76,12 @@ func TestRandomCutoverStepsRepeatNoNumber(t *testing.T) {
 func TestRandomRedisRollbacksNeverRepeatNumbersIssuedBySeqsvr(t *testing.T) {
 	testenv.Slow(t)
 	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(2, 2))
-	r.replies(r.old, "SAVE", "OK")
+	r.expectReply(r.old, "SAVE", "OK")
 	ours := map[string]int64{}
 	for range 100 {
 		switch rnd.IntN(6) {
 		case 0:
-			r.replies(r.old, "SAVE", "OK")
+			r.expectReply(r.old, "SAVE", "OK")
 		case 1:
 			r.rollBack()
 		default:

@@ -62,7 +62,7 @@ func (r *cutoverRig) fails(line, reason string) {
 
 // expectReply runs a Redis command, and checks that its value equals the expected text or that its
 // error contains that text.
-func (r *cutoverRig) replies(c *redis.Client, command, want string) {
+func (r *cutoverRig) expectReply(c *redis.Client, command, want string) {
 	r.t.Helper()
 	var args []any
 	for word := range strings.FieldsSeq(command) {
@@ -99,26 +99,26 @@ func TestCutoverStartRunsPreflightChecks(t *testing.T) {
 	t.Parallel()
 	r := newCutoverRig(t)
 	r.fails("start", "no counter matches")
-	r.replies(r.old, "SET seq:1 57 EX 100000", "OK")
+	r.expectReply(r.old, "SET seq:1 57 EX 100000", "OK")
 	r.fails("start", "--ignore-ttl")
-	r.replies(r.old, "HSET seq:hash f 1", "1")
+	r.expectReply(r.old, "HSET seq:hash f 1", "1")
 	r.fails("start", `"seq:hash" (WRONGTYPE`)
 	r.fails("start --redis redis://"+r.redis.Addr, "not a URL")
 	r.fails("start --db 3", "3=uid+conv")
 	r.fails("start --db 1 --pattern 10*", "1=uid+conv")
 	r.fails("start --redis "+redistest.Start(t, "--replicaof", "127.0.0.1", strings.Split(r.redis.Addr, ":")[1]).Addr, "replica")
-	r.replies(r.old, "ACL SETUSER default -incrby", "OK")
+	r.expectReply(r.old, "ACL SETUSER default -incrby", "OK")
 	r.fails("start", "INCRBY fails")
 	r.fails("", "there is no cutover")
-	r.replies(r.old, "DBSIZE", "2")
+	r.expectReply(r.old, "DBSIZE", "2")
 
-	r.replies(r.old, "ACL SETUSER default +incrby -@admin", "OK")
+	r.expectReply(r.old, "ACL SETUSER default +incrby -@admin", "OK")
 	if errs := r.succeeds("start --ignore-ttl --skip-unusable"); !strings.Contains(errs, "may lose counters") || !strings.Contains(errs, "seq:hash") {
 		t.Errorf("--yes hid a warning: %q", errs)
 	}
-	r.replies(r.port, "HINCRBY seq:hash f 1", "only string keys")
+	r.expectReply(r.port, "HINCRBY seq:hash f 1", "only string keys")
 	r.fails("here", "--skip-unusable")
-	r.replies(r.old, "GET seq:1", "57")
+	r.expectReply(r.old, "GET seq:1", "57")
 	r.succeeds("here --skip-unusable")
 	r.fails("end", "--skip-unusable")
 	r.succeeds("back")
@@ -126,9 +126,9 @@ func TestCutoverStartRunsPreflightChecks(t *testing.T) {
 		t.Errorf("the TTL is %v", ttl)
 	}
 	r.fails("end", "--abandon")
-	r.replies(r.old, "INCR seq:1", "58")
+	r.expectReply(r.old, "INCR seq:1", "58")
 	r.succeeds("end --abandon")
-	r.replies(r.port, "GET seq:1", "58")
+	r.expectReply(r.port, "GET seq:1", "58")
 }
 
 func TestCutoverMovesEveryKindOfKey(t *testing.T) {
@@ -136,113 +136,113 @@ func TestCutoverMovesEveryKindOfKey(t *testing.T) {
 	t.Parallel()
 	r := newCutoverRig(t)
 	keys := []string{"42", "7000000000", "text", "\xac\xed\x00", strings.Repeat("x", 132)}
-	r.replies(r.old, "MSET zero 0 "+strings.Join(keys, " 57 ")+" 57", "OK")
+	r.expectReply(r.old, "MSET zero 0 "+strings.Join(keys, " 57 ")+" 57", "OK")
 	for i, step := range []string{"start --pattern *", "here", "back", "here", "end", "start --pattern *", "here", "end"} {
 		r.succeeds(step)
 		for _, key := range keys {
-			r.replies(r.port, "INCR "+key, fmt.Sprint(58+i))
+			r.expectReply(r.port, "INCR "+key, fmt.Sprint(58+i))
 		}
-		r.replies(r.port, "SETNX zero 5", "0")
-		r.replies(r.port, "MGET zero none", "[0 <nil>]")
-		r.replies(r.port, fmt.Sprintf("SETNX seeded%d 9", i), "1")
-		r.replies(r.port, fmt.Sprintf("INCR seeded%d", max(0, i-1)), map[bool]string{false: "10", true: "11"}[i == 1])
+		r.expectReply(r.port, "SETNX zero 5", "0")
+		r.expectReply(r.port, "MGET zero none", "[0 <nil>]")
+		r.expectReply(r.port, fmt.Sprintf("SETNX seeded%d 9", i), "1")
+		r.expectReply(r.port, fmt.Sprintf("INCR seeded%d", max(0, i-1)), map[bool]string{false: "10", true: "11"}[i == 1])
 	}
 	golden(t, r.server, []struct{ args, want string }{{"gaps 42 --output json", `{"key":"42","gaps":[]}` + "\n"}})
 
-	r.replies(r.connect(r.redis.Addr, 1), "SET seq:1 57", "OK")
+	r.expectReply(r.connect(r.redis.Addr, 1), "SET seq:1 57", "OK")
 	r.succeeds("start --db 1", "here", "end")
-	r.replies(r.connect(r.port.Options().Addr, 1), "INCR seq:1", "58")
+	r.expectReply(r.connect(r.port.Options().Addr, 1), "INCR seq:1", "58")
 }
 
 func TestCutoverDetectsRolledBackRedis(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start", "here")
-	r.replies(r.old, "SAVE", "OK")
-	r.replies(r.port, "INCRBY seq:1 100", "157")
+	r.expectReply(r.old, "SAVE", "OK")
+	r.expectReply(r.port, "INCRBY seq:1 100", "157")
 	r.rollBack()
 	r.awaitServed("seq:1")
-	r.replies(r.port, "GET seq:1", "157")
+	r.expectReply(r.port, "GET seq:1", "157")
 	r.succeeds("back")
-	r.replies(r.old, "INCR seq:1", "158")
+	r.expectReply(r.old, "INCR seq:1", "158")
 
-	r.replies(r.old, "SAVE", "OK")
+	r.expectReply(r.old, "SAVE", "OK")
 	r.succeeds("here")
-	r.replies(r.port, "INCR seq:1", "159")
+	r.expectReply(r.port, "INCR seq:1", "159")
 	r.rollBack()
 	for _, step := range []string{"", "back", "here", "end"} {
 		r.fails(step, "has lost writes")
 	}
-	r.replies(r.port, "INCR seq:1", "the Redis server at")
+	r.expectReply(r.port, "INCR seq:1", "the Redis server at")
 	r.awaitCutoverProblem(true)
 	r.succeeds("here --lost")
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "160")
+	r.expectReply(r.port, "INCR seq:1", "160")
 }
 
-func TestCutoverKeepsValuesCopiedAtStartAfterRedisFlush(t *testing.T) {
+func TestCutoverContinuesFromCopiedCountersAfterRedisIsFlushed(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start")
 	expectRun(t, r.server, "seq:2,9", "import -", 0, `a cutover of "seq:*" is running`)
 	expectRun(t, r.server, "9001,9", "--space conv import -", 0, `would restart "9001", because they count it in space uid`)
-	r.replies(r.old, "FLUSHALL", "OK")
+	r.expectReply(r.old, "FLUSHALL", "OK")
 	r.fails("here", "import the counters")
 	r.succeeds("here --lost")
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "58")
+	r.expectReply(r.port, "INCR seq:1", "58")
 }
 
-func TestCutoverBackWarnsOfKeysThatRedisLost(t *testing.T) {
+func TestSwitchingBackToRedisWarnsIfRedisMayHaveLostKeys(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	if errs := r.succeeds("start", "here", "back"); strings.Contains(errs, "restarted") {
 		t.Errorf("a warning without a restart: %q", errs)
 	}
 	r.succeeds("here")
-	r.replies(r.old, "SAVE", "OK")
-	r.replies(r.port, "INCRBY seq:new 5", "5")
+	r.expectReply(r.old, "SAVE", "OK")
+	r.expectReply(r.port, "INCRBY seq:new 5", "5")
 	r.rollBack()
 	r.awaitServed("seq:1")
 	if errs := r.succeeds("back"); !strings.Contains(errs, "INCRBY KEY 0") {
 		t.Errorf("no warning after a restart: %q", errs)
 	}
-	r.replies(r.port, "INCRBY seq:new 0", "5")
-	r.replies(r.old, "INCR seq:new", "6")
+	r.expectReply(r.port, "INCRBY seq:new 0", "5")
+	r.expectReply(r.old, "INCR seq:new", "6")
 }
 
-func TestCutoverRepeatsNoProxiedNumberIfRedisRollsBackAfterBack(t *testing.T) {
+func TestRedisDataLossAfterSwitchingBackRepeatsNoNumbers(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start", "here", "back")
-	r.replies(r.old, "SAVE", "OK")
-	r.replies(r.port, "INCR seq:1", "58")
+	r.expectReply(r.old, "SAVE", "OK")
+	r.expectReply(r.port, "INCR seq:1", "58")
 	r.rollBack()
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "59")
+	r.expectReply(r.port, "INCR seq:1", "59")
 }
 
-func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
+func TestCutoverRepeatsNoNumbersAfterFailoverToStaleReplica(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start")
 	host, port, _ := net.SplitHostPort(r.redis.Addr)
 	replica := redistest.Start(t, "--replicaof", host, port)
 	stale := r.connect(replica.Addr, 0)
 	r.await("replication", func() bool { return stale.Get(t.Context(), "seq:1").Val() == "57" })
-	r.replies(stale, "REPLICAOF NO ONE", "OK")
-	r.replies(r.port, "INCRBY seq:1 100", "157")
-	r.replies(r.port, "SETNX seq:2 9", "1")
+	r.expectReply(stale, "REPLICAOF NO ONE", "OK")
+	r.expectReply(r.port, "INCRBY seq:1 100", "157")
+	r.expectReply(r.port, "SETNX seq:2 9", "1")
 
 	r.redis.Kill()
 	r.fails("", "with the new address")
@@ -252,9 +252,9 @@ func TestCutoverRepeatsNoProxiedNumberAfterFailover(t *testing.T) {
 		t.Errorf("no warning about direct increments: %q", errs)
 	}
 	r.awaitCutoverProblem(false)
-	r.replies(stale, "INCR seq:1", "158")
-	r.replies(r.port, "INCR seq:1", "159")
-	r.replies(r.port, "INCR seq:2", "10")
+	r.expectReply(stale, "INCR seq:1", "158")
+	r.expectReply(r.port, "INCR seq:1", "159")
+	r.expectReply(r.port, "INCR seq:2", "10")
 }
 
 func (r *cutoverRig) awaitCutoverProblem(want bool) {
@@ -271,15 +271,15 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 	r := newCutoverRig(t)
 	host, port, _ := net.SplitHostPort(r.redis.Addr)
 	replica := redistest.Start(t, "--replicaof", host, port)
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start", "here")
 	r.await("a failover", func() bool { return r.old.Do(t.Context(), "FAILOVER").Err() == nil })
 	r.await("its end", func() bool { return strings.Contains(r.old.Info(t.Context()).Val(), "no-failover") })
-	r.replies(r.port, "INCR seq:1", "read-only replica")
+	r.expectReply(r.port, "INCR seq:1", "read-only replica")
 	r.redis = replica
 	r.succeeds("start")
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "58")
+	r.expectReply(r.port, "INCR seq:1", "58")
 
 	replica.Kill()
 	r.fails("end", "--lost")
@@ -287,7 +287,7 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 		t.Errorf("no warning: %q", errs)
 	}
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "59")
+	r.expectReply(r.port, "INCR seq:1", "59")
 }
 
 func TestCutoverStartRejectsUnrelatedRedisServer(t *testing.T) {
@@ -295,35 +295,35 @@ func TestCutoverStartRejectsUnrelatedRedisServer(t *testing.T) {
 	t.Parallel()
 	r := newCutoverRig(t)
 	other := redistest.Start(t)
-	r.replies(r.old, "SET seq:1 57", "OK")
-	r.replies(r.connect(other.Addr, 0), "SET seq:1 7", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.connect(other.Addr, 0), "SET seq:1 7", "OK")
 	r.succeeds("start")
 	r.fails("start --redis "+other.Addr, "has no record of the cutover")
 	if _, out, _ := ctl(r.server, "cutover"); !strings.Contains(out, r.redis.Addr) {
 		t.Fatalf("the cutover has moved: %s", out)
 	}
-	r.replies(r.port, "INCR seq:1", "58")
+	r.expectReply(r.port, "INCR seq:1", "58")
 
 	r.fails("start --lost --redis "+other.Addr, "here --lost")
 	r.succeeds("here --lost")
 	r.awaitServed("seq:1")
-	r.replies(r.port, "INCR seq:1", "59")
+	r.expectReply(r.port, "INCR seq:1", "59")
 }
 
 func TestCutoverNeverIssuesBelowValueAlreadyRead(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
-	r.replies(r.old, "SET seq:1 20", "OK")
+	r.expectReply(r.old, "SET seq:1 20", "OK")
 	r.succeeds("start")
-	r.replies(r.old, "INCRBY seq:1 5", "25")
-	r.replies(r.port, "GET seq:1", "25")
-	r.replies(r.old, "SET seq:1 20", "OK")
-	r.replies(r.port, "GET seq:1", "25")
-	r.replies(r.port, "INCR seq:1", "26")
+	r.expectReply(r.old, "INCRBY seq:1 5", "25")
+	r.expectReply(r.port, "GET seq:1", "25")
+	r.expectReply(r.old, "SET seq:1 20", "OK")
+	r.expectReply(r.port, "GET seq:1", "25")
+	r.expectReply(r.port, "INCR seq:1", "26")
 
 	expectRun(t, r.server, "seq:1,26\nseq:2,9\n", "import - --dry-run", 0, "1 would be raised, 1 unchanged")
-	r.replies(r.port, "EXISTS seq:2", "0")
+	r.expectReply(r.port, "EXISTS seq:2", "0")
 }
 
 func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
@@ -336,14 +336,14 @@ func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
 			t.Fatalf("exit %d, want unfinished=%v: %s%s", code, want, out, errs)
 		}
 	}
-	r.replies(r.old, "SET seq:1 57", "OK")
+	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start")
 	for _, step := range []string{"here --skip-unusable", "back"} {
 		expectUnfinished(false)
-		r.replies(r.old, "ACL SETUSER default -scan", "OK")
+		r.expectReply(r.old, "ACL SETUSER default -scan", "OK")
 		r.fails(step, "not all keys were handed over")
 		expectUnfinished(true)
-		r.replies(r.old, "ACL SETUSER default +scan", "OK")
+		r.expectReply(r.old, "ACL SETUSER default +scan", "OK")
 		r.succeeds(step)
 	}
 	expectUnfinished(false)
@@ -358,23 +358,23 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 		expectRun(t, r.server, "", "certs node r 127.0.0.1 --dir "+ca, 0)
 	}
 	old := r.connect(redistest.Start(t, "--tls-port", port, "--tls-cert-file", dir+"/r.crt", "--tls-key-file", dir+"/r.key", "--tls-auth-clients", "no").Addr, 0)
-	r.replies(old, "SET seq:a 57", "OK")
+	r.expectReply(old, "SET seq:a 57", "OK")
 	start := "cutover start --yes --timeout 30s --pattern seq:* --redis 127.0.0.1:" + port
 	expectRun(t, r.server, "", start+" --redis-tls", 1, "--redis-ca")
 	expectRun(t, r.server, "", start+" --redis-ca "+dir+"/r.key", 2, "no certificate")
 	expectRun(t, r.server, "", start+" --redis-ca "+dir+"/ca.crt", 0)
-	r.replies(r.port, "INCR seq:a", "58")
+	r.expectReply(r.port, "INCR seq:a", "58")
 
 	// A failed handshake has executed nothing, so the client may retry.
 	useCertificate := func(dir string) {
-		r.replies(old, fmt.Sprintf("CONFIG SET tls-cert-file %s/r.crt tls-key-file %[1]s/r.key", dir), "OK")
+		r.expectReply(old, fmt.Sprintf("CONFIG SET tls-cert-file %s/r.crt tls-key-file %[1]s/r.key", dir), "OK")
 	}
 	useCertificate(dir + "/other")
 	if err := old.ClientKillByFilter(t.Context(), "TYPE", "normal").Err(); err != nil {
 		t.Fatal(err)
 	}
 	awaitReply(t, r.port.Options().Addr, "INCR seq:a", "unknown authority")
-	r.replies(r.port, "INCR seq:a", "TRYAGAIN")
+	r.expectReply(r.port, "INCR seq:a", "TRYAGAIN")
 	useCertificate(dir)
 	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
 
@@ -385,5 +385,5 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.succeeds("end")
-	r.replies(r.port, "INCR seq:a", "59")
+	r.expectReply(r.port, "INCR seq:a", "59")
 }

@@ -137,7 +137,7 @@ func TestExactRequestIDsSurviveRestartsMigrationsAndModeSwitches(t *testing.T) {
 	expect("a switch back", 3, true)
 }
 
-func TestCommandsOnAnExactSpace(t *testing.T) {
+func TestCommandsWorkOnSpaceInExactMode(t *testing.T) {
 	c := startExact(t, cluster.Options{Stores: 1})
 	golden(t, c.Endpoints().RPC, []struct{ args, want string }{
 		{"--space conv --output json alloc a -n 3", `{"key":"a","first":1,"count":3,"prev":0,"discontinuity":false,"replayed":false}` + "\n"},

@@ -27,7 +27,7 @@ func expectRun(t *testing.T, server, stdin, args string, status int, phrases ...
 	return out.String()
 }
 
-func TestImportOfFiles(t *testing.T) {
+func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC

@@ -45,7 +45,7 @@ func migrationReplies(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replie
 	return r
 }
 
-func TestSetsAsJSONAndTable(t *testing.T) {
+func TestSetListPrintsJSONAndTable(t *testing.T) {
 	golden(t, scripted(t, replies{"SetList": {twoSets()}, "SetMoves": {&seqpb.SetMovesReply{}}}).addr, []struct{ args, want string }{
 		{"set list", `SET             HEALTH       STORES  ALLOCS  KEYS  RATE/S  MOVES  OWNS
 s1 (directory)  ok              1/1       2     7     1.2  3      uid:1000-4294967296

@@ -273,7 +273,7 @@ func TestTicketIsBoundToUserAndExpires(t *testing.T) {
 	}
 }
 
-func TestGuardTracksCutoverKeysAndIdentifiesNodes(t *testing.T) {
+func TestGuardReportsKeysUnderCutoverAndRecognizesNodeToken(t *testing.T) {
 	u, err := Users{}.Begin(Cutover{ID: "1", Addr: "h:6379", Password: "p", Pattern: "seq:*", Names: "conv"}, "key")
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/golden"
 )
 
-func TestGoldenUserList(t *testing.T) {
+func TestUserListEncodingMatchesGoldenFile(t *testing.T) {
 	g := golden.Open(t, "users")
 	users := Users{Version: 7, Key: "node key", List: []User{
 		{Name: "app", Role: Allocate, Space: "conv", Prefix: "si_", Rate: 5000, Token: TokenHash{1, 2, 3}},

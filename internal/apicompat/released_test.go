@@ -43,7 +43,7 @@ var (
 	}
 )
 
-func TestEmbeddedServers(t *testing.T) {
+func TestDeprecatedServerMethodsStillWork(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, LeaseTTL: 10 * time.Second, Alloc: func(a *node.AllocConfig) {
 		a.Steps, a.Region = raise.Fixed(100), arena.NewHeap("test", 64<<20)
@@ -81,7 +81,7 @@ func TestEmbeddedServers(t *testing.T) {
 	}
 }
 
-func TestStorageErrors(t *testing.T) {
+func TestStorageErrorsKeepTheirReleasedTypes(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	lock, err := disk.LockDir(dir)
@@ -97,7 +97,7 @@ func TestStorageErrors(t *testing.T) {
 	}
 }
 
-func TestHubPublish(t *testing.T) {
+func TestPublishRejectsOlderAndForeignRouteTables(t *testing.T) {
 	table := func(id string, mapVersion, setVersion uint64) *router.Table {
 		return &router.Table{Cluster: "test", ClusterID: id, Map: sets.Map{Version: mapVersion, Sets: []string{"s1"}}, Sets: []*router.SetRoutes{{Name: "s1", Version: setVersion}}}
 	}

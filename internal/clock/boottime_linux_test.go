@@ -36,7 +36,7 @@ func TestBoottimeWithoutSystemCallIsTheSameClock(t *testing.T) {
 	}
 }
 
-func TestProbeRefusesAnotherClock(t *testing.T) {
+func TestVDSOCheckRejectsClockOtherThanBoottime(t *testing.T) {
 	fn := requireVDSO(t)
 	realtime := func() time.Duration {
 		sec, nsec, _ := vdsoRead(fn, unix.CLOCK_REALTIME)
@@ -51,7 +51,7 @@ func TestProbeRefusesAnotherClock(t *testing.T) {
 }
 
 // The vDSO runs on the goroutine's stack, which is small at first and moves when it grows.
-func TestBoottimeOnFreshAndDeepStacks(t *testing.T) {
+func TestBoottimeIsMonotonicAtAnyStackDepth(t *testing.T) {
 	c := boottime{requireVDSO(t)}
 	var deep func(n int) time.Duration
 	deep = func(n int) time.Duration {
@@ -74,7 +74,7 @@ func TestBoottimeOnFreshAndDeepStacks(t *testing.T) {
 }
 
 // Signals, the garbage collector and the profiler can interrupt the vDSO call at any instruction.
-func TestBoottimeUnderSignals(t *testing.T) {
+func TestBoottimeIsMonotonicWhenInterruptedBySignals(t *testing.T) {
 	c := boottime{requireVDSO(t)}
 	if f, err := os.CreateTemp(t.TempDir(), "profile"); err != nil {
 		t.Fatal(err)

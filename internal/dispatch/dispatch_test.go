@@ -98,7 +98,7 @@ type unknownResult struct{ error }
 func (e unknownResult) Unwrap() error     { return e.error }
 func (unknownResult) SeqCode() seqpb.Code { return seqpb.Code_CODE_UNKNOWN_RESULT }
 
-func TestCodesOfForwardedFailures(t *testing.T) {
+func TestForwardedFailureIsReportedAsUnavailableUnlessOutcomeIsUnknown(t *testing.T) {
 	refusal := status.Refusef(seqpb.Code_CODE_LEASE_EXPIRED, "no")
 	for cause, want := range map[error]seqpb.Code{refusal: seqpb.Code_CODE_UNAVAILABLE, unknownResult{refusal}: seqpb.Code_CODE_UNKNOWN_RESULT} {
 		p := pipeline(failWith(seqpb.Code_CODE_NOT_OWNER), func(context.Context, []*Item) error { return cause })
@@ -110,7 +110,7 @@ func TestCodesOfForwardedFailures(t *testing.T) {
 	}
 }
 
-func TestForwardingAfterALocalTimeout(t *testing.T) {
+func TestForwardingGetsExtraTimeAfterLocalTimeoutUnlessCallerHasDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) { notify.Pause(r.Context(), r.Timeout) }, func(ctx context.Context, _ []*Item) error { return ctx.Err() })
 		if err := alloc(t.Context(), p, GRPC, 2); err != nil {

@@ -175,7 +175,7 @@ func TestUnreadStreamDoesNotBlockOtherCalls(t *testing.T) {
 	}
 }
 
-func TestStreamsAreBounded(t *testing.T) {
+func TestStreamsPerConnectionAreLimited(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -434,7 +434,7 @@ func TestCallUnprocessedByStoppingServerFailsWithNotSent(t *testing.T) {
 
 // The allocation count includes both the client and the server, which must reuse their connection
 // buffers.
-func TestWarmCallMakesFewHeapAllocations(t *testing.T) {
+func TestCallOnOpenConnectionMakesFewHeapAllocations(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	q := &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1}, TimeoutMs: 90}

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestGoldenFrameHeads(t *testing.T) {
+func TestFrameHeadersMatchGoldenFile(t *testing.T) {
 	g := golden.Open(t, "heads")
 	g.Check("Preface", []byte(Preface))
 	g.Check("Hello", []byte(Hello))
@@ -26,7 +26,7 @@ func TestGoldenFrameHeads(t *testing.T) {
 	}
 }
 
-func TestGoldenFrames(t *testing.T) {
+func TestFrameEncodingsMatchGoldenFile(t *testing.T) {
 	g := golden.Open(t, "frames")
 	uids, names := []uint64{42, 5000000}, []string{"si_1_2"}
 	failures := []*seqpb.Failure{{Index: 1, Code: seqpb.Code_CODE_NOT_OWNER, Message: "m", OwnerAddr: "a2:7100", Epoch: 2, OwnerSet: "s2"}}

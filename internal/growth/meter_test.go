@@ -30,7 +30,7 @@ func TestTotalIsUpperBoundOnEachKeysGrowth(t *testing.T) {
 	})
 }
 
-func TestPeakFollowsTheFastestKeyAndIgnoresJumps(t *testing.T) {
+func TestPeakRateIsThatOfFastestKeyAndExcludesAdvances(t *testing.T) {
 	var m Meter
 	m.Add(start, terms.Key{Hi: 1000}, 1e9, true)
 	for second := range 30 {

@@ -68,7 +68,7 @@ func TestReadyzReportsReasonWhenNotReady(t *testing.T) {
 	}
 }
 
-func TestMetricsAndVersion(t *testing.T) {
+func TestServerServesMetricsAndVersion(t *testing.T) {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "seqsvr_test_total", Help: "x"})
 	c.Add(3)
 	get := start(t, Config{Collectors: []prometheus.Collector{c}})

@@ -14,7 +14,7 @@ const (
 
 // The test observes a random heartbeat history through two clocks whose rates differ by up to the
 // margin. The holder must stop before the leader considers the lease expired.
-func TestHolderStopsBeforeTheLeaderTakesOver(t *testing.T) {
+func TestLeaseEndsForHolderBeforeItEndsForLeader(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		// The dangerous case is a holder clock that runs slower than the leader's.
 		skew := rapid.Float64Range(1-float64(margin)/float64(ttl)+0.001, 1.1).Draw(t, "holder rate / leader rate")
@@ -83,7 +83,7 @@ func TestNewLeaderWaitsForLeasesOfItsPredecessor(t *testing.T) {
 	})
 }
 
-func TestSkippingTheLeaderWaitExpiresAtOnce(t *testing.T) {
+func TestNewLeaderExpiresSessionsImmediatelyIfItsWaitIsDisabled(t *testing.T) {
 	book := NewBook(ttl, margin)
 	book.Bugs.SkipLeaderWait = true
 	book.Lead(time.Minute)
@@ -92,7 +92,7 @@ func TestSkippingTheLeaderWaitExpiresAtOnce(t *testing.T) {
 	}
 }
 
-func TestBookExpiresSessionsAtTheirDeadlines(t *testing.T) {
+func TestLeaseTableExpiresSessionsAtTheirDeadlines(t *testing.T) {
 	s1, s1resumed := Session{1, 1}, Session{1, 2}
 	tests := []struct {
 		name string
@@ -132,7 +132,7 @@ func TestBookExpiresSessionsAtTheirDeadlines(t *testing.T) {
 	}
 }
 
-func TestBookNextIsTheEarliestDeadline(t *testing.T) {
+func TestLeaseTableReportsEarliestDeadline(t *testing.T) {
 	b := NewBook(ttl, margin)
 	b.Lead(0)
 	if _, ok := b.Next(nil); ok {

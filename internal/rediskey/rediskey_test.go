@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestGoldenNames(t *testing.T) {
+func TestCounterNamesMatchGoldenFile(t *testing.T) {
 	g := golden.Open(t, "names")
 	g.Check("plain", Name([]byte("im:seq:7")))
 	g.Check("empty", Name(nil))
@@ -43,7 +43,7 @@ func TestDistinctKeysHaveDistinctCounters(t *testing.T) {
 	}
 }
 
-func TestDatabases(t *testing.T) {
+func TestRedisDatabaseNumbersMapToConfiguredSpaces(t *testing.T) {
 	dbs, err := ParseDatabases([]string{"3=uid+conv", "4 = uid", "5=nowhere", "6=conv+conv"})
 	if err != nil {
 		t.Fatal(err)

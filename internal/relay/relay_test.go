@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestTunnelIdlesAndDrains(t *testing.T) {
+func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, in := net.Pipe()
 		out, far := net.Pipe()
@@ -32,7 +32,7 @@ func TestTunnelIdlesAndDrains(t *testing.T) {
 	})
 }
 
-func TestSilentRelayIsClosed(t *testing.T) {
+func TestTunnelReadFailsWhenRelayIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, _ := net.Pipe()
 		if _, err := newConn(near, "").Read(make([]byte, 1)); err == nil {

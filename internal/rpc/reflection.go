@@ -94,7 +94,7 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 		case <-stopping.Done():
 			return encodeStatus(ErrStopping).Err()
 		}
-		reply, err := r.applyStatus(req)
+		reply, err := r.handle(req)
 		if err != nil {
 			return status.Errorf(codes.InvalidArgument, "reflection request: %v", err)
 		}
@@ -120,7 +120,7 @@ const (
 	tellError    = 7
 )
 
-func (r *reflection) applyStatus(req []byte) ([]byte, error) {
+func (r *reflection) handle(req []byte) ([]byte, error) {
 	// As in any oneof, the last field that is set wins.
 	field, value := uint64(0), []byte(nil)
 	for rest := req; len(rest) > 0; {

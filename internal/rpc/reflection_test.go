@@ -32,7 +32,7 @@ func fieldValues(t *testing.T, m []byte, field uint64) (values [][]byte) {
 
 func TestReflectionListsRegisteredServices(t *testing.T) {
 	r := newReflection(Services{Seq: newFakeSeq()})
-	rep, err := r.applyStatus(ask(askServices, "*"))
+	rep, err := r.handle(ask(askServices, "*"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestReflectionReturnsFilesWithAllImports(t *testing.T) {
 	r := newReflection(Services{})
 	for _, f := range descriptors.Files {
 		for _, q := range append([][]byte{ask(askFileByName, f.Name)}, asks(f.Symbols)...) {
-			rep, err := r.applyStatus(q)
+			rep, err := r.handle(q)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -91,13 +91,13 @@ func TestReflectionKnowsEveryService(t *testing.T) {
 func TestReflectionRejectsUnknownSymbolsAndMalformedRequests(t *testing.T) {
 	r := newReflection(Services{})
 	for _, q := range [][]byte{ask(askFileByName, "nope.proto"), ask(askFileOfSymbol, "seqsvr.v1.Nope"), ask(askExtensions, "x"), ask(askExtension, "")} {
-		rep, err := r.applyStatus(q)
+		rep, err := r.handle(q)
 		if err != nil || len(fieldValues(t, rep, tellError)) != 1 || len(fieldValues(t, rep, tellFiles)) != 0 {
 			t.Errorf("%q: %q %v", q, rep, err)
 		}
 	}
 	for _, q := range []string{"", "\x80", "\x1a\x7f", "\x1b", "\x0a\x01h"} {
-		if rep, err := r.applyStatus([]byte(q)); err == nil {
+		if rep, err := r.handle([]byte(q)); err == nil {
 			t.Errorf("%q: answered %q", q, rep)
 		}
 	}
@@ -107,7 +107,7 @@ func FuzzReflection(f *testing.F) {
 	f.Add(ask(askServices, "*"))
 	f.Add(ask(askFileByName, "seq.proto"))
 	r := newReflection(Services{})
-	f.Fuzz(func(t *testing.T, b []byte) { _, _ = r.applyStatus(b) })
+	f.Fuzz(func(t *testing.T, b []byte) { _, _ = r.handle(b) })
 }
 
 func TestGrpcurlListsAndDescribes(t *testing.T) {

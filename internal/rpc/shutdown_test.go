@@ -212,7 +212,7 @@ func TestStreamHandlerEndsWhenClientCloses(t *testing.T) {
 	})
 }
 
-func TestSessionStream(t *testing.T) {
+func TestSessionStreamExchangesHeartbeatsAndEndsWithEOF(t *testing.T) {
 	f := start(t, Options{})
 	c, err := Dialer{}.Store(f.addr)
 	if err != nil {

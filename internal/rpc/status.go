@@ -112,7 +112,7 @@ func classify(method, addr string, err, ctxErr error) error {
 		return e
 	}
 	if _, _, ours := failure(st).Ours(); ours {
-		e.applyStatus(st)
+		e.handle(st)
 		return e
 	}
 	for _, text := range unprocessed {
@@ -122,12 +122,12 @@ func classify(method, addr string, err, ctxErr error) error {
 		}
 	}
 	if !strings.HasPrefix(st.Message(), reset) {
-		e.applyStatus(st)
+		e.handle(st)
 	}
 	return e
 }
 
-func (e *Error) applyStatus(st *status.Status) {
+func (e *Error) handle(st *status.Status) {
 	f := failure(st)
 	if r := f.Refusal(); r != nil {
 		e.Answered, e.Code, e.Text = true, r.Code, r.Message

@@ -18,7 +18,7 @@ func (l wildcardListener) Addr() net.Addr {
 	return &net.TCPAddr{IP: net.IPv4zero, Port: l.Listener.Addr().(*net.TCPAddr).Port}
 }
 
-func TestAdminRPCsOnTheClientPort(t *testing.T) {
+func TestClientPortServesAdminRPCsOnlyOnLoopbackOrIfEnabled(t *testing.T) {
 	testenv.Slow(t)
 	const ok, unimplemented = "0", "12"
 	for name, tc := range map[string]struct {

@@ -232,7 +232,7 @@ spaces:
 	}
 }
 
-func TestCombinedNodeReadsLeadingZerosAndAMappedRedisAddress(t *testing.T) {
+func TestCombinedConfigAcceptsLeadingZerosAndExternalRedisAddress(t *testing.T) {
 	c := &Combined{}
 	keys, _, err := load(t, c, "data: "+t.TempDir()+"\nstep: 010000\nredis_advertise: edge.example.org:16379\n", nil)
 	if err != nil {

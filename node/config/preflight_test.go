@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestSeparateTiersRefuseASharedPort(t *testing.T) {
+func TestStandaloneServersRejectTwoListenersOnOnePort(t *testing.T) {
 	for addr, c := range map[string]interface {
 		Declare(*pflag.FlagSet)
 		Preflight(*Keys) error

@@ -59,7 +59,7 @@ func TestIDsAreGeneratedAndParsedOverHTTP(t *testing.T) {
 	}
 }
 
-func TestNamedGeneratorsAndSegmentFloors(t *testing.T) {
+func TestNamedIDGeneratorsAreIndependentAndHonorMinimumValue(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	next := func(kind, body string) any {

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestNumbersAsStrings(t *testing.T) {
+func TestResponsesEncodeNumbersAsStringsOnRequest(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	// The key looks like a JSON field, and must not be rewritten when numbers are quoted.
@@ -42,7 +42,7 @@ func TestNumbersAsStrings(t *testing.T) {
 	}
 }
 
-func TestArgumentsInTheQueryOfAPostAreNotIgnored(t *testing.T) {
+func TestPostRejectsQueryParametersThatConflictWithBody(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	for _, c := range []struct{ path, body, want string }{

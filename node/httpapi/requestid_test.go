@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestRequestIDFormsDeduplicateAgainstEachOther(t *testing.T) {
+func TestSameRequestIDIsDeduplicatedAcrossBodyHeaderAndSDK(t *testing.T) {
 	testenv.Slow(t)
 	c, at := start(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs())
@@ -74,7 +74,7 @@ func TestRequestIDFormsDeduplicateAgainstEachOther(t *testing.T) {
 	}
 }
 
-func TestAnIdleWatchHasAHeartbeat(t *testing.T) {
+func TestIdleWatchStreamSendsHeartbeats(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	for query, want := range map[string]string{"": ":", "&heartbeat=event": "event: heartbeat"} {

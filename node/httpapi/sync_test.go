@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func TestAThousandConversationsSyncInOneCall(t *testing.T) {
+func TestBatchEndpointsHandleThousandKeysInOneCall(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
 	keys, last := make([]string, 1000), make([]int, 1000)

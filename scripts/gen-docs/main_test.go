@@ -22,7 +22,7 @@ func TestCheckReportsAStalePageWithoutChangingIt(t *testing.T) {
 	}
 }
 
-func TestSubcommands(t *testing.T) {
+func TestSubcommandsAreParsedFromHelpText(t *testing.T) {
 	got := subcommands("Usage:\n  x [command]\n\nAvailable Commands:\n  add-store  Add\n  help  Help\n  list  List\n\nFlags:\n  -h\n")
 	if want := []string{"add-store", "list"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -23,7 +23,7 @@ func TestCommittedTraceIsUpToDate(t *testing.T) {
 	}
 }
 
-func TestTraceIsPlausible(t *testing.T) {
+func TestChatTraceHasExpectedSizeAndDistribution(t *testing.T) {
 	tr, err := testdata.ChatTrace()
 	if err != nil {
 		t.Fatal(err)

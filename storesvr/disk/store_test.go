@@ -360,7 +360,7 @@ func TestRestoreDoesNotWaitForOpenView(t *testing.T) {
 
 // Waiting for the readers of a replaced file must not use a mutex. Simulated time (synctest) stops
 // while a goroutine waits for a mutex, so a sleeping reader would never finish.
-func TestReplacedFileWaitDoesNotStallSimulatedTime(t *testing.T) {
+func TestWaitingForReadersAfterRestoreDoesNotStallSimulatedTime(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
 	synctest.Test(t, func(t *testing.T) {
@@ -494,7 +494,7 @@ func TestFailedFlushIsReportedAndStopsApplying(t *testing.T) {
 
 // Replicas have the same dirty keys, so only the random Spread keeps them from flushing at the same
 // time.
-func TestSpreadVariesFlushThreshold(t *testing.T) {
+func TestFlushThresholdIsRandomized(t *testing.T) {
 	for _, c := range []struct {
 		draw float64
 		at   int // number of dirty keys at which the flush starts

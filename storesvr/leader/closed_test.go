@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestClosedSetSuggestsReopenOnlyIfItHasData(t *testing.T) {
+func TestClosedSetErrorMessageSuggestsReopenOnlyIfSetHasData(t *testing.T) {
 	for reason, reopen := range map[string]bool{
 		AwaitsRestore: false,
 		"it was founded closed, for a backup to be restored": false,

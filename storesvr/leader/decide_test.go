@@ -29,7 +29,7 @@ func (s *situation) join(id terms.SessionID) {
 	s.attached[id] = true
 }
 
-func TestUnownedSectionsGoOnlyToAttachedSessions(t *testing.T) {
+func TestUnownedSectionsAreAssignedOnlyToConnectedSessions(t *testing.T) {
 	s := newSituation(0, 0)
 	s.join(1)
 	s.attached = map[terms.SessionID]bool{}
@@ -95,7 +95,7 @@ func TestLeavingSessionEndsOnlyAfterReleasingSections(t *testing.T) {
 	}
 }
 
-func TestHandoverRequiresBothSessionsAttached(t *testing.T) {
+func TestHandoverStartsOnlyIfBothSessionsAreConnected(t *testing.T) {
 	for gone := range terms.SessionID(3) {
 		s := newSituation(1, 1, 1, 1)
 		s.join(2)
@@ -108,7 +108,7 @@ func TestHandoverRequiresBothSessionsAttached(t *testing.T) {
 	}
 }
 
-func TestForcedRebalanceOverridesHoldOff(t *testing.T) {
+func TestForcedRebalanceMovesSectionsToRecentlyLostNode(t *testing.T) {
 	for _, force := range []bool{false, true} {
 		s := newSituation(1, 1, 1, 1, 1, 1, 1, 1)
 		s.join(2)
@@ -120,7 +120,7 @@ func TestForcedRebalanceOverridesHoldOff(t *testing.T) {
 	}
 }
 
-func TestFillNextSetsHandoverTargetOnRelease(t *testing.T) {
+func TestLeaderSetsNextOwnerWhenSectionIsReleasedForHandover(t *testing.T) {
 	l := &term{
 		moves:   map[terms.Section]move{3: {section: 3, epoch: 7, from: 1, to: 2}, 4: {section: 4, epoch: 7, from: 1, to: 9}},
 		streams: map[terms.SessionID]*stream{2: {}},

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestSessionIsSilentWhenHeartbeatsAreOverdue(t *testing.T) {
+func TestSessionIsConsideredUnresponsiveWhenHeartbeatsAreOverdue(t *testing.T) {
 	const beat = 400 * time.Millisecond
 	p := newLiveness(beat)
 	now := time.Hour

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestReleaseWaitsForAFreshHeartbeat(t *testing.T) {
+func TestReleasingAllSectionsCompletesOnlyAfterHeartbeatConfirmsIt(t *testing.T) {
 	s := situation{
 		meta: &state.Meta{
 			Version:  releaseReportedSince,

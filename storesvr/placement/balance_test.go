@@ -97,7 +97,7 @@ func TestBusyNodeIsRebalancedWithFewMoves(t *testing.T) {
 	}
 }
 
-func TestOneHotSectionDoesNotBounce(t *testing.T) {
+func TestSingleHotSectionDoesNotMoveBackAndForth(t *testing.T) {
 	c := newCluster(64, 1, 2)
 	c.settle(t)
 	c.in.Sections[5].Rate = 1e7
@@ -175,7 +175,7 @@ func TestUniformLoadMovesNoSections(t *testing.T) {
 	}
 }
 
-func TestWarmSectionsMoveOnlyForSustainedImbalance(t *testing.T) {
+func TestSectionsWithKeysMoveOnlyAfterSustainedImbalance(t *testing.T) {
 	c := newCluster(100, 1, 2)
 	c.settle(t)
 	for i := range c.in.Sections {
@@ -204,7 +204,7 @@ func TestWarmSectionsMoveOnlyForSustainedImbalance(t *testing.T) {
 // When nodes restart in quick succession, the busy sections have moved too recently to move again.
 // Each restarted node must still get its share of sections at once, and its share of the load after
 // the cool-down.
-func TestReturningNodesGetTheirShare(t *testing.T) {
+func TestRestartedNodesReceiveFairShareOfSectionsAndLoad(t *testing.T) {
 	for _, rate := range []float64{50, 5000} {
 		c := newCluster(1024, 1, 2, 3)
 		c.settle(t)

@@ -10,7 +10,7 @@ import (
 
 // A node is repeatedly lost and rejoins for 5 minutes. Its sections must be reassigned after each
 // loss, but it must soon stop receiving any.
-func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
+func TestRepeatedlyFailingNodeCausesFewSectionMoves(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
 	var flaps Flaps
@@ -55,7 +55,7 @@ func TestFlappingNodeDoesNotMakeSectionsFlap(t *testing.T) {
 	}
 }
 
-func TestHoldOffGrowsWithRepeatedLossesAndExpires(t *testing.T) {
+func TestNodePenaltyGrowsWithRepeatedFailuresAndEventuallyExpires(t *testing.T) {
 	var f Flaps
 	f.Lost("a", time.Hour)
 	if f.HoldOff("a", time.Hour) {

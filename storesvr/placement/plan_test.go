@@ -189,7 +189,7 @@ func TestUnownedSectionsPreferResponsiveNodes(t *testing.T) {
 	}
 }
 
-func TestHandoversAreRetargetedWhenTargetIsSilent(t *testing.T) {
+func TestHandoversAreRetargetedWhenTargetMissesHeartbeats(t *testing.T) {
 	c := newCluster(4, 1, 2, 3)
 	for i := range c.in.Sections {
 		c.in.Sections[i] = Section{Owner: 1, Moving: true, To: 2}

@@ -52,7 +52,7 @@ func bootstrappedSnapshot(t *testing.T, applied uint64) []byte {
 
 // Saving the node's identity fails after the snapshot has already replaced its keys, so the node
 // must stop applying entries.
-func TestRestoreFailsNodeWhenIdentityCannotBeSaved(t *testing.T) {
+func TestNodeStopsIfIdentityCannotBeSavedDuringSnapshotRestore(t *testing.T) {
 	f, failures := testFSM(fullDisk{&durable.MemoryIdentity{}})
 	var ie *files.IOError
 	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); !errors.As(err, &ie) {
@@ -68,7 +68,7 @@ func TestRestoreFailsNodeWhenIdentityCannotBeSaved(t *testing.T) {
 
 // The node has lost its state but kept its identity, and then hears from a leader with another
 // cluster ID or bootstrap ID.
-func TestFSMRejectsGenesisAndSnapshotOfAnotherBootstrap(t *testing.T) {
+func TestStateMachineRejectsDataWithDifferentClusterOrBootstrapID(t *testing.T) {
 	genesis := func(id, founding string) state.Genesis {
 		return state.Genesis{Cluster: "c", ClusterID: id, Founding: founding, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
 	}
@@ -108,7 +108,7 @@ func TestFSMRejectsGenesisAndSnapshotOfAnotherBootstrap(t *testing.T) {
 	}
 }
 
-func TestCorruptSnapshotDoesNotFailNode(t *testing.T) {
+func TestCorruptSnapshotIsRejectedWithoutStoppingNode(t *testing.T) {
 	f, failures := testFSM(&durable.MemoryIdentity{})
 	snap := bootstrappedSnapshot(t, 10)
 	snap[len(snap)-1] ^= 1

@@ -15,7 +15,7 @@ import (
 
 // The metadata of every simulated state must survive encoding, and a truncated or padded encoding
 // must be rejected.
-func TestMetaEncodingRoundTripsForReachableStates(t *testing.T) {
+func TestMetadataOfSimulatedClustersSurvivesEncodingAndDecoding(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {
 		b := codec.EncodeMeta(nil, &m)

@@ -76,7 +76,7 @@ func (w *oneOwner) expect(session terms.SessionID, op Op, want OpResult) {
 
 func allocOp(id byte, n terms.Seq) Op { return Op{Kind: OpAlloc, ID: [16]byte{id}, Step: n} }
 
-func TestAnySessionCanAllocateAndReplayInExactSpace(t *testing.T) {
+func TestExactSpaceServesAnySessionAndDeduplicatesRetries(t *testing.T) {
 	w := newOneOwner(t)
 	w.setExact(true)
 	w.expect(2, allocOp(1, 3), OpResult{Bound: 3})
@@ -91,7 +91,7 @@ func TestAnySessionCanAllocateAndReplayInExactSpace(t *testing.T) {
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
 }
 
-func TestReservationAndExactAllocationExcludeEachOther(t *testing.T) {
+func TestKeyCannotUseRangeReservationAndExactAllocationAtOnce(t *testing.T) {
 	w := newOneOwner(t)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
 	w.must(Op{Kind: OpExtend, Step: 100})
@@ -109,7 +109,7 @@ func TestReservationAndExactAllocationExcludeEachOther(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
 }
 
-func TestReservationLostDuringSwitchToExactBecomesGap(t *testing.T) {
+func TestLostOwnersRangeBecomesGapWhenSpaceSwitchesToExact(t *testing.T) {
 	w := newOneOwner(t)
 	w.must(Op{Kind: OpExtend, Step: 100})
 	w.setExact(true)
@@ -131,7 +131,7 @@ func TestExactAllocationStopsAtMaxSeq(t *testing.T) {
 	w.expect(2, allocOp(1, 1), OpResult{Floor: terms.MaxSeq - 1, Bound: terms.MaxSeq})
 }
 
-func TestReopenSupersedesMapAndUsersLostInRollback(t *testing.T) {
+func TestMapAndUserListVersionsKeepIncreasingAfterRollback(t *testing.T) {
 	withUser := func() *oneOwner {
 		w := newOneOwner(t)
 		w.apply(SetVersion{Version: RoundVersion})

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestLostNodesAreRecordedClearedAndBounded(t *testing.T) {
+func TestListOfLostNodesIsUpdatedAndLimitedInSize(t *testing.T) {
 	s := &State{Meta: Meta{Sessions: map[terms.SessionID]*SessionState{}}}
 	join := func(node string) Expire {
 		Register{Node: node, Addr: "h:1"}.apply(s, 1, &Reply{})

@@ -48,7 +48,7 @@ func TestEveryRecordFieldIsStored(t *testing.T) {
 
 // When a field is added to Record, this test fails for each operation that resets it. Either
 // preserve the field, or add it to that operation's expected changes.
-func TestTransitionsChangeOnlyTheirRecordFields(t *testing.T) {
+func TestEachOperationChangesOnlyExpectedRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		held    bool
 		change  func(*oneOwner)

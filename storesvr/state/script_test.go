@@ -22,7 +22,7 @@ type script struct {
 	index uint64
 }
 
-func TestScripts(t *testing.T) {
+func TestScriptedCommandsProduceExpectedReplies(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		sc := &script{s: New(NewMapKeys())}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

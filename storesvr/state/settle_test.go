@@ -10,7 +10,7 @@ import (
 
 // An AllocSvr releases a range that is frozen for migration, and is then lost. The range is
 // unfrozen while the lost AllocSvr's gaps are being recorded. The key's value must not decrease.
-func TestValueDoesNotDecreaseWhenChunkUnfreezesDuringSettle(t *testing.T) {
+func TestCounterDoesNotDecreaseIfMigrationAbortsDuringGapRecording(t *testing.T) {
 	if valueDecreasesDuringSettle(t, Bugs{}) {
 		t.Error("the value went back")
 	}
@@ -49,7 +49,7 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 
 // Reopening a Set adds a restore margin to a frozen migration chunk, but not to the target Set's
 // copy. If the migration continued, the target could issue numbers again that were already issued.
-func TestFrozenChunkCannotBeSealedAfterReopenWithMargin(t *testing.T) {
+func TestReopeningSetCancelsFrozenMigrationChunk(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())
 		s.Bugs.ReopenKeepsFrozen = bug

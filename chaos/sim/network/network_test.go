@@ -82,7 +82,7 @@ func TestLostReplyTimesOutAfterServerExecutesCall(t *testing.T) {
 	})
 }
 
-func TestACrashDuringACallResetsIt(t *testing.T) {
+func TestServerCrashDuringCallReturnsConnectionReset(t *testing.T) {
 	withNetwork(t, func(n *Network, srv *echo, proc *Process, c SeqConn) {
 		srv.took = 100 * time.Millisecond
 		time.AfterFunc(50*time.Millisecond, func() { n.Kill(proc, false) })

@@ -61,7 +61,7 @@ func (d *screen) syncTo(t *testing.T, done int64, lost ...Span) {
 	}
 }
 
-func TestRejectedMessageIsVoided(t *testing.T) {
+func TestSendAbandonsMessageThatStoreRejects(t *testing.T) {
 	s, d := newChat(&pickyStore{Memory: NewMemory(), refusal: ErrRejected})
 	send(t, s, draft("c", 1))
 	for range 2 {
@@ -77,7 +77,7 @@ func TestRejectedMessageIsVoided(t *testing.T) {
 	d.want(t, "c", 1, 3)
 }
 
-func TestStuckDraftDelaysNothingElseAndCanBeAbandoned(t *testing.T) {
+func TestUnstorableDraftDoesNotBlockOthersAndCanBeAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &pickyStore{Memory: NewMemory(), refusal: errors.New("syntax error")}
 		store.Lose = func(m Message) bool { return m.Seq == 3 }

@@ -177,19 +177,19 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			if tail && from < hole.From {
 				break
 			}
-			missing = append(missing, c.issued(Span{from, hole.From - 1})...)
+			missing = append(missing, c.classifyIssued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
 			// A message without a gap before it proves that the preceding number was issued, even
 			// if that number lies in a recorded gap.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
-				missing = append(missing, c.issued(Span{hole.To, hole.To})...)
+				missing = append(missing, c.classifyIssued(Span{hole.To, hole.To})...)
 				continue
 			}
 			c.fill(hole, Declared)
 		}
 		if !tail {
-			missing = append(missing, c.issued(Span{from, open.To})...)
+			missing = append(missing, c.classifyIssued(Span{from, open.To})...)
 		}
 	}
 	return missing
@@ -197,7 +197,7 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 
 // classifyIssued marks numbers that were issued but have no message as Stray or Missing, and
 // returns the Missing ones.
-func (c *Chain) issued(s Span) (missing []Span) {
+func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	for s.Len() > 0 {
 		// Find the longest prefix of s in which all numbers have the same classification.
 		part, why := s, Missing

@@ -135,7 +135,7 @@ func TestResumeFinishesDraftOfDeadProcess(t *testing.T) {
 }
 
 // The first attempt's reply is lost, and then a machine loss clears the deduplication cache.
-func TestStrayNumberIsNotReportedAsMissing(t *testing.T) {
+func TestNumberUnusedAfterLostReplyIsNotReportedAsLostMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}
@@ -176,7 +176,7 @@ func msgOf(conv string, seq int64) Message {
 	return m
 }
 
-func TestDeviceReportsLostMessageButNotGap(t *testing.T) {
+func TestSyncReportsLostMessageButIgnoresCounterGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		store.Lose = func(m Message) bool { return m.Seq == 3 }

@@ -44,7 +44,7 @@ func checkOutput(t *testing.T, out string, number int) {
 	}
 }
 
-func TestShippedClients(t *testing.T) {
+func TestBundledKitexClientsCanCallCluster(t *testing.T) {
 	testenv.Slow(t)
 	c := startCluster(t)
 	addr := c.Endpoints().RPC
@@ -81,7 +81,7 @@ func TestShippedClients(t *testing.T) {
 	checkOutput(t, out.String(), 2)
 }
 
-func TestClientsGeneratedInAnotherModule(t *testing.T) {
+func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("builds the generator and a program")

@@ -337,7 +337,7 @@ func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 	must(t, p.Allocs[owner].RemoveArena())
 }
 
-func TestExample(t *testing.T) {
+func TestExampleProgramRunsOnSQLiteAndPostgreSQL(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "example")
 	if out, err := exec.Command("go", "build", "-o", program, "./example").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

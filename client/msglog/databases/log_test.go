@@ -197,7 +197,7 @@ var cases = map[string]func(room){
 	},
 }
 
-func TestLog(t *testing.T) {
+func TestLogCasesPassOnEveryDatabase(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, d database) {
 		r := room{t, d.open(t), msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}}
 		for range 2 {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestRunVerifiesADriver(t *testing.T) {
+func TestRunFailsIfDriverRepeatsOrSkipsNumbers(t *testing.T) {
 	for step, valid := range map[uint64]bool{0: false, 1: true, 2: false} {
 		ctx, cancel := context.WithCancel(t.Context())
 		counters, calls := map[string]uint64{}, int64(0)
@@ -25,7 +25,7 @@ func TestRunVerifiesADriver(t *testing.T) {
 	}
 }
 
-func TestUniqueDrawsEveryKeyOnce(t *testing.T) {
+func TestUniqueDistributionChoosesEveryKeyOnce(t *testing.T) {
 	c := &config{dist: distUnique, keys: 1000, callers: 8}
 	draws := make([]int, c.keys)
 	for caller := range c.callers {

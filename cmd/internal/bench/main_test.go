@@ -61,7 +61,7 @@ func TestUnreachableServerExitsWithStatusOneAndHint(t *testing.T) {
 	}
 }
 
-func TestEveryTargetAndModeAgainstARealCluster(t *testing.T) {
+func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 	testenv.Long(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 	rpc, redis, web := c.Endpoints().RPC, c.Endpoints().Redis, c.Endpoints().HTTP
@@ -137,7 +137,7 @@ func TestJSONReportHasAllStableFields(t *testing.T) {
 	}
 }
 
-func TestDurationAndThousandsFormatting(t *testing.T) {
+func TestDurationsAreRoundedAndLargeNumbersGrouped(t *testing.T) {
 	for ns, want := range map[int64]string{7: "7ns", 1234: "1.23µs", 45678: "45.7µs", 12345678: "12.3ms", 1234567890: "1.23s"} {
 		if got := duration(ns); got != want {
 			t.Errorf("%d ns: %s, want %s", ns, got, want)

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestExitCodesAndMessages(t *testing.T) {
+func TestErrorsMapToExitCodesAndStderrMessages(t *testing.T) {
 	root := func() *cobra.Command {
 		r := &cobra.Command{Use: "prog"}
 		r.AddCommand(

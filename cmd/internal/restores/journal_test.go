@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestJournalListsOnlyTheRestoresThatABackupMissed(t *testing.T) {
+func TestJournalListsOnlyRestoresMadeAfterTheBackup(t *testing.T) {
 	paths := []string{filepath.Join(t.TempDir(), "b.s1"), filepath.Join(t.TempDir(), "b.s2")}
 	j, err := ReadJournal(paths)
 	if err != nil {

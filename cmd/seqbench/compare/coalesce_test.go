@@ -30,7 +30,7 @@ func TestCoalescedCallersGetTheirOwnNumbers(t *testing.T) {
 	wg.Wait()
 }
 
-func TestSplitDuplicates(t *testing.T) {
+func TestDuplicateNamesAreSplitIntoSeparateGroups(t *testing.T) {
 	got := splitDuplicates([]string{"a", "b", "a", "c", "a", "b"})
 	if want := [][]int{{0, 1, 3}, {2, 5}, {4}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)

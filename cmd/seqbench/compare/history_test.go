@@ -12,7 +12,7 @@ func received(numbers ...uint64) (calls []call) {
 	return calls
 }
 
-func TestRepeatsAndSkips(t *testing.T) {
+func TestHistoryCountsRepeatedAndSkippedNumbers(t *testing.T) {
 	for name, c := range map[string]struct {
 		calls    []call
 		declared []span
@@ -32,7 +32,7 @@ func TestRepeatsAndSkips(t *testing.T) {
 	}
 }
 
-func TestOutageLastsUntilTheSameNameSucceeds(t *testing.T) {
+func TestOutageEndsAtNextSuccessfulCallForSameKey(t *testing.T) {
 	const s = time.Second
 	h := history{calls: map[string][]call{
 		"down": {{0, s, 1, false}, {2 * s, 3 * s, 0, true}, {4 * s, 5 * s, 0, true}, {6 * s, 7 * s, 2, false}, {20 * s, 21 * s, 3, false}},

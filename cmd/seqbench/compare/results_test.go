@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-func TestSpread(t *testing.T) {
+func TestSpreadOfReturnsMinimumMedianAndMaximum(t *testing.T) {
 	for want, values := range map[spread][]float64{{}: nil, {7, 7, 7}: {7}, {1, 2, 90}: {90, 1, 2}, {1, 3, 90}: {4, 90, 1, 2}} {
 		if got := spreadOf(values, func(x float64) float64 { return x }); got != want {
 			t.Errorf("%v: got %v, want %v", values, got, want)
@@ -19,7 +19,7 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-func TestFigure(t *testing.T) {
+func TestReportedNumbersAreRoundedToThreeDigits(t *testing.T) {
 	for x, want := range map[float64]string{0: "0.0", 1.26: "1.3", 99.96: "100", 1004: "1,000", 208_499: "208,000", 1_055_001: "1,060,000"} {
 		if got := figure(x); got != want {
 			t.Errorf("%v: got %s, want %s", x, got, want)
@@ -27,7 +27,7 @@ func TestFigure(t *testing.T) {
 	}
 }
 
-func TestReportHasMediansTotalsAndOmissions(t *testing.T) {
+func TestReportShowsMediansAndTotalsAndFlagsMissingRounds(t *testing.T) {
 	r := newResults(&options{systems: []string{"etcd"}, workloads: workloadNames(), rounds: 3})
 	s := r.Systems[0]
 	for _, rate := range []float64{9000, 2000, 1000} {

@@ -30,7 +30,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
 				Lasts: true, Repeatable: adminrpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
 				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
-			}, d.handOverKeys)
+			}, d.follow)
 			if err != nil {
 				return err
 			}
@@ -62,7 +62,7 @@ func (d *drain) total() answers.Drained {
 	return answers.Drained{Node: d.node, Moved: d.before.Moved + d.last.Moved, MS: d.before.MS + d.last.MS, Lost: d.before.Lost + d.last.Lost}
 }
 
-func (d *drain) handOverKeys(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
+func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 	d.before, d.last = d.total(), answers.Drained{}
 	// The goroutine sets the next two variables before it closes the channel, so they are safe to
 	// read once the channel is closed.

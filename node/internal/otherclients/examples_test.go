@@ -109,7 +109,7 @@ func TestExamplesSurviveNodeFailure(t *testing.T) {
 	}
 }
 
-func TestExamplesUseTLSAndKeepLargeNumbers(t *testing.T) {
+func TestExampleClientsUseTLSAndDoNotRoundLargeNumbers(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	commands, ca := examples(t), certstest.New(t, "prod")

@@ -31,7 +31,7 @@ func logOf(t *testing.T, dir string, n uint64) *Log {
 	return log
 }
 
-func TestCrashInsideDeleteRange(t *testing.T) {
+func TestDeletedEntriesStayDeletedAfterCrashInDeleteRange(t *testing.T) {
 	for name, c := range map[string]struct {
 		gone indexRange
 		left []uint64
@@ -70,7 +70,7 @@ func TestCrashInsideDeleteRange(t *testing.T) {
 	}
 }
 
-func TestLostEntryIsCorruptionNotCompaction(t *testing.T) {
+func TestMissingLogEntryIsReportedAsCorruption(t *testing.T) {
 	dir := t.TempDir()
 	log := logOf(t, dir, 1000)
 	must(t, log.db.DeleteRange(1, 1))
@@ -83,7 +83,7 @@ func TestLostEntryIsCorruptionNotCompaction(t *testing.T) {
 	}
 }
 
-func TestGoldenLogFile(t *testing.T) {
+func TestGoldenLogFileFormatIsUnchanged(t *testing.T) {
 	log := logOf(t, t.TempDir(), 2)
 	log.NoteCommitted(2)
 	must(t, log.SetUint64([]byte("CurrentTerm"), 2))

@@ -64,7 +64,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 	})
 }
 
-func TestRoundsKeepOrderAndLimits(t *testing.T) {
+func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rounds []string
 		c := New(echo(func(round []Batch) {
@@ -87,7 +87,7 @@ func TestRoundsKeepOrderAndLimits(t *testing.T) {
 	})
 }
 
-func TestFailedCommitReachesItsBatches(t *testing.T) {
+func TestCommitErrorIsReportedToEveryBatch(t *testing.T) {
 	lost, got := errors.New("leadership lost"), make(chan error, 2)
 	c := New(func([]Batch) ([]state.Reply, error) { return nil, lost }, limit(10, 10))
 	for range 2 {

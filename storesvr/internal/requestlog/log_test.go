@@ -93,7 +93,7 @@ func TestFullLogShortensRetentionAndStopsGrowing(t *testing.T) {
 	}
 }
 
-func TestClonesAreIndependent(t *testing.T) {
+func TestClonedLogIsIndependentOfOriginal(t *testing.T) {
 	var l Log
 	fill(&l, 10)
 	clone := l.Clone()

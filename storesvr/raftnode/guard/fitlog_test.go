@@ -48,7 +48,7 @@ func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 	return terms
 }
 
-func TestFitReconcilesLogWithInstalledSnapshot(t *testing.T) {
+func TestLogIsMadeConsistentWithInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// The Raft terms of the log entries from index 10 on, before and after the call, with 0 for

@@ -35,7 +35,7 @@ func TestDeleteRangeRejectsTruncatingAppliedEntries(t *testing.T) {
 
 // After a crash, nothing is applied until a leader announces the commit index. Until then, only the
 // commit index persisted in the log prevents truncating committed entries.
-func TestWatermarkProtectsCommittedEntriesAfterCrash(t *testing.T) {
+func TestPersistedCommitIndexPreventsTruncationAfterCrash(t *testing.T) {
 	log := &durable.MemoryLog{InmemStore: raft.NewInmemStore()}
 	commit := uint64(0)
 	guard := func() *Log {

@@ -140,7 +140,7 @@ func decodeUnchecked[T any](b []byte) (v T, err error) {
 	return v, err
 }
 
-func TestGoldenEncodings(t *testing.T) {
+func TestGoldenCommandAndMetadataEncodingsAreUnchanged(t *testing.T) {
 	for version := 1; version <= state.MaxVersion; version++ {
 		g := golden.Open(t, fmt.Sprintf("version%d", version))
 		for _, c := range commands {
@@ -155,7 +155,7 @@ func TestGoldenEncodings(t *testing.T) {
 	}
 }
 
-func TestGoldenRecords(t *testing.T) {
+func TestGoldenRecordEncodingsAreUnchanged(t *testing.T) {
 	g := golden.Open(t, "records")
 	for _, c := range []struct {
 		name string
@@ -186,7 +186,7 @@ func bytesOf[T ~uint8](values ...T) (b []byte) {
 	return b
 }
 
-func TestGoldenEnumerations(t *testing.T) {
+func TestGoldenEnumValuesAreUnchanged(t *testing.T) {
 	g := golden.Open(t, "enumerations")
 	g.Check("Role", bytesOf(access.Read, access.Allocate, access.Operate, access.Admin))
 	g.Check("Kind", bytesOf(terms.KindUID, terms.KindName))
@@ -203,7 +203,7 @@ func TestGoldenEnumerations(t *testing.T) {
 }
 
 // If a key's encoding changed, its counter would restart at 1.
-func TestGoldenKeys(t *testing.T) {
+func TestGoldenKeyEncodingsAreUnchanged(t *testing.T) {
 	g := golden.Open(t, "keys")
 	uids, names := terms.Space{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 1 << 63}, terms.DefaultSpaces()[1]
 	for _, c := range []struct {

@@ -66,7 +66,7 @@ var equivalentFiles = []string{
 	"```\n| key | seq |\n|---|--:|\n| a | 1200 |\n| b | 7 |\n```\n",
 }
 
-func TestCommonLayoutsReadAlike(t *testing.T) {
+func TestCommonFileLayoutsYieldSameRows(t *testing.T) {
 	for _, text := range equivalentFiles {
 		expectRows(t, text, Options{}, "a=1200 b=7")
 	}
@@ -183,7 +183,7 @@ func TestAmbiguousInputErrorNamesLineAndResolvingFlag(t *testing.T) {
 	}
 }
 
-func TestInvalidInputIsNeverDropped(t *testing.T) {
+func TestInvalidRowsCauseErrorInsteadOfBeingSkipped(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "no data rows", "key,seq\n": "no data rows", "PK\x03\x04": "workbook",
 		"a,12OO\nb,1": "line 1", "user,NULL\nb,1": "line 1", "a,\nb,1": "line 1", "a\nb,1": "line 1", "a 5\nb,1": "line 1",
@@ -222,7 +222,7 @@ func TestOversizedRowIsRefusedWithoutReadingIt(t *testing.T) {
 	}
 }
 
-func TestKeyLists(t *testing.T) {
+func TestReaderParsesKeyListsWithoutNumbers(t *testing.T) {
 	expectRows(t, "\ufeffkey\r\na,b\n\n\" c\nd\"\n42.0\n", Options{KeysOnly: true}, "key=0 a,b=0  c\nd=0 42.0=0")
 	expectRows(t, "n\tid\n1\ta\n2\tid\n", Options{KeysOnly: true, KeyColumn: "id"}, "a=0 id=0")
 	expectRows(t, "a,1\nb,2\n", Options{KeysOnly: true, KeyColumn: "1"}, "a=0 b=0")
