@@ -44,8 +44,8 @@ func (c *checker) checkAvailable(k *keyOps) {
 	}
 }
 
-// effectsEnd returns the time until which calls are attributed to a fault: Options.Settle after the
-// fault ended, or the start of the next fault if that is earlier.
+// effectsEnd returns the time until which a fault is blamed for slow or failed calls. That is
+// Options.Settle after the fault ended, or the start of the next fault if that is earlier.
 func (c *checker) effectsEnd(f *history.Fault) int64 {
 	until := f.End + int64(c.o.Settle)
 	for _, g := range c.h.Faults {
@@ -68,8 +68,8 @@ func (c *checker) unserved(k *keyOps, f *history.Fault, w wait) {
 	}
 }
 
-// waits returns the intervals in which callers waited for the key, in time order. Of the intervals
-// that end with the same successful reply, only the longest is kept.
+// waits returns the intervals in which callers waited for the key, in time order. If several
+// intervals end at the same successful reply, only the longest is kept.
 func (c *checker) waits(k *keyOps) []wait {
 	var calls, successes []int
 	for _, i := range k.ops {

@@ -14,7 +14,8 @@ type Options struct {
 	// Step is the largest reservation step in use; 0 means History.Step, or 10,000 if that is
 	// unset.
 	Step int64
-	// Settle is how long after a fault ends its effects are still attributed to it; 0 means 3 s.
+	// Settle is how long after a fault has ended it is still blamed for slow or failed calls; 0
+	// means 3 s.
 	Settle time.Duration
 	// Limits is the longest time that a key may be unavailable, by fault name. A fault without an
 	// entry has no limit.
@@ -57,11 +58,10 @@ func Check(h *history.History, o Options) *Report {
 
 type keyOps struct {
 	key  string
-	ops  []int // indices into History.Ops
+	ops  []int
 	gaps []history.Gap
 }
 
-// byKey splits the history by key, sorted so that reports are deterministic.
 func byKey(h *history.History) []*keyOps {
 	m := map[string]*keyOps{}
 	var all []*keyOps

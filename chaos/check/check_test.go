@@ -286,7 +286,7 @@ func TestUnavailabilityIsMeasuredPerFaultAndLimited(t *testing.T) {
 	failed("a", 990, 1100)
 	failed("a", 1200, 1300)
 	ok("a", 1400, 1690, 2) // 700 ms after the first failed call
-	ok("a", 3001, 5001, 3) // counts toward the lose-alloc fault, not the earlier kill
+	ok("a", 3001, 5001, 3)
 	ok("a", 20_005, 20_015, 4)
 	ok("b", 900, 901, 1) // key b gets no calls during the faults
 	ok("b", 9_000, 9_001, 2)

@@ -8,11 +8,12 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// checkExact verifies that the requests for a key in an exact space got the numbers 1..n, with one
-// result per request ID. Any recorded gap is a violation, and so is a second result after an ID was
-// evicted. Results without a request ID are ignored, so their numbers count as missing.
+// checkExact verifies that a key in an exact (gapless) space issued the numbers 1..n, with one
+// result per request ID. The key must have no recorded gaps. Results without a request ID are
+// ignored, so their numbers count as missing.
 func (c *checker) checkExact(k *keyOps) {
-	// A restore margin, which an operator adds after data loss, creates gaps on purpose.
+	// Skip the check if an operator increased all counters after data loss, which skips numbers on
+	// purpose.
 	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {
 		return
 	}

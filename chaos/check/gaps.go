@@ -8,17 +8,19 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// missingRange is a run of numbers that no client received and no gap declares.
+// missingRange is a run of numbers that no client received and that the service did not report as a
+// gap.
 type missingRange struct {
 	from, to int64
 	// The before field is the index of the first result above the range.
 	before int
-	// tail is set if only reads follow the range, so no allocation has had a chance to declare it
-	// as a gap.
+	// tail is set if no allocation follows the range. Only allocations report gaps, so the range
+	// may be a gap that is not reported yet.
 	tail bool
 }
 
-// checkGaps accounts for every number below the highest one observed (G3).
+// checkGaps verifies that every number below the highest one observed went to a client, lies in a
+// reported gap, or may have gone to a call with an unknown outcome (G3).
 func (c *checker) checkGaps(l *numberLine) {
 	c.checkAnnounced(l)
 	pieces := c.missing(l)
@@ -34,8 +36,8 @@ func (c *checker) checkGaps(l *numberLine) {
 		}
 		it := &l.items[p.before]
 		if p.tail {
-			// After a machine loss, a read may return the end of the lost owner's reserved range.
-			// Only the next allocation declares that gap.
+			// After a machine loss, a read may return the last number that the lost machine had
+			// reserved. The skipped numbers are not reported as a gap until the next allocation.
 			tail += p.to - p.from + 1
 			if c.lossesBetween(l, 0, it.ret) > 0 && tail <= c.lossAllowed(l, it.ret) {
 				continue
@@ -50,13 +52,13 @@ func (c *checker) checkGaps(l *numberLine) {
 	}
 }
 
-// checkAnnounced reports allocations that directly follow a gap without declaring it, unless a
-// client is known to have received the gap's last number.
+// checkAnnounced verifies that the first allocation after each gap reported that gap. No report is
+// required if a client received the gap's last number, because the sequence is then unbroken.
 func (c *checker) checkAnnounced(l *numberLine) {
 	if len(l.gaps) == 0 {
 		return
 	}
-	high := int64(0) // the highest number known to be received
+	high := int64(0)
 	for i := range l.items {
 		it := &l.items[i]
 		if it.read {
@@ -69,10 +71,12 @@ func (c *checker) checkAnnounced(l *numberLine) {
 	}
 }
 
-// declaredLater reports whether a gap may have been created only after the allocation that follows
-// it had returned. This happens when the stores are rolled back, and then record numbers that were
-// already issued as a gap. The gap's numbers above the high parameter, which no client received,
-// must be explained by calls with unknown outcomes.
+// declaredLater reports whether a gap may have been recorded only after the next allocation had
+// returned, so that the allocation could not report it. A rollback of the stores can cause this: it
+// records numbers that were already issued as a gap.
+//
+// The high parameter is the highest number that a client received before that allocation. Calls
+// with unknown outcomes must account for the gap's numbers above it.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -87,8 +91,6 @@ func (l *numberLine) gapEndingAt(at int64) (declaredGap, bool) {
 	return l.gaps[i], true
 }
 
-// missing returns, in ascending order, the ranges of numbers that no client received and no gap
-// explains.
 func (c *checker) missing(l *numberLine) []missingRange {
 	lastAlloc := -1
 	for i := range l.items {
@@ -110,11 +112,12 @@ func (c *checker) missing(l *numberLine) []missingRange {
 	return out
 }
 
-// outsideGaps returns the ranges that no gap explains, starting at the from parameter and ending
-// just below the given result.
+// outsideGaps takes the numbers between the from parameter and the given result, and returns those
+// that lie in no reported gap.
 //
-// A gap that contains the result normally explains nothing below it: the result was issued before
-// the loss, when numbers were still contiguous. The exception is a gap that covers several losses.
+// A gap that contains the result itself is ignored. The result was issued before the machine loss
+// that caused the gap, so no number below it should be missing. Such a gap does count if it may
+// stem from several machine losses.
 func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
 	var out []declaredGap
 	to := it.below()
@@ -135,11 +138,11 @@ func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap
 	return append(out, declaredGap{from: from, to: to})
 }
 
-// spansSeveralLosses reports whether a gap that contains the given result may cover more than one
-// machine loss. That is the case if:
-//   - the gap is longer than one reservation step; or
-//   - the result was returned between two losses, and no client had been told of the first gap. The
-//     result is then a read, or an allocation that follows a lost reply.
+// spansSeveralLosses reports whether a gap that contains the given result may stem from more than
+// one machine loss. Either of these conditions suffices:
+//   - The gap is longer than one reserved range.
+//   - The result was returned between two machine losses, and the first loss may have gone
+//     unreported. That is possible if the result is a read, or if an earlier reply was lost.
 func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasGap && l.unknownBefore(it)) &&
@@ -153,23 +156,24 @@ func (l *numberLine) unknownBefore(it *item) bool {
 // searchSteps limits the search for calls that explain the missing numbers.
 const searchSteps = 100_000
 
-// filler decides whether calls with unknown outcomes can account exactly for the ranges of missing
-// numbers. Each call consumed all the numbers it requested or none, and can explain a range only if
-// it started before that range's deadline.
+// filler decides whether calls with unknown outcomes could have consumed exactly the missing
+// numbers. Each such call consumed all the numbers it requested, or none.
 //
-// Higher ranges have later deadlines, so a call that is eligible for one range is eligible for all
-// higher ones. The search therefore only needs to count the calls of each size.
+// Each missing range has a deadline: only calls that started before it can have consumed the range.
+// Higher ranges have later deadlines, so a call that qualifies for one range qualifies for all
+// higher ones. The search therefore tracks only how many calls requested each count.
 type filler struct {
 	unknown []unknown
-	sizes   []int64 // the distinct counts that the calls requested, descending
+	sizes   []int64 // how many numbers the calls requested: distinct values, descending
 	pieces  []need
-	// unproven is set if the search hit its bound and the ranges were accepted without proof.
+	// unproven is set if the search reached searchSteps and accepted the missing numbers without
+	// explaining them.
 	unproven bool
 }
 
 type need struct {
 	length   int64
-	eligible []int64 // for each requested count, how many calls started before the deadline
+	eligible []int64
 }
 
 func newFiller(u []unknown) *filler {
@@ -226,7 +230,7 @@ func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	size := f.sizes[s]
 	most := min(f.pieces[p].eligible[s]-used[s], left/size)
 	least := int64(0)
-	if s+1 == len(f.sizes) { // calls of the smallest size must cover the remainder exactly
+	if s+1 == len(f.sizes) {
 		if left%size != 0 || left/size > most {
 			return false
 		}

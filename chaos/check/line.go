@@ -12,11 +12,11 @@ import (
 // numberLine holds the results for one key, ordered by number.
 type numberLine struct {
 	key string
-	// items are the successful allocations and reads, ordered by number. An allocation precedes the
-	// reads of its last number.
+	// The items field holds the successful allocations and reads, ordered by number. If an
+	// allocation and a read end at the same number, the allocation comes first.
 	items []item
-	// deadline[i] is the earliest return time in items[i:]. Any operation ordered before items[i]
-	// must have been called before that time.
+	// deadline[i] is the earliest return time in items[i:]. An operation that got a lower number
+	// than items[i] must have started before that time.
 	deadline []int64
 	// The unknown field lists the operations that may have consumed numbers without returning them.
 	unknown []unknown
@@ -35,8 +35,7 @@ type item struct {
 	hasGap    bool
 }
 
-// below returns the highest number that must already have been consumed when this operation took
-// effect.
+// The below method returns the key's counter at the moment before this operation took effect.
 func (it *item) below() int64 {
 	if it.read {
 		return it.hi
@@ -54,23 +53,24 @@ type unknown struct {
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type declaredGap struct {
 	from, to int64
-	// declared is the time at which a reply first reported the gap. It is the constant forever if
-	// the gap appears only in History.Ledger.
+	// The declared field is the time at which a reply first reported the gap. It is math.MaxInt64
+	// if no reply did, and the gap was only read from the cluster after the run.
 	declared int64
-	// lossless is set if an operator's advance caused the gap, so it does not count as a loss.
+	// lossless is set if an operator created the gap by advancing the counter. Its numbers then do
+	// not count as lost.
 	lossless bool
-	// op is the index of the operation that declared the gap, or -1 if it appears only in
-	// History.Ledger.
+	// op is the index of the operation whose reply reported the gap, or -1 if no reply did.
 	op int
 }
 
-// line builds a key's numberLine. It reports malformed replies and merges the operations that share
-// a request ID.
+// The line method sorts a key's results by number. It reports malformed replies and merges the
+// operations that share a request ID.
 func (c *checker) line(k *keyOps) *numberLine {
 	l := &numberLine{key: k.key}
 	var requests map[history.RequestID][]int
-	// refused holds the time of each request ID's first failed call. A delayed duplicate of that
-	// call may still be executed later, and be the request's only allocation.
+	// The refused map holds the time of each request ID's first failed call. The time matters
+	// because the network may have duplicated that call, and the duplicate may have allocated the
+	// numbers.
 	refused := map[history.RequestID]int64{}
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]
@@ -147,7 +147,6 @@ func readsLast(a, b item) int {
 	return -1
 }
 
-// malformed returns why a reply is invalid on its own, or "" if it is valid.
 func malformed(o *history.Op) string {
 	if o.Kind == history.Current {
 		if o.Value < 0 {
@@ -172,7 +171,6 @@ func malformed(o *history.Op) string {
 	return ""
 }
 
-// distinct merges duplicate declarations of a gap, and sorts the gaps by last number.
 func distinct(hs []declaredGap) []declaredGap {
 	slices.SortFunc(hs, func(a, b declaredGap) int {
 		return cmp.Or(cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from), cmp.Compare(a.declared, b.declared))

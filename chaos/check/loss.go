@@ -6,12 +6,11 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// lossAllowed returns how many numbers the key may have lost in gaps declared by the given time
-// (G4; see docs/operate/steps.md). It is the sum of:
-//   - for each earlier loss, one step plus the largest count among the calls that were waiting for
-//     a reservation or had given up waiting;
-//   - the counts of calls with unknown outcomes;
-//   - the restore margins.
+// lossAllowed returns how many numbers the key may have skipped in the gaps reported by the given
+// time (G4; see docs/operate/steps.md). It is the sum of:
+//   - for each earlier machine loss, one reservation step plus the result of largestWaiting;
+//   - the numbers requested by calls with unknown outcomes;
+//   - the amounts that operators added to all counters after data loss.
 func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	allowed := int64(0)
 	for i := range c.h.Faults {
@@ -27,8 +26,8 @@ func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	return allowed
 }
 
-// largestWaiting returns the largest count requested by a call that may have enlarged the lost
-// owner's reservation: a call that was in flight during the fault, or one that failed.
+// largestWaiting returns the most numbers requested by one call that failed or was in flight during
+// the fault. The lost machine may have reserved those numbers on top of its usual range.
 func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {
@@ -46,11 +45,11 @@ func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64
 	return n
 }
 
-// checkLoss counts the numbers in declared gaps that no client received, and compares the total
-// with lossAllowed. A planned operation allows no loss.
+// checkLoss verifies that a key lost no more numbers than lossAllowed permits. A number is lost if
+// it lies in a reported gap and no client received it.
 func (c *checker) checkLoss(l *numberLine) {
 	total := int64(0)
-	done := int64(0) // the highest number already counted
+	done := int64(0)
 	i := 0
 	for _, h := range l.gaps {
 		c.r.DeclaredGaps++

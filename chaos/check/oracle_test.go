@@ -19,10 +19,9 @@ type oracle struct {
 	open []*oracleOp
 	h    history.History
 	ids  int
-	// reportsSince makes replies to requests with an ID include WindowSince.
+	// reportsSince makes replies state when the deduplication cache started (WindowSince).
 	reportsSince bool
-	// finished holds the keys that have had their final allocation.
-	finished map[string]bool
+	finished     map[string]bool
 }
 
 type oracleKey struct {
@@ -30,11 +29,11 @@ type oracleKey struct {
 	// holeFrom..holeTo is a gap not yet reported to a caller. holeTo is 0 if there is none.
 	holeFrom, holeTo int64
 	window           map[history.RequestID]history.Op
-	since            int64 // the cache holds every request ID since this time
+	since            int64 // when the deduplication cache was last emptied
 }
 
 type oracleOp struct {
-	op      int // index into h.Ops
+	op      int
 	applied bool
 	answer  history.Op
 }
@@ -48,7 +47,8 @@ type oracleParams struct {
 	ledger          bool
 }
 
-// tick advances the clock by more than the precision of WindowSince.
+// tick advances the clock by 10 ms, so that events stay distinguishable at the millisecond
+// precision of WindowSince.
 func (o *oracle) tick() int64 { o.now += 10 * millisecond; return o.now }
 
 func generate(t *rapid.T, p oracleParams) *history.History {
@@ -75,8 +75,8 @@ func generate(t *rapid.T, p oracleParams) *history.History {
 	return &o.h
 }
 
-// finish allocates once from each key after all other calls, as the harness does. This declares the
-// remaining gaps and shows that the service has recovered.
+// finish allocates once from each key after all other calls, as load.Finish does. The replies
+// report any remaining gaps.
 func (o *oracle) finish() {
 	for i := range o.h.Ops {
 		key := o.h.Ops[i].Key
@@ -213,8 +213,8 @@ func (o *oracle) answer() {
 	}
 }
 
-// reserveFor sometimes simulates a reservation made for a call that then allocates nothing. The
-// key's bound grows by the requested count plus up to one step.
+// reserveFor randomly reserves a range for a call that never receives it. The key's reserved range
+// grows by the requested count plus up to one step.
 func (o *oracle) reserveFor(op *history.Op) {
 	k := o.key(op.Key)
 	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
@@ -234,7 +234,7 @@ func (o *oracle) lose() {
 	op := &o.h.Ops[x.op]
 	op.Return, op.Err = o.tick(), "unknown_result"
 	if !applied && op.Kind == history.Alloc && rapid.Bool().Draw(o.t, "later") {
-		o.apply() // applies this or another pending operation
+		o.apply()
 	}
 	o.close(x)
 }

@@ -24,11 +24,10 @@ func (c *checker) checkDuplicates(l *numberLine) {
 	}
 }
 
-// checkOrder reports pairs of operations whose numbers contradict real-time order (G2). The order
-// by number is total except for reads of the same number, so it suffices to check that no operation
-// was called after one with a higher number had returned.
+// checkOrder verifies that numbers increase in real time (G2): no operation may start after an
+// operation with a higher number has returned.
 func (c *checker) checkOrder(l *numberLine) {
-	later := -1 // of the results with higher numbers, the one that returned first
+	later := -1 // index of the higher-numbered result that returned first
 	lowest := int64(forever)
 	var lowestOp int
 	for end := len(l.items); end > 0; {
@@ -36,7 +35,7 @@ func (c *checker) checkOrder(l *numberLine) {
 		for begin > 0 && l.items[begin-1].hi == l.items[begin].hi {
 			begin--
 		}
-		reads := -1 // of the reads of this number, the one that returned first
+		reads := -1 // index of the read of this number that returned first
 		for i := begin; i < end; i++ {
 			it := &l.items[i]
 			if !it.read {
@@ -71,8 +70,8 @@ func earlier(l *numberLine, i, j int) int {
 	return i
 }
 
-// inOrder reports a violation if items[i] was called after items[above], which has a higher number,
-// had returned.
+// inOrder reports a violation if items[i] started after a result with a higher number,
+// items[above], had returned.
 func (c *checker) inOrder(l *numberLine, i, above int) {
 	if above < 0 || l.items[above].ret >= l.items[i].call {
 		return

@@ -14,11 +14,10 @@ import (
 // counter is the state of porcupine's model of one key.
 type counter struct {
 	at int64
-	// known is set if a client received the counter's current value.
+	// The known field is set if a client received the counter's current value.
 	known bool
 }
 
-// model expresses this package's specification as a Porcupine state machine.
 func model(holes []declaredGap) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return counter{known: true} },
@@ -113,7 +112,7 @@ func TestCheckerAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
-		h.Faults = nil // the Porcupine model does not allow for gaps that are not yet declared
+		h.Faults = nil // make the checker as strict as Porcupine, which rejects unreported gaps
 		for range rapid.IntRange(0, 2).Draw(t, "changes") {
 			change(t, h)
 		}

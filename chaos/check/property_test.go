@@ -45,7 +45,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 		},
 		{
 			name: "two answers exchanged", params: everything,
-			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // the violation's kind depends on which two operations are compared first
+			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // which of these is reported depends on the comparison order
 		},
 		{
 			name: "a stale read", params: everything,
@@ -104,7 +104,6 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 	}
 }
 
-// choose draws one of the operations that satisfy fits, or returns nil if there is none.
 func choose(t *rapid.T, h *history.History, fits func(*history.Op) bool) *history.Op {
 	var c []*history.Op
 	for i := range h.Ops {
@@ -234,8 +233,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory finds a request that got two different results, and edits the second reply to claim
-// that the deduplication cache never lost an ID.
+// claimMemory makes a legitimate second result for a request ID illegitimate. It edits the reply to
+// claim that the server's deduplication cache never lost an ID.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {

@@ -9,9 +9,10 @@ import (
 )
 
 // joinRequest merges all operations with one request ID into a single allocation, which took effect
-// between the first call and the first reply. Two different results are allowed only if the
-// deduplication cache may have lost the ID in between (see mayHaveForgotten). The asked parameter
-// is the time of the ID's first failed call, or the constant forever if none failed.
+// between the first call and the first reply. Two different results are a violation, unless the
+// server's deduplication cache may have lost the ID in between.
+//
+// The asked parameter is the time of the ID's first failed call, or math.MaxInt64 if none failed.
 func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
@@ -27,9 +28,9 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 			end = forever
 		}
 	}
-	// Each time the deduplication cache was lost, a retry may have consumed numbers that no client
-	// saw. If a reply shows that the cache predates the first call, the cache was not lost before
-	// that reply.
+	// Count how often the deduplication cache may have lost this ID. After each loss, a retry may
+	// have consumed numbers that no client saw. Ignore machine losses that precede a reply whose
+	// cache is older than the request.
 	remembered, lost := call, 0
 	for _, i := range answered {
 		o := &c.h.Ops[i]
@@ -87,13 +88,12 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 // millisecond is the precision of WindowSince, in nanoseconds.
 const millisecond = 1_000_000
 
-// mayHaveForgotten reports whether a server may have lost the earlier result of a request before it
-// sent the given reply. The call parameter is the time of the request's first call. Of two
-// different results, pass the higher one, which was allocated later.
+// mayHaveForgotten reports whether the server may have lost a request ID between the request's
+// first call and the given reply. If the request has two different results, pass the reply with the
+// higher numbers.
 //
-// If the reply reports when its deduplication cache started, that time decides. Otherwise any
-// machine loss between the call and the reply counts, because clients do not know which node owned
-// the key.
+// If the reply states when the server's deduplication cache started, the ID may be lost only if the
+// cache started after the call. Otherwise the ID may be lost if any machine was lost in between.
 func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0
@@ -101,8 +101,6 @@ func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64
 	return cacheStartsAfter(answer, call)
 }
 
-// cacheStartsAfter reports whether, according to the reply, the server's deduplication cache may
-// have started after the given call time.
 func cacheStartsAfter(answer *history.Op, call int64) bool {
 	return answer.WindowSince != 0 && answer.WindowSince+millisecond > call
 }

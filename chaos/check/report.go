@@ -18,18 +18,18 @@ const (
 	Duplicate Kind = "duplicate"
 	// Replay means that one request ID got two different results (G1).
 	Replay Kind = "replay"
-	// Reorder means that an allocation got a lower number than one that returned before it was
-	// called (G2).
-	Reorder Kind = "reorder"
-	// StaleRead means that a read returned less than a number returned before the read was called
+	// Reorder means that an allocation started after another had returned, but got a lower number
 	// (G2).
+	Reorder Kind = "reorder"
+	// StaleRead means that a read missed a number that a client had received before the read
+	// started (G2).
 	StaleRead Kind = "stale read"
 	// FutureRead means that a read returned a number that was issued only later, or never (G2).
 	FutureRead Kind = "read from the future"
-	// TornRead means that a read returned a number from the middle of one allocation (G2).
+	// TornRead means that a read saw only part of a multi-number allocation (G2).
 	TornRead Kind = "torn read"
-	// Undeclared means that numbers are missing that neither a gap nor an operation with an unknown
-	// outcome explains (G3).
+	// Undeclared means that numbers were skipped without explanation: they lie in no reported gap,
+	// and no call with an unknown outcome can have consumed them (G3).
 	Undeclared Kind = "undeclared hole"
 	// Unannounced means that the first allocation after a recorded gap did not report the gap (G3).
 	Unannounced Kind = "unannounced hole"
@@ -90,7 +90,8 @@ type Report struct {
 	Skipped    []string       `json:"skipped"`
 	// Duplicates counts numbers issued twice and request IDs with two different results.
 	Duplicates int `json:"duplicates"`
-	// OrderViolations counts pairs out of real-time order, reads included.
+	// OrderViolations counts the pairs of operations, including reads, in which the later one got
+	// the lower number.
 	OrderViolations int `json:"order_violations"`
 	UndeclaredGaps  int `json:"undeclared_gaps"`
 	// DeclaredGaps counts the distinct declared gaps, and NumbersLost the numbers in them that no
@@ -102,22 +103,25 @@ type Report struct {
 
 	Keys      int `json:"keys"`
 	Allocated int `json:"allocated"`
-	// ExactKeys counts the keys that were checked for the numbers 1..n.
+	// ExactKeys counts the keys that were checked for a gapless sequence 1..n.
 	ExactKeys int `json:"exact_keys,omitempty"`
 	// Failed and Unknown count operations by outcome.
 	Failed  int `json:"failed"`
 	Unknown int `json:"unknown"`
-	// Excess, Outages and MalformedAnswers count the other violations.
+	// Excess counts violations of the limit on lost numbers, Outages those of availability, and
+	// MalformedAnswers the invalid replies.
 	Excess           int `json:"excess_losses"`
 	Outages          int `json:"outages"`
 	MalformedAnswers int `json:"malformed_answers"`
-	// Unproven counts keys whose missing numbers were accepted without a full search.
+	// Unproven counts the keys for which the checker gave up explaining missing numbers, and
+	// accepted them.
 	Unproven int `json:"unproven"`
 	// Violations holds the first Options.Keep violations, ordered by key.
 	Violations []Violation `json:"violations,omitempty"`
 	// Incomplete is set by seqchaos if nothing was violated but a requested fault was not injected.
 	Incomplete bool `json:"incomplete"`
-	// Simulation is the simulated part of a seqchaos run.
+	// Simulation holds the results of the faults that seqchaos ran in the simulator instead of on
+	// real processes.
 	Simulation *history.Simulation `json:"simulation,omitempty"`
 }
 
@@ -148,7 +152,6 @@ func (e *ViolationError) Error() string {
 	return b.String()
 }
 
-// add counts a violation, and stores it if fewer than keep are stored.
 func (r *Report) add(keep int, weight int, v Violation) {
 	v.Guarantee = v.Kind.Guarantee()
 	switch v.Guarantee {

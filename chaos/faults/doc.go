@@ -22,8 +22,8 @@ type Cluster interface {
 	// Leader returns the name of the leading store. LeaderOf does the same for the given Set.
 	Leader(context.Context) (string, error)
 	LeaderOf(ctx context.Context, set string) (string, error)
-	// Move migrates a designated half of the keys from one Set to another, and waits for the
-	// migration to end.
+	// Move migrates a fixed range, which holds half of the test's keys, from one Set to another. It
+	// waits for the migration to end.
 	Move(ctx context.Context, from, to string) error
 	// Kill ends a process with SIGKILL and waits until it is gone.
 	Kill(node string) error

@@ -19,8 +19,8 @@ type kind struct {
 	inject func(*run, string) error
 	// The sets field is true if the fault needs more than one Set.
 	sets bool
-	// skip is the reason reported when the fault is skipped because the Cluster does not implement
-	// Machines. It is empty if every Cluster supports the fault.
+	// skip is the message shown when the fault is skipped. It is empty for faults that every
+	// Cluster supports.
 	skip string
 }
 
@@ -91,11 +91,11 @@ func theLeader(r *run) (string, error) {
 	return r.c.Leader(r.ctx)
 }
 
-// migrationSource returns the Set that currently owns the migrating half of the keys.
+// migrationSource returns the Set that currently owns the key range that Cluster.Move migrates.
 func migrationSource(r *run) (string, error) { return r.c.Sets()[r.half], nil }
 
-// migrate moves the migrating half of the keys to another Set and leaves it there, so that later
-// faults find keys in more than one Set.
+// migrate moves half of the keys to another Set and leaves them there, so that later faults find
+// keys in more than one Set.
 func migrate(r *run, from string) error {
 	all := r.c.Sets()
 	to := (r.half + 1 + r.rng.IntN(len(all)-1)) % len(all)

@@ -31,7 +31,6 @@ func NeedsMachines(name string) bool {
 	return slices.ContainsFunc(kinds, func(k kind) bool { return k.name == name && k.skip == needsMachines })
 }
 
-// allocOrLeader alternates between picking an AllocSvr and picking a leader.
 func allocOrLeader(r *run) (string, error) {
 	if r.partitions++; r.partitions%2 == 1 {
 		return anAlloc(r)
@@ -39,7 +38,8 @@ func allocOrLeader(r *run) (string, error) {
 	return theLeader(r)
 }
 
-// aWritingStore picks a store of the first Set, which always has keys and therefore writes.
+// aWritingStore picks a store that is sure to write to its disk. It uses the first Set, which
+// always owns some keys.
 func aWritingStore(r *run) (string, error) {
 	stores, _ := r.machines.NodesOf(r.c.Sets()[0])
 	return pick(r.rng, stores)

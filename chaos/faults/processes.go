@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Processes adapts a cluster of processes to Cluster. ttl is the cluster's lease duration, and half
-// lists the ranges that Move migrates.
+// Processes implements Cluster for real processes. The ttl parameter is the cluster's lease
+// duration. The half parameter lists the key ranges that Cluster.Move migrates.
 func Processes(p *cluster.Processes, ttl time.Duration, half ...sets.Range) Cluster {
 	return processes{p, ttl, half}
 }

@@ -37,9 +37,9 @@ type run struct {
 	c            Cluster
 	rec          *history.Recorder
 	rng          *rand.Rand
-	// half is the index of the Set that owns the migrating half of the keys.
-	half int
-	// machines is nil unless the cluster implements the Machines interface.
+	// The half field is the index of the Set that currently owns the key range that Cluster.Move
+	// migrates.
+	half       int
 	machines   Machines
 	partitions int
 }

@@ -123,7 +123,6 @@ type reader struct {
 	keys map[string]string
 }
 
-// take parses one line and returns why it is invalid, or "" if it is valid.
 func (r *reader) take(b []byte) string {
 	if r.h == nil {
 		return r.takeHeader(b)

@@ -75,9 +75,9 @@ type Op struct {
 	HoleFrom int64 `json:"hole_from,omitempty"`
 	HoleTo   int64 `json:"hole_to,omitempty"`
 	Replayed bool  `json:"replayed,omitempty"`
-	// WindowSince is the timestamp since which the server's deduplication cache held all request
-	// IDs, or 0 if the reply did not report it. In a result passed to Log.Return, it is in Unix
-	// nanoseconds.
+	// WindowSince is the time at which the server's deduplication cache started recording request
+	// IDs, or 0 if the reply did not report it. Pass it to Log.Return in Unix nanoseconds;
+	// Log.Return converts it to a history timestamp.
 	WindowSince int64     `json:"window_since,omitempty"`
 	Request     RequestID `json:"request,omitzero"`
 	// Err is the kind of error, such as "busy", or empty on success.
@@ -119,9 +119,9 @@ type Fault struct {
 	// instantaneous fault such as a kill.
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
-	// Losses is how many owners may have lost their memory: 0 for a planned operation or a process
-	// crash, 1 for a machine loss or a pause longer than the lease. Each loss may skip up to one
-	// step per key (G4).
+	// Losses is how many AllocSvrs may have lost their in-memory counters. It is 1 for a machine
+	// loss or a pause longer than the lease, and 0 for a planned operation or a process crash. Each
+	// loss may skip one reserved range per key (G4).
 	Losses int `json:"losses,omitempty"`
 	// Keys lists the keys that may have lost numbers. Empty means any key.
 	Keys []string `json:"keys,omitempty"`
@@ -140,8 +140,8 @@ type Gap struct {
 	Cause string `json:"cause,omitempty"`
 }
 
-// CauseAdvance is the Gap.Cause of a gap created by an operator's advance. Such a gap does not
-// count as a loss.
+// CauseAdvance is the Gap.Cause of a gap that an operator created by advancing a counter. Its
+// numbers do not count as lost.
 const CauseAdvance = "advance"
 
 // History is the record of a whole run.
@@ -151,8 +151,8 @@ type History struct {
 	Step int64
 	// Skipped names the requested faults that could not be injected.
 	Skipped []string
-	// Exact names the spaces that were exact throughout the run. Their allocations have request
-	// IDs, and each was retried until it succeeded.
+	// Exact names the spaces that were in exact (gapless) mode throughout the run. Their
+	// allocations have request IDs, and each was retried until it succeeded.
 	Exact  []string
 	Ops    []Op
 	Faults []Fault
@@ -167,7 +167,8 @@ func InSpaces(spaces []string, key string) bool {
 	return slices.Contains(spaces, space)
 }
 
-// Simulation is the result of a simulated run, which checks its own operations.
+// Simulation summarizes a run in the simulator. The simulator has already checked the run's
+// operations.
 type Simulation struct {
 	Faults     map[string]int `json:"faults"`
 	Operations int            `json:"operations"`

@@ -22,10 +22,11 @@ type Recorder struct {
 // NewRecorder returns a Recorder whose clock starts now.
 func NewRecorder() *Recorder { return &Recorder{start: time.Now()} }
 
-// Exact names the spaces for History.Exact. It must be called before the clients start.
+// Exact records which spaces are in exact (gapless) mode. It must be called before the clients
+// start.
 func (r *Recorder) Exact(spaces ...string) { r.exact = spaces }
 
-// IsExact reports whether a key is in one of the spaces passed to Exact.
+// IsExact reports whether a key is in a space that Recorder.Exact has declared gapless.
 func (r *Recorder) IsExact(key string) bool { return InSpaces(r.exact, key) }
 
 // Stamp returns the nanoseconds since the start, adjusted to be greater than every earlier
@@ -72,7 +73,7 @@ func (r *Recorder) Add(f Fault) {
 	r.faults = append(r.faults, f)
 }
 
-// Ledger adds a key's recorded gaps, as read from the cluster.
+// Ledger adds to the history the gaps that the cluster has recorded for a key.
 func (r *Recorder) Ledger(gaps ...Gap) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -126,8 +127,8 @@ func (l *Log) Call(op Op) (id int) {
 	return len(l.ops) - 1
 }
 
-// Return records the end of an operation, and must be called just after the reply arrives. It uses
-// only the result fields of answer.
+// Return records the end of an operation, and must be called just after the reply arrives. It
+// copies only the result fields from the answer parameter.
 func (l *Log) Return(id int, answer Op) {
 	at := l.rec.Stamp()
 	l.mu.Lock()

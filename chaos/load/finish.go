@@ -15,10 +15,10 @@ const (
 	finishRetryDelay = 20 * time.Millisecond
 )
 
-// Finish completes a run after the faults have ended. It allocates once from each key, which
-// declares any trailing gap and shows that the service has recovered. It then reads the key and
-// adds its recorded gaps to the history. Failed calls are retried until the context is done. In
-// exact spaces, Finish first retries each unanswered request.
+// Finish completes a run after the faults have ended. It allocates once from each key, to show that
+// the service has recovered and to make it report any pending gap. It then reads the key and adds
+// its recorded gaps to the history. Failed calls are retried until the context is done. In exact
+// spaces, Finish first retries each unanswered request.
 func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Target) error {
 	open := unanswered(rec.History())
 	work := make(chan string)

@@ -147,7 +147,7 @@ func TestRunOnServiceThatSkipsNumbersFailsChecker(t *testing.T) {
 
 func TestConfiguredCallRateAppliesToEachClient(t *testing.T) {
 	h := run(t, newMemory(), Config{Keys: keys(1), Clients: 3, Rate: 10, Mix: Mix{Alloc: 1}}, 10*time.Second+time.Millisecond)
-	if n := len(h.Ops); n < 300 || n > 306 { // Finish adds a few calls
+	if n := len(h.Ops); n < 300 || n > 306 {
 		t.Fatalf("%d calls of 3 clients in 10 s at 10 a second", n)
 	}
 }

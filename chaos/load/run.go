@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// Mix holds the relative weights of the kinds of calls.
+// Mix holds the relative weights of the kinds of calls. The default is 12:2:1:3.
 type Mix struct{ Alloc, AllocN, AllocMany, Current int }
 
 // Config configures Run. A zero field takes its default.
@@ -26,11 +26,11 @@ type Config struct {
 	Rate float64
 	// Timeout limits each call. The default is 5 s.
 	Timeout time.Duration
-	Mix     Mix // default weights 12:2:1:3
-	// NMax is the largest count of an AllocN, and ManyMax the largest number of keys in an
-	// AllocMany.
-	NMax    uint32 // default 50
-	ManyMax int    // default 8
+	Mix     Mix
+	// NMax is the most numbers that one AllocN call requests (default 50). ManyMax is the most keys
+	// in one AllocMany call (default 8).
+	NMax    uint32
+	ManyMax int
 	// WithID is the fraction of allocations that have a request ID, and Repeat the fraction of
 	// those that are resent later.
 	WithID, Repeat float64
@@ -85,9 +85,10 @@ type worker struct {
 	target Target
 	rng    *rand.Rand
 	zipf   *rand.Zipf
-	// exact reports whether each allocation of a key needs a request ID.
+	// exact reports whether a key is in an exact space, where every allocation needs a request ID.
 	exact func(key string) bool
-	// sent holds up to sentMax requests with an ID, which may be resent.
+	// The sent field holds up to sentMax earlier requests that have an ID, so that the client can
+	// resend them.
 	sent []Request
 }
 
@@ -172,7 +173,6 @@ func (w *worker) distinctKeys() []string {
 	return keys
 }
 
-// request returns a new random request or, sometimes, an earlier request to resend.
 func (w *worker) request(nMax uint32) Request {
 	if len(w.sent) > 0 && w.rng.Float64() < w.cfg.WithID*w.cfg.Repeat {
 		return w.sent[w.rng.IntN(len(w.sent))]

@@ -26,7 +26,8 @@ type Bugs struct {
 	// ForgetSync makes the stores reply before their writes are synced. It applies only to
 	// power-loss runs.
 	ForgetSync bool
-	// LostIsNotSent reports a call to the client as not sent when its reply is lost.
+	// LostIsNotSent makes the transport wrongly tell the client that a request was never sent when
+	// its reply is lost.
 	LostIsNotSent bool
 	// AnyCluster makes clients accept numbers from whichever cluster is at an address.
 	AnyCluster bool
@@ -37,7 +38,7 @@ const (
 	clusterID   = "sim-cluster"
 )
 
-// Cluster is a whole cluster inside one bubble of simulated time.
+// Cluster is a simulated cluster. It runs inside a testing/synctest bubble, on simulated time.
 type Cluster struct {
 	evicted  atomic.Uint64
 	opt      Options
@@ -48,12 +49,12 @@ type Cluster struct {
 	begun    time.Time
 
 	drives int
-	// sets holds one or two Sets, of which the first keeps the directory. storeIDs lists the stores
-	// of all Sets, including spares that are not yet members.
+	// The sets field holds one or two Sets. The first Set stores the directory, which maps key
+	// ranges to Sets. storeIDs lists the stores of all Sets, including spares.
 	sets      []*simSet
 	storeIDs  []string
 	ownership *ownershipChecker // nil with one Set
-	owners    *owners           // nil in scripted scenarios, which do not check why an owner lost its sections
+	owners    *owners           // nil in scripted scenarios
 	mu        sync.Mutex
 	stores    map[string]*storeHost
 	allocs    map[string]*allocHost
@@ -68,7 +69,7 @@ type allocHost struct {
 	boot   int
 	proc   *network.Process
 	server *allocsvr.Server
-	// running is true from the start of the process until it begins to crash or stop.
+	// The running field is true from the start of the process until it begins to crash or stop.
 	running bool
 	ended   chan struct{}
 }
@@ -83,7 +84,7 @@ func closedChan() chan struct{} {
 func newCluster(opt Options) *Cluster {
 	size := 20_000
 	if opt.Crowd > 0 {
-		size = 2_000 // keep fewer events, because these runs have large messages
+		size = 2_000
 	}
 	events := journal.New(size)
 	rec := history.NewRecorder()
@@ -283,7 +284,6 @@ func (c *Cluster) flipBit(id string, at float64, bit int) {
 	}
 }
 
-// pageBytes is the page size. An arena's size is always a multiple of it.
 const pageBytes = 4096
 
 type allocStoreConn struct{ network.StoreConn }
@@ -292,20 +292,19 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 	return a.StoreConn.Session(ctx)
 }
 
-// skewedClock is a machine's clock. It runs at its own rate and may jump forward but never
-// backward, as CLOCK_BOOTTIME may across a suspend.
+// skewedClock is a machine's clock. It runs at its own rate, and may jump forward as CLOCK_BOOTTIME
+// does after a suspend. It never goes backward.
 type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
-	// The base field is the clock's reading at the simulated time in the since field. From there
-	// the clock advances at the given rate.
+	// The clock showed the value base at the simulated time stored in the since field.
 	base  time.Duration
 	since time.Duration
 	rate  float64
 }
 
-// driftMax keeps any two clocks' rates within what the lease margin (a tenth
-// of the TTL) allows: (1 − driftMax)/(1 + driftMax) > 0.9.
+// driftMax is the largest relative error of a clock's rate. Leases tolerate clocks that differ by
+// 10%, so (1 − driftMax)/(1 + driftMax) must exceed 0.9.
 const driftMax = 0.045
 
 func newSkewed(start time.Time, base time.Duration, rate float64) *skewedClock {

@@ -9,13 +9,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// ownershipChecker verifies that two Sets never hold a key at the same time. It makes two checks:
+// ownershipChecker verifies that two Sets never own a key at the same time. It makes two checks:
 //
-//   - After a store applies an entry, at most one Set may be authoritative for the key, which means
-//     that it owns the key and has not sealed it. Each Set is represented by the newest state that
-//     any of its stores has reached. A leader applies the entry that gives up a key before it
-//     replies, and the other Set acts only after that reply, so the order of observation cannot
-//     cause a false alarm.
+//   - After a store applies a log entry, at most one Set's newest state may claim the key. A Set
+//     that has sealed the key for migration (given it up) does not claim it. There are no false
+//     alarms, because the source Set applies the seal before the target Set can take over.
 //   - Every ownershipCheckInterval, at most one Set may have an AllocSvr that could issue a number
 //     for the key.
 type ownershipChecker struct {
@@ -24,11 +22,11 @@ type ownershipChecker struct {
 	keys  []terms.Key
 
 	mu        sync.Mutex
-	authority map[string]*setAuthority // keyed by Set name
+	authority map[string]*setAuthority
 }
 
-// setAuthority records which keys a Set owns and has not sealed for migration, as of the newest
-// state of its stores.
+// setAuthority records which keys a Set claims to own, as of the highest log index that its stores
+// have applied.
 type setAuthority struct {
 	index uint64
 	keys  []bool
@@ -53,7 +51,8 @@ func (w *ownershipChecker) addKey(key string) {
 	w.names, w.keys = append(w.names, key), append(w.keys, k)
 }
 
-// isAuthoritative reports whether a Set in the given state owns the key and has not sealed it.
+// isAuthoritative reports whether a Set owns the key and has not yet given it up (sealed it) in a
+// migration.
 func isAuthoritative(m *state.Meta, k terms.Key) bool {
 	if !sets.Has(m.Ranges, k.Space, k.Position()) {
 		return false

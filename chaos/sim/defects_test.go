@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// defect disables one safeguard. Random runs with the faults that the safeguard protects against
-// must then find a violation.
+// A defect is a test case that disables one safeguard. Random runs with the matching faults must
+// then find a violation.
 type defect struct {
 	name, want string
 	bugs       Bugs
@@ -44,12 +44,13 @@ var defects = []defect{
 	},
 }
 
-// disasterTraps are scripted scenarios, because these failures depend on exact timing.
+// disasterTraps are the scenarios for multi-machine failures that depend on exact timing, and so
+// need a script.
 var disasterTraps = []trap{
 	{
 		// The lease duration is reduced while an owner is partitioned, so that owner keeps serving
-		// under its old, longer lease. A newly elected leader must wait for the longer lease, which
-		// it can learn of only from the replicated state.
+		// under its old, longer lease. Then the leader crashes. The new leader must read the old
+		// duration from the replicated state, and wait that long.
 		name: "count with the shorter lease at once",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{ForgetLongLease: true}},
@@ -109,8 +110,6 @@ var disasterTraps = []trap{
 	},
 }
 
-// tryAlloc retries an allocation on a node until it succeeds or times out. A timeout is not an
-// error.
 func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		if _, err := p.alloc(node, uid, 5, 500*time.Millisecond); err == nil {

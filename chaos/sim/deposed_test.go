@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// A leader loses its quorum, and a majority of the stores then restart on stale disks. The deposed
-// leader must not replicate to them. If it did, it would later treat their up-to-date disks as
-// stale when those are put back, and no leader could be elected.
+// A leader loses its quorum, and most stores then restart from old copies of their disks. The
+// deposed leader must not replicate to them. If it did, it would mistake the old copies for current
+// data and later reject the original disks, so no leader could be elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{
@@ -25,7 +25,7 @@ func TestADeposedLeaderStopsReplicating(t *testing.T) {
 			p.expectLoss(node)
 			staleDisks := p.copyDrives(p.storeIDs)
 			p.mustAlloc(one, 5000, 10*time.Second)
-			time.Sleep(3 * time.Second) // every store learns its peers' generation tokens
+			time.Sleep(3 * time.Second) // let each store learn enough to recognize a peer's outdated disk
 
 			leader := p.leader()
 			majority := slices.DeleteFunc(slices.Clone(p.storeIDs), func(id string) bool { return id == leader })[:3]

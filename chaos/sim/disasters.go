@@ -17,9 +17,9 @@ import (
 // of them by itself: after data is lost or rolled back, a Set must not serve until an operator has
 // followed docs/operate/recovery.md. The simulator performs those steps and continues the run.
 
-// injectStaleArena restores an old copy of an AllocSvr's shared memory, sometimes after a reboot.
-// Only the leader that received the last heartbeats can detect the stale arena, so that leader must
-// stay alive.
+// injectStaleArena restarts an AllocSvr from an old copy of its shared memory, sometimes after a
+// reboot. The leader detects the old copy by comparing it with the node's last heartbeats. A new
+// leader could not, so no store may fail meanwhile.
 func injectStaleArena(x *nemesis) bool {
 	age, down := x.r.Between(x.c.opt.TTL, 2*x.c.opt.TTL), x.r.Between(10*time.Millisecond, time.Second)
 	reboot := x.r.Chance(0.4)
@@ -69,17 +69,17 @@ func injectLoseAllocs(x *nemesis) bool {
 	return true
 }
 
-// injectLoseDisks replaces some, but not all, of a Set's disks with empty disks or stale copies.
-// The affected stores may be configured with no peers, so that each bootstraps its own Set. A
-// minority catches up from the others, while a majority recovers only when its original disks are
-// put back.
+// injectLoseDisks replaces some, but not all, of a Set's disks with empty disks or old copies.
+// Sometimes it also removes the peers from those stores' configuration, so that each creates a Set
+// of its own. If a minority is affected, it catches up from the other stores. A majority recovers
+// only when its original disks are put back.
 func injectLoseDisks(x *nemesis) bool {
 	set := x.set()
 	first, n := x.r.Below(x.c.opt.Stores), 1+x.r.Below(x.c.opt.Stores-1)
 	old, alone := x.r.Chance(0.4), x.r.Chance(0.3)
 	age, d := x.r.Between(time.Second, 10*time.Second), x.r.Between(time.Second, 6*time.Second)
-	// Inject no other faults into the AllocSvrs meanwhile. The stores may report conflicting
-	// bootstrap IDs, and a restarted AllocSvr could not tell which is correct.
+	// Inject no other faults into the AllocSvrs meanwhile. The stores may have split into separate
+	// Sets, and a restarted AllocSvr could not tell which one is the original.
 	busy := slices.Concat(set.machines, set.allocs)
 	if !x.awaitQuiet(busy) {
 		return false
@@ -111,7 +111,8 @@ func injectLoseDisks(x *nemesis) bool {
 }
 
 // injectOldStores rolls all stores of a Set back to an earlier state. Only the AllocSvrs can detect
-// this. The Set closes, and is reopened above all issued numbers.
+// this. The Set then stops serving until the simulator reopens it with counters above all issued
+// numbers.
 func injectOldStores(x *nemesis) bool {
 	set := x.set()
 	age := x.r.Between(2*time.Second, 20*time.Second)
@@ -211,7 +212,7 @@ func injectRot(x *nemesis) bool {
 
 // awaitJoined waits until stores with empty or stale disks have caught up.
 func (x *nemesis) awaitJoined(ids []string) {
-	x.sleep(time.Second) // let stale replicas learn that they are stale
+	x.sleep(time.Second) // give the stores time to detect that their disks are outdated
 	for _, id := range ids {
 		for !x.c.joined(id) && x.sleep(50*time.Millisecond) {
 		}
@@ -226,7 +227,6 @@ func (c *Cluster) emptyDrives(ids []string) map[string]drive {
 	return all
 }
 
-// copyDrives copies the disks of stores while they are stopped.
 func (c *Cluster) copyDrives(ids []string) map[string]drive {
 	all := map[string]drive{}
 	for _, id := range ids {
@@ -275,10 +275,10 @@ func (c *Cluster) reopen(set *simSet) {
 	if !c.await(set, 3*c.opt.TTL, closed) {
 		return
 	}
-	// Wait for all leases to expire. A closed Set grants no new ones.
+	// Wait for all leases to expire. The Set grants no new ones until it is reopened.
 	time.Sleep(2 * c.opt.TTL)
-	// The margin must be at least 1. A margin of 0 changes no counter, so a key could repeat
-	// numbers from its last owner's reserved range.
+	// The margin is added to every counter, and must be at least 1. With 0, the counters would stay
+	// unchanged and issued numbers could repeat.
 	margin := c.issuedBeyond(set) + 1
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()
@@ -315,8 +315,8 @@ func (c *Cluster) inspect(set *simSet, f func(*state.State)) bool {
 	return node != nil && node.Inspect(func(_ uint64, st *state.State) { f(st) }) == nil
 }
 
-// issuedBeyond returns the largest amount by which a key's last issued number exceeds what its Set
-// has recorded.
+// issuedBeyond returns how far the stores lag behind the numbers actually issued, for the key that
+// lags most.
 func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 	last := c.monitor.last()
 	compare := func(st *state.State) {
@@ -331,7 +331,7 @@ func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 		}
 	}
 	for !c.inspect(set, compare) {
-		time.Sleep(20 * time.Millisecond) // wait for a leader
+		time.Sleep(20 * time.Millisecond)
 	}
 	return most
 }

@@ -38,7 +38,7 @@ func (d memoryDrive) copied() drive {
 	c := durable.MemoryStorage()
 	if err := errors.Join(copyVotes(c, d.Storage), copySnapshot(c, d.Storage), copyLog(c, d.Storage),
 		c.Identity.SaveIdentity(func(id *disk.Identity) { *id = d.Identity.Identity() })); err != nil {
-		panic(err) // in-memory storage cannot fail
+		panic(err)
 	}
 	return memoryDrive{c}
 }

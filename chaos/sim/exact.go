@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// exactSpace is the extra space of runs that set Options.ExactKeys. It stays exact for the whole
-// run.
+// exactSpace is an additional key space that stays in exact (gapless) mode for the whole run. It
+// exists only if Options.ExactKeys is set.
 var exactSpace = terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true}
 
-// withExact adds an exact space to a run, and a fault that switches the other spaces between
-// ordinary and exact.
+// withExact adds a gapless (exact) space to a run. It also enables a fault that turns exact mode on
+// and off in the other spaces.
 func (o Options) withExact() Options {
 	o.ExactKeys, o.snapshotEvery = 6, 3*time.Second
 	o.Faults["switch-space"] = 20
@@ -49,9 +49,8 @@ func (c *Cluster) putSpace(q *seqpb.SpaceAddRequest, stop <-chan struct{}) (done
 	return done
 }
 
-// injectSwitchSpace makes an ordinary space exact, or the reverse. It does not wait until the
-// owners have released their reserved ranges, so other faults and the next mode change can
-// interrupt the transition.
+// injectSwitchSpace turns a space's exact (gapless) mode on or off. It does not wait for the change
+// to complete, so other faults and the next mode change can interrupt it.
 func injectSwitchSpace(x *nemesis) bool {
 	i := x.r.Below(len(terms.DefaultSpaces()))
 	d := x.c.directory()

@@ -18,7 +18,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // rolling back the stores loses commits, so the numbers could not be checked for gaps
+			delete(opt.Faults, "old-stores") // a rollback loses commits, which makes gaps legitimate
 			rep := Run(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// replica is one store's state at the end of a run.
 type replica struct {
 	applied uint64
 	meta    state.Meta
@@ -23,9 +22,11 @@ type replica struct {
 // convergeTimeout is how long the replicas may take to apply the same entries.
 const convergeTimeout = 15 * time.Second
 
-// examine checks the stores after all owners have released their keys. Every replica must satisfy
-// the invariants, the replicas of a Set must be equal, every key must belong to one Set, and no
-// bound may be below an issued number.
+// examine checks the stores' final state after all AllocSvrs have stopped:
+//   - Every replica satisfies the state invariants.
+//   - The replicas of a Set are equal.
+//   - Every key belongs to one Set.
+//   - No issued number is above its key's stored upper bound.
 func (c *Cluster) examine() {
 	var found []*replica
 	for _, set := range c.sets {
@@ -48,8 +49,6 @@ func (c *Cluster) examine() {
 	c.compareIssued(found)
 }
 
-// examineSet checks that a Set's replicas are equal and returns their state, or nil if it cannot be
-// read.
 func (c *Cluster) examineSet(set *simSet) *replica {
 	var replicas map[string]*replica
 	for end := time.Now().Add(convergeTimeout); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
@@ -89,7 +88,6 @@ func converged(rs map[string]*replica) bool {
 	return len(applied) == 1
 }
 
-// replicaOf copies a store's state. It returns nil if the state cannot be read.
 func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 	r := &replica{records: map[terms.Key]state.Record{}, gaps: map[terms.Key][]state.Gap{}}
 	err := node.Inspect(func(applied uint64, st *state.State) {
@@ -119,7 +117,8 @@ func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 	return r
 }
 
-// compareIssued checks each key's durable bound against the numbers that the AllocSvrs issued.
+// compareIssued verifies that no AllocSvr issued a number above the upper bound that the stores
+// hold for its key.
 func (c *Cluster) compareIssued(found []*replica) {
 	c.monitor.mu.Lock()
 	defer c.monitor.mu.Unlock()

@@ -8,8 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// actions holds every kind of fault. Those that hit several machines are implemented in
-// disasters.go.
 var actions = map[string]action{
 	"kill-alloc": {weight: 16, inject: func(x *nemesis) bool {
 		down := x.r.Between(10*time.Millisecond, 800*time.Millisecond)
@@ -126,7 +124,7 @@ var actions = map[string]action{
 	"block-leader-port": {weight: 3, inject: func(x *nemesis) bool {
 		d := x.r.Between(time.Second, 10*time.Second)
 		id, ok := x.store(true)
-		if ok { // Leases expire unless the leader transfers leadership first.
+		if ok { // The AllocSvrs cannot reach the leader, so their leases may expire.
 			x.blockPort(history.Fault{Name: "block-leader-port", Node: id}, rpcAddr(id), x.c.setOf(id).allocs, d)
 		}
 		return ok
@@ -169,8 +167,8 @@ var actions = map[string]action{
 		x.c.clockOf(id).set(rate, 0)
 		return true
 	}},
-	// An AllocSvr's clock jumps forward, as after a suspend. Store clocks never jump, because that
-	// would be unbounded drift, which leases do not tolerate.
+	// An AllocSvr's clock jumps forward, as after a suspend. Store clocks never jump, because
+	// leases assume that their drift is bounded.
 	"clock-jump": {weight: 4, inject: func(x *nemesis) bool {
 		jump := x.r.Between(x.c.opt.TTL/4, 3*x.c.opt.TTL)
 		id, ok := x.alloc()
@@ -271,7 +269,7 @@ var actions = map[string]action{
 	"lose-allocs":    {weight: 2, inject: injectLoseAllocs},
 	"lose-disks":     {weight: 3, inject: injectLoseDisks},
 	"rot":            {weight: 4, inject: injectRot},
-	"power-cut":      {inject: injectPowerCut}, // weight 0, because it needs a powerLossDrive
+	"power-cut":      {inject: injectPowerCut}, // off by default, because it needs disks that can lose unsynced data
 	"old-stores":     {weight: 1, alone: true, inject: injectOldStores},
 	"replace-store":  {weight: 3, inject: injectReplaceStore},
 	"set-lease":      {weight: 2, inject: injectSetLease},
@@ -352,7 +350,6 @@ const (
 	directions
 )
 
-// partition cuts a host from others for a while.
 func (x *nemesis) partition(name, id string, others []string, direction int, d time.Duration) {
 	end := x.begin(history.Fault{Name: name, Node: id, Losses: 1}, id)
 	x.c.cutOff(id, others, direction)
@@ -362,8 +359,8 @@ func (x *nemesis) partition(name, id string, others []string, direction int, d t
 	})
 }
 
-// blockPort drops everything that nodes and clients send to one port. The hosts in atRisk may lose
-// their leases.
+// blockPort drops everything that nodes and clients send to one port. The atRisk parameter lists
+// the AllocSvrs whose leases may expire as a result.
 func (x *nemesis) blockPort(f history.Fault, addr string, atRisk []string, d time.Duration) {
 	end, safe := x.begin(f, f.Node), x.c.owners.beginFault(atRisk)
 	for _, host := range x.c.everyone() {

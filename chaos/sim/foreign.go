@@ -37,8 +37,8 @@ func injectForeignNode(x *nemesis) bool {
 	return true
 }
 
-// startForeignCluster starts a cluster of the same name, whose AllocSvr has the name and
-// address of a crashed one. Its counters start at 1.
+// startForeignCluster starts an unrelated cluster with the same cluster name. Its AllocSvr takes
+// over the name and address of a crashed AllocSvr, and its counters start at 1.
 func (c *Cluster) startForeignCluster(id string) (stop func()) {
 	<-c.allocs[id].ended
 	clock := newSkewed(c.begun, time.Hour, 1)

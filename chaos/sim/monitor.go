@@ -22,11 +22,11 @@ type monitor struct {
 	events *journal.Ring
 	// failed is closed at the first violation.
 	failed chan struct{}
-	// ghosts records the allocations whose results no client received. They come from requests that
-	// the network duplicated, and from attempts that the SDK retried after a lost reply.
+	// The ghosts log records the allocations whose results no client received. They come from
+	// requests that the network duplicated, and from attempts whose reply was lost.
 	ghosts *history.Log
-	// These two lists are checked at the end of the run, against the results that the callers
-	// received; see monitor.settle.
+	// These two lists record what the servers issued. At the end of the run, monitor.settle
+	// compares them with what the callers received.
 	repeatable []repeatable
 	answered   []issue
 	stamp      func() int64
@@ -36,7 +36,8 @@ func newMonitor(events *journal.Ring, rec *history.Recorder) *monitor {
 	return &monitor{issued: map[string][]span{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
 }
 
-// arrived starts tracking an Alloc request at its server. It ignores all other messages.
+// The arrived method starts tracking an Alloc request when it reaches a server. It ignores all
+// other messages.
 func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.Answerer {
 	req, ok := msg.Body.(*seqpb.AllocRequest)
 	if !ok || msg.From == crowdHost {
@@ -113,8 +114,8 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, first := range rep.First {
-		// Record replayed results too. The stores may have committed an allocation whose original
-		// reply was never sent.
+		// Record results from the deduplication cache too. The original reply may never have been
+		// sent, so this may be the monitor's first sight of these numbers.
 		replayed := slices.Contains(rep.Replayed, uint32(i))
 		if idle[uint32(i)] && !replayed {
 			continue
@@ -162,7 +163,8 @@ type span struct {
 	first, last uint64
 	by          string
 	id          history.RequestID
-	// replayed is set while the span has been seen only in replays.
+	// The replayed field is set while these numbers have appeared only in replies served from the
+	// deduplication cache.
 	replayed bool
 }
 
@@ -180,8 +182,8 @@ type issue struct {
 	first int64
 	n     uint32
 	by    string
-	at    int64 // history timestamp of the reply
-	// added is set if the SDK generated the request ID because the caller gave none.
+	at    int64
+	// The added field is set if the SDK generated the request ID because the caller gave none.
 	added bool
 }
 
@@ -200,7 +202,6 @@ func issuesOf(by string, at int64, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	return all
 }
 
-// The repeatable type holds the result of one attempt of a request that has an ID.
 type repeatable struct {
 	ghost  int
 	key    string
@@ -214,7 +215,8 @@ type repeatable struct {
 func (m *monitor) settle(h *history.History) {
 	clients := *h
 	clients.Ops = slices.DeleteFunc(slices.Clone(h.Ops), func(o history.Op) bool { return o.Client == m.ghosts.Number() })
-	// The history does not show the IDs that the SDK adds to calls in exact spaces.
+	// Find the request IDs that the SDK generated itself, as it does in exact spaces. They do not
+	// appear in the history.
 	callers := map[history.RequestID]bool{}
 	for i := range clients.Ops {
 		callers[clients.Ops[i].Request] = true
@@ -251,13 +253,12 @@ func (m *monitor) settle(h *history.History) {
 }
 
 // unreportedIssues returns the allocations that the servers made but that match no client call. A
-// call matches if it received those numbers or had an unknown outcome. The history checker cannot
-// find these cases, because it may attribute the numbers to an unrelated call with an unknown
-// outcome.
+// call matches if it received those numbers or had an unknown outcome. The history checker can miss
+// such allocations, because it may attribute their numbers to an unrelated call.
 //
-// A call without a request ID matches at most one allocation. A call with an ID matches any number
-// of them, unless it was reported as failed. If the SDK generated the ID, the allocation may match
-// any earlier call without an ID.
+// A call without a request ID matches at most one allocation. A call with an ID matches several,
+// unless the client was told that it failed. An allocation whose ID the SDK generated matches any
+// earlier call without an ID.
 func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
@@ -269,8 +270,8 @@ func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 		first int64
 	}
 	told := map[numbers]bool{}
-	open := map[call][]int64{}   // call times of the calls that may have consumed numbers
-	accepted := map[call]int64{} // earliest call time among the calls that did not fail
+	open := map[call][]int64{}   // start times of the calls that may have consumed numbers
+	accepted := map[call]int64{} // start time of the first call that did not fail
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		c := call{o.Key, o.Request, o.N}
@@ -362,7 +363,6 @@ func idleKeys(rep *seqpb.AllocReply) map[uint32]bool {
 	return idle
 }
 
-// inDoubt reports whether the outcome of key i in a reply is unknown.
 func inDoubt(rep *seqpb.AllocReply, i int) bool {
 	for _, f := range rep.Failures {
 		if int(f.Index) == i {

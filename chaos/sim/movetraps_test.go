@@ -21,8 +21,6 @@ func briefFreeze(o *Options) {
 	o.FreezeTimeout = 300 * time.Millisecond
 }
 
-// commandOf decodes the command that one Set asks another to commit. It returns nil for any other
-// message.
 func commandOf(m *network.Message) state.Command {
 	if m == nil {
 		return nil
@@ -54,7 +52,6 @@ func (p *play) migrateAll(to string) {
 	p.must(m.To == to && m.State == sets.MoveDone, "move %d to %s ended %v: %s", m.ID, m.To, m.State, m.Reason)
 }
 
-// mustAllocIn retries an allocation on a Set's AllocSvrs until it succeeds.
 func (p *play) mustAllocIn(set string, uid uint64, n uint32, patience time.Duration) (node string) {
 	p.t.Helper()
 	var err error
@@ -74,8 +71,8 @@ func (p *play) isRouteUpdate(m *network.Message, set string) bool {
 	return ok && d.Routes != nil && p.setOf(m.From).name == set
 }
 
-// forge sends a command to a Set's leader as if it came from the migration driver, and reports
-// whether it was accepted.
+// forge sends a migration command directly to a Set's leader, bypassing the component that normally
+// drives migrations. It reports whether the command was accepted.
 func (p *play) forge(set string, c state.Command) bool {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -105,7 +102,8 @@ func (p *play) await(set, what string, is func(*state.Meta) bool) {
 
 var moveTraps = []trap{
 	{
-		// The source's owner reports that it has released the range, but keeps serving it.
+		// An AllocSvr in the source Set reports that it has stopped serving the migrating keys, but
+		// keeps serving them.
 		name: "serve what is frozen",
 		want: "duplicate", also: "two sets serve",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ServeFrozen: true}},
@@ -122,7 +120,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// An owner with a stale Set map reacquires a key whose range has migrated to another Set.
+		// An AllocSvr with outdated routes reserves numbers for a key that has migrated to another
+		// Set.
 		name: "acquire what is another set's",
 		want: "duplicate", also: "two sets serve",
 		bugs: Bugs{Store: state.Bugs{ExtendOutsideRanges: true}},
@@ -139,9 +138,9 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The source Set's reply to the Seal command is delayed. With the safeguard disabled, the
-		// source times out and serves the migration chunk again, although the chunk is then
-		// assigned to the target Set.
+		// The source Set gives up (seals) the migrating keys, but its confirmation is delayed. With
+		// the safeguard disabled, the source times out and serves the keys again. When the
+		// confirmation arrives, the target Set serves them too.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
@@ -168,8 +167,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A migration chunk is assigned to the target Set before the source Set has sealed it, so
-		// the source may still time out and serve it again.
+		// The target Set takes over the migrating keys before the source Set has given them up
+		// (sealed them). The source may then time out and serve them again.
 		name: "commit before the seal",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{SkipSeal: true}},
@@ -181,7 +180,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The range is sealed while an owner's release of its final counters is still in flight.
+		// The source Set gives up (seals) the migrating keys before it has received their final
+		// counters from the AllocSvr.
 		name: "seal before all have vacated",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SealWhileWaiting: true}},
@@ -207,7 +207,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A duplicate of an import arrives after the target has started serving the range.
+		// A duplicate of the request that imports the migrating keys arrives after the target Set
+		// has started serving them.
 		name: "accept a delayed import",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{ImportStalePart: true}},
@@ -231,8 +232,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A duplicate of the records copied before the freeze arrives after the newer records
-		// copied during it.
+		// A migration copies the counters twice: before and after the source Set stops serving
+		// them. A delayed duplicate of the first copy arrives after the second.
 		name: "let the last import win",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{OverwriteFloors: true}},
@@ -262,7 +263,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A forged Activate claims that a chunk is committed before it has even been frozen.
+		// A forged command tells the target Set to take over the migrating keys while the source
+		// Set is still serving them.
 		name: "activate before the commit",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ActivateBeforeCommit: true}},
@@ -286,15 +288,13 @@ var moveTraps = []trap{
 	},
 }
 
-// tenSeconds returns a channel that closes after ten seconds. A migration broken by a disabled
-// safeguard may never end.
+// tenSeconds returns a channel that closes after ten seconds. It serves as a timeout, because a
+// migration may never end when a safeguard is disabled.
 func tenSeconds() <-chan struct{} {
 	c := make(chan struct{})
 	time.AfterFunc(10*time.Second, func() { close(c) })
 	return c
 }
 
-// With a migration safeguard disabled, two Sets hold a key. Both the ownership checker and the
-// clients' history can reveal this.
 func TestMigrationScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, moveTraps) }
 func TestMigrationScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViolations(t, moveTraps) }

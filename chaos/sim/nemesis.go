@@ -36,8 +36,8 @@ func withMoves(f Faults) Faults {
 	return f
 }
 
-// LosslessFaults returns the faults that lose no numbers under Options.Lossless: planned
-// operations, crashes with an immediate restart, and elections.
+// LosslessFaults returns the faults that must not skip any number in a run with Options.Lossless.
+// They are planned operations, crashes with an immediate restart, and elections.
 func LosslessFaults() Faults {
 	return Faults{
 		"kill-alloc": 8, "flap": 1, "kill-leader": 4, "kill-store": 2, "partition-clients": 2,
@@ -67,13 +67,12 @@ type nemesis struct {
 	c    *Cluster
 	r    random.Source
 	stop chan struct{}
-	// end is the time after which no new fault is injected.
-	end time.Time
-	wg  sync.WaitGroup
+	end  time.Time
+	wg   sync.WaitGroup
 
 	mu     sync.Mutex
 	counts map[string]int
-	// busy holds the hosts that have an active fault.
+	// The busy map holds the hosts that have an active fault.
 	busy map[string]bool
 }
 
@@ -128,7 +127,8 @@ func (x *nemesis) sleep(d time.Duration) bool {
 	}
 }
 
-// The later method calls f, which ends a fault, after d or as soon as fault injection stops.
+// The later method schedules f, the function that ends a fault. It runs f after the duration d, or
+// as soon as fault injection stops.
 func (x *nemesis) later(d time.Duration, f func()) {
 	x.wg.Go(func() {
 		x.sleep(d)
@@ -147,7 +147,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	if f.Losses > 0 && !x.c.opt.Lossless {
 		healed = x.c.owners.beginFault(append(hosts, f.Node))
 	}
-	f.Losses = 0 // losses are recorded separately, when an owner actually loses a section
+	f.Losses = 0 // owners.lost records a loss only if a section is actually taken away
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)
@@ -163,7 +163,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	}
 }
 
-// idle picks one of the hosts that has no active fault.
+// The idle method picks a random host that has no active fault.
 func (x *nemesis) idle(hosts []string) (string, bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -173,14 +173,14 @@ func (x *nemesis) idle(hosts []string) (string, bool) {
 			free = append(free, h)
 		}
 	}
-	n := x.r.Below(max(len(free), 1)) // draw even if no host is free, so that the fault schedule depends only on the seed
+	n := x.r.Below(max(len(free), 1)) // always consume a random value, to keep runs reproducible
 	if len(free) == 0 {
 		return "", false
 	}
 	return free[n], true
 }
 
-// quiet reports whether all the hosts are free of active faults.
+// The quiet method reports whether none of the hosts has an active fault.
 func (x *nemesis) quiet(hosts []string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -207,8 +207,8 @@ func (x *nemesis) set() *simSet {
 	return x.c.sets[x.r.Below(len(x.c.sets))]
 }
 
-// store picks a random store, or the leader if requested. To preserve the quorum, it fails if any
-// store of the same Set has an active fault.
+// The store method picks a random store, or the leader if requested. To preserve the quorum, it
+// fails if any store of the same Set has an active fault.
 func (x *nemesis) store(leader bool) (string, bool) {
 	set := x.set()
 	members := x.c.members(set)

@@ -41,8 +41,6 @@ func (c *Cluster) operateAt(set *simSet, stop <-chan struct{}, try func(ctx cont
 
 func refused(r *seqpb.Refusal) bool { return r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE }
 
-// drain moves all sections off a node through the current leader, retrying on failure. It gives up
-// when stop is closed or operatorTimeout expires.
 func (c *Cluster) drain(node string, stop <-chan struct{}) {
 	c.operateAt(c.setOf(node), stop, func(ctx context.Context, addr string, op *network.Process) bool {
 		s, err := network.AdminConn(c.net.Dial(op, addr)).Drain(ctx, &seqpb.DrainRequest{Node: node})
@@ -102,7 +100,7 @@ func injectReplaceStore(x *nemesis) bool {
 		if crashed != nil {
 			<-crashed
 		}
-		x.awaitJoined([]string{in}) // the restarted store may mistake the new one for a stale replica of the same name
+		x.awaitJoined([]string{in}) // a restarted peer may treat the new store as outdated until it catches up
 	})
 	return true
 }
@@ -120,9 +118,8 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
-	// If an earlier store had this name, the peers treat the new store as a stale replica, which
-	// cannot vote until it has caught up. Wait for that before removing the old store, which may be
-	// the leader.
+	// Wait for the new store to catch up before removing the old one, which may be the leader. If
+	// the new store reuses an earlier store's name, it cannot vote until then.
 	x.awaitJoined([]string{in})
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})

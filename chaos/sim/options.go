@@ -19,11 +19,11 @@ type Options struct {
 	Faults         Faults
 	Weather        network.Weather
 	Bugs           Bugs
-	// Lossless restricts faults so that no number may be lost: no process stays down for as long as
-	// its lease.
+	// Lossless makes any skipped number a violation. Crashed processes then restart before their
+	// leases expire.
 	Lossless bool
-	// Planned requires that no call fails and no request ID is forgotten. It is for runs with a
-	// reliable network and only planned operations.
+	// Planned makes it a violation if a call fails or a server loses a request ID. It is for runs
+	// with a reliable network and only planned operations.
 	Planned bool
 	// Limits is the longest time that a key may be unavailable, by fault name.
 	Limits map[string]time.Duration
@@ -36,18 +36,21 @@ type Options struct {
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32
-	// ExactKeys is the number of keys in an additional space, which is exact throughout the run.
+	// ExactKeys is the number of keys in an additional space that stays in exact (gapless) mode
+	// throughout the run.
 	ExactKeys int
-	// Crowd is the number of additional keys that each get one number at the start, so that a
-	// section handover transfers many keys.
+	// Crowd is the number of filler keys. Each is used once at the start, so that moving a section
+	// to another node involves many keys.
 	Crowd int
-	// Step is the reservation step. It is small, so that reservations are frequent.
+	// Step is how many numbers an AllocSvr reserves at a time. It is small, so that reservations
+	// are frequent.
 	Step uint64
 	// Adaptive sizes each reservation by the key's allocation rate, up to Step.
 	Adaptive bool
 	TTL      time.Duration
-	// PartKeys is the approximate number of keys in a migration chunk. FreezeTimeout is the longest
-	// that an unsealed chunk stays frozen.
+	// PartKeys is the approximate number of keys that a migration transfers at a time.
+	// FreezeTimeout is how long the source Set suspends those keys before it cancels their transfer
+	// and serves them again.
 	PartKeys      int
 	FreezeTimeout time.Duration
 	// IdleAfter is how long a key may be unused before its AllocSvr evicts it. The default is
@@ -56,17 +59,18 @@ type Options struct {
 	// Rate is the calls per second of each client, and CallTimeout the timeout of each call.
 	Rate        float64
 	CallTimeout time.Duration
-	// WithID is the fraction of allocations with a request ID, which the SDK retries automatically.
-	// Repeat is the fraction of those that a client resends later. A retry must get the same
-	// result, unless its reply reports that the ID may have been forgotten.
+	// WithID is the fraction of allocations that have a request ID. Repeat is the fraction of those
+	// that a client resends later. A resent request must get the same result, unless the server's
+	// deduplication cache was lost.
 	WithID, Repeat float64
 	// Patience is the recovery timeout: how long the cluster may take to serve every key again
 	// after the faults end.
 	Patience time.Duration
 
-	// snapshotEvery is how often the stores consider a snapshot; 0 for their default.
+	// snapshotEvery is how often the stores check whether to take a Raft snapshot; 0 means their
+	// default.
 	snapshotEvery time.Duration
-	// newDrive, if set, makes the stores' disks, each in a directory of Files.
+	// newDrive, if set, creates each store's disk in a subdirectory of Options.Files.
 	newDrive func(dir string) drive
 	// atEnd, if set, is called just before the run's final allocations.
 	atEnd func(*Cluster)
@@ -114,7 +118,6 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// steps returns the AllocSvrs' step policy, whose steps never exceed Step.
 func (o Options) steps() sections.Steps {
 	if !o.Adaptive {
 		return sections.Fixed(terms.Seq(o.Step))
@@ -125,7 +128,7 @@ func (o Options) steps() sections.Steps {
 // Report holds the statistics and violations of a run.
 type Report struct {
 	Seed uint64
-	// Failovers is the sum of Resumed, Expired and Elected.
+	// Failovers is the total number of resumed sessions, expired leases and leader elections.
 	Failovers int
 	// Resumed counts the sessions resumed after a crash, Expired the sessions whose lease expired,
 	// and Elected the Raft leaders elected.
@@ -138,7 +141,7 @@ type Report struct {
 	Evicted uint64
 	// Moves counts the completed migrations, and Parts the chunks transferred.
 	Moves, Parts int
-	// ExactKeys counts the keys that were checked for the numbers 1..n.
+	// ExactKeys counts the keys that were checked for a gapless sequence 1..n.
 	ExactKeys int
 	// NumbersLost counts the numbers in declared gaps that no client received.
 	NumbersLost int64
@@ -181,10 +184,9 @@ func Varied(seed uint64) Options {
 	return o
 }
 
-// One in every setsEvery seeds runs with two Sets. Such runs take twice as long.
+// One in every setsEvery seeds runs with two Sets, which takes twice as long.
 const setsEvery = 4
 
-// inTwoSets adds a second Set and migrations to the options of a random run.
 func (o Options) inTwoSets() Options {
 	r := random.New(o.Seed, random.Hash("sets"), 0)
 	pick := func(of ...int) int { return of[r.Below(len(of))] }

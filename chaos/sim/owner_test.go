@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// owner is a scripted AllocSvr. It has a real session with the stores but sends only the batches
-// that the script specifies, to test the stores' fencing against a misbehaving owner.
+// owner is a scripted AllocSvr, for testing that the stores reject stale requests. It has a real
+// session with the stores, but sends only the requests that the script specifies.
 type owner struct {
 	p       *play
 	conn    network.StoreConn

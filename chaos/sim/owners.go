@@ -9,16 +9,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// owners tracks each section's owner and the faults that hit it. An epoch may end without a release
-// only if a fault hit its owner during that time. Only then may the section's keys, and no other
-// keys, lose numbers.
+// The owners type tracks which AllocSvr owns each section, and which faults hit that AllocSvr. A
+// section may be taken away without an orderly handover only if a fault hit its owner. Only the
+// keys of such a section may lose numbers.
 type owners struct {
 	c    *Cluster
 	keys map[terms.Section][]string
 
-	mu   sync.Mutex
-	sets map[string]*tenures
-	// faults lists the faults that may have destroyed an owner's memory or expired its lease.
+	mu     sync.Mutex
+	sets   map[string]*tenures
 	faults []*ownerFault
 }
 
@@ -27,13 +26,12 @@ type owners struct {
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// acted holds the sessions that have committed at least one batch. Other sessions have reserved
-	// no numbers, so they cannot lose any.
+	// The acted map holds the AllocSvr sessions that have committed at least one request. Other
+	// sessions have reserved no numbers, so they cannot lose any.
 	acted map[terms.SessionID]bool
 }
 
-// tenure is a section's current assignment to an owner. Its since field is the history timestamp at
-// which the assignment began.
+// tenure records which AllocSvr owns a section, and when it became the owner.
 type tenure struct {
 	node    string
 	session terms.SessionID
@@ -42,7 +40,8 @@ type tenure struct {
 	since   int64
 }
 
-// ownerFault is a fault that hit the given nodes. ended is 0 while the fault is active.
+// ownerFault is a fault that may have destroyed the nodes' memory or expired their leases. Its
+// ended field is 0 while the fault is active.
 type ownerFault struct {
 	nodes        []string
 	begun, ended int64
@@ -61,7 +60,6 @@ func newOwners(c *Cluster) *owners {
 	return o
 }
 
-// beginFault records a fault on the nodes, and returns a function that ends it.
 func (o *owners) beginFault(nodes []string) (end func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -111,9 +109,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// The lost method handles a section that was taken from an owner that had not released it. This is
-// a violation unless a fault hit the owner. A fault shortly before the assignment also counts,
-// because the leader may assign a section before it notices that the node is gone.
+// The lost method handles a section that was taken from its owner without an orderly handover. This
+// is a violation unless a fault hit the owner. A fault that ended shortly before the node became
+// the owner also counts, because the leader may assign a section to a node that is already dead.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
@@ -133,9 +131,8 @@ func (o *owners) index(set string) uint64 {
 	return o.sets[set].index
 }
 
-// rewound resets the tracked section assignments after a Set's stores were rolled back to the given
-// log index. The assignments at that index do not matter, because the Set stops serving and revokes
-// them all.
+// The rewound method forgets a Set's section owners after its stores were rolled back to the given
+// log index. The Set revokes all sections after a rollback, so there are no owners to restore.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// play runs a scripted scenario. The network is reliable, there are no random faults, and calls go
-// to a chosen AllocSvr without the SDK's retries, so each step is predictable.
+// The play type runs a scripted scenario. The network is reliable, there are no random faults, and
+// calls go to a chosen AllocSvr without the SDK's retries, so each step is predictable.
 type play struct {
 	*Cluster
 	t    *testing.T
@@ -64,7 +64,6 @@ func (p *play) alloc(node string, uid uint64, n uint32, patience time.Duration) 
 	return first, err
 }
 
-// sdkAlloc allocates one number of a uid through the SDK, and records the outcome.
 func (p *play) sdkAlloc(c *client.Client, uid uint64, patience time.Duration) history.Op {
 	id := p.log.Call(history.Op{Kind: history.Alloc, Key: uidKey(uid), N: 1})
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -91,7 +90,8 @@ func (p *play) mustAlloc(uid uint64, n uint32, patience time.Duration) (node str
 	return "", 0
 }
 
-// must dumps the events and fails the test if a precondition of the scenario does not hold.
+// The must method prints the event log and fails the test if a precondition of the scenario does
+// not hold.
 func (p *play) must(ok bool, format string, args ...any) {
 	p.t.Helper()
 	if !ok {
@@ -135,7 +135,7 @@ func has(b *state.Batch, kind state.OpKind) bool {
 // background runs f concurrently with the script. The scenario waits for f before it ends.
 func (p *play) background(f func()) { p.wg.Go(f) }
 
-// runPlay runs a trap's scenario and returns the violations found.
+// runPlay runs a scripted scenario and returns the violations found.
 func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	t.Helper()
 	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000}
@@ -195,7 +195,6 @@ func (p *play) other(node string) string {
 	return ""
 }
 
-// cutOff partitions a host from the others in both directions.
 func (p *play) cutOff(host string, others []string) { p.Cluster.cutOff(host, others, bothWays) }
 
 // expectLoss tells the checker that an owner's memory was lost.
@@ -222,7 +221,6 @@ func (p *play) ownerOf(sec terms.Section) (node string) {
 	return ""
 }
 
-// tell sends a message on an AllocSvr's session as if it came from the leader.
 func (p *play) tell(node string, d *seqpb.SessionDown) {
 	p.t.Helper()
 	p.must(p.net.Tell(node, d), "%s has no session", node)

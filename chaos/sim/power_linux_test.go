@@ -76,7 +76,7 @@ func (d *poweredDrive) left() drive {
 	return after
 }
 
-// note records a file's contents if the file is fully synced.
+// The note method saves a file's contents as surviving a power cut, if the file is fully synced.
 func (d *poweredDrive) note(name string) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,8 +99,8 @@ func (d *poweredDrive) note(name string) (ok bool) {
 	return true
 }
 
-// awaitNote records a file's synced contents. The file is being written concurrently, so it retries
-// until it catches the file between two writes.
+// awaitNote waits until a file is fully synced, and saves its contents as surviving a power cut. It
+// polls, because the store writes to the file concurrently.
 func (d *poweredDrive) awaitNote(name string) {
 	for range 1000 {
 		if d.note(name) {
@@ -110,7 +110,8 @@ func (d *poweredDrive) awaitNote(name string) {
 	}
 }
 
-// noteAll records all fully synced files, and forgets the deleted ones.
+// noteAll saves the contents of all fully synced files, and drops the saved contents of deleted
+// files.
 func (d *poweredDrive) noteAll() {
 	found := map[string]bool{}
 	_ = filepath.WalkDir(string(d.fileDrive), func(path string, e fs.DirEntry, err error) error {
@@ -148,8 +149,6 @@ type poweredLog struct {
 	d *poweredDrive
 }
 
-// The changed method records the Raft log file's synced contents after a write, before the write is
-// acknowledged.
 func (l *poweredLog) changed(err error) error {
 	l.d.awaitNote(files.RaftFile)
 	return err
@@ -157,8 +156,8 @@ func (l *poweredLog) changed(err error) error {
 
 func (l *poweredLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs appends entries. With Bugs.ForgetSync, they count as synced only when the next entries
-// arrive.
+// StoreLogs appends entries. If Bugs.ForgetSync is set, the entries would not survive a power cut
+// until the next append.
 func (l *poweredLog) StoreLogs(logs []*raft.Log) error {
 	if l.d.bugs.ForgetSync {
 		l.d.awaitNote(files.RaftFile)
@@ -172,8 +171,8 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 	return l.changed(l.Log.SetUint64(k, v))
 }
 
-// DeleteRange first records the state file, which is flushed independently and must already contain
-// the entries being deleted.
+// DeleteRange deletes log entries. It first saves the state file's synced contents, because a store
+// deletes entries only after syncing their effects to that file.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
 	l.d.awaitNote(files.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))

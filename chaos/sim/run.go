@@ -61,15 +61,14 @@ func (c *Cluster) run(rep *Report) {
 }
 
 const (
-	// crowdHost is the client host that allocates from the Options.Crowd keys. Its results are not
-	// recorded.
+	// crowdHost is the client host that allocates from the filler keys (Options.Crowd). Its results
+	// are not recorded.
 	crowdHost = "crowd"
-	// crowdFirst is the first uid of the Options.Crowd keys, and crowdBatch the number of them per
-	// request.
+	// crowdFirst is the uid of the first filler key, and crowdBatch is the number of filler keys
+	// per request.
 	crowdFirst, crowdBatch = 1 << 20, 10_000
 )
 
-// fill allocates one number from each of the Options.Crowd keys.
 func (c *Cluster) fill() {
 	from := c.net.Start(crowdHost)
 	for next := uint64(0); next < uint64(c.opt.Crowd); {
@@ -88,14 +87,13 @@ func (c *Cluster) fill() {
 	}
 }
 
-// The log messages by which failovers are counted.
+// The simulator counts these log messages to count failovers.
 const (
 	logResumed = "session resumed, no number is lost"
 	logExpired = "lease ran out"
 	logLeading = "leading"
 )
 
-// drive runs the workload under faults, and then checks that every key is served again.
 func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -148,12 +146,12 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 // finalCheckTimeout is the time within which an idle, healthy cluster must serve all keys.
 const finalCheckTimeout = time.Second
 
-// checkFinalAvailability allocates from every key once more, after the workload has stopped and the
-// leases of all dead processes have expired. Earlier calls may have failed legitimately, because a
-// lost machine keeps its sections until its lease expires. This check decides whether each key has
-// recovered.
+// checkFinalAvailability verifies that every key has recovered, by allocating from it once more. It
+// first waits for the leases of all dead processes to expire, because their keys are legitimately
+// unavailable until then.
 func (c *Cluster) checkFinalAvailability(target load.Target) {
-	// Allow for an election in progress, and for the new leader's wait for unresponsive owners.
+	// Allow time for an election, after which the new leader waits for the leases of unresponsive
+	// AllocSvrs to expire.
 	ttl := c.opt.TTL
 	if c.opt.Faults["set-lease"] > 0 {
 		ttl *= 2
@@ -170,7 +168,8 @@ func (c *Cluster) checkFinalAvailability(target load.Target) {
 	}
 }
 
-// firstAllocs are the AllocSvrs that a run begins and ends with.
+// firstAllocs returns the AllocSvrs that are not spares. They run at the start and at the end of a
+// simulation.
 func (c *Cluster) firstAllocs() (all []string) {
 	for _, set := range c.sets {
 		all = append(all, set.allocs[:c.opt.Allocs]...)
@@ -178,7 +177,6 @@ func (c *Cluster) firstAllocs() (all []string) {
 	return all
 }
 
-// stopAndCheck stops all processes and checks the final state and the history.
 func (c *Cluster) stopAndCheck(rep *Report) {
 	for _, id := range c.runningAllocs() {
 		c.stopAlloc(id)
@@ -199,8 +197,9 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// Planned operations must not lose request IDs. Clear WindowSince, so that the checker does
-		// not excuse a second result because the deduplication cache restarted.
+		// Planned operations must not lose request IDs. The checker tolerates a lost ID if the
+		// reply shows that the deduplication cache restarted (WindowSince), so remove that
+		// information.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}
@@ -254,8 +253,6 @@ func (c *Cluster) dialClients() ([]*client.Client, error) {
 	return clients, errors.Join(errs...)
 }
 
-// dial creates an SDK client, retrying until a server responds. Each client number gives a
-// different random seed.
 func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	var servers []string
 	for _, id := range c.allocIDs() {
@@ -285,7 +282,8 @@ func (c *Cluster) dump() string {
 	return name
 }
 
-// uidOf returns the i-th uid of a run. The uids span several sections, and some share a block.
+// uidOf returns the i-th uid of a run. The uids are spaced so that they span several sections, with
+// neighbors often in the same one.
 func uidOf(i int) uint64 { return uint64(i) * 97 }
 
 func uidKey(uid uint64) string { return fmt.Sprintf("uid/%d", uid) }

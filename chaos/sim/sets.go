@@ -19,13 +19,16 @@ import (
 
 type simSet struct {
 	name string
-	// machines lists the hosts that can run a store, and allocs those that can run an AllocSvr.
+	// The machines field lists the hosts that can run a store. The allocs field lists those that
+	// can run an AllocSvr.
 	machines, allocs []string
-	// stores lists the current members; see Cluster.members. The slice is never modified in place.
+	// The stores field lists the Raft group's current members. The slice is never modified in
+	// place.
 	stores []string
 }
 
-// The names of the two Sets. The first keeps the directory and initially owns all keys.
+// These are the names of the two Sets. The first stores the directory of key ranges, and initially
+// owns all keys.
 const (
 	home = "home"
 	away = "away"
@@ -67,7 +70,6 @@ func (c *Cluster) setOf(host string) *simSet {
 	return c.allocs[host].set
 }
 
-// configureMultiSet adds the settings that a store needs in a cluster of several Sets.
 func (c *Cluster) configureMultiSet(cfg *storesvr.Config, h *storeHost, p *network.Process) {
 	if h.set != c.sets[0] {
 		cfg.Directory = rpcAddrs(c.sets[0].machines)
@@ -188,7 +190,6 @@ func (c *Cluster) migrate(from, to string, ranges []sets.Range, abort time.Durat
 	}
 }
 
-// moveOf returns the ID of the unfinished migration that overlaps a range, or 0 if there is none.
 func (c *Cluster) moveOf(r sets.Range) sets.MoveID {
 	d := c.directory()
 	if d == nil {
@@ -215,8 +216,8 @@ func (c *Cluster) moved() (moves, parts int) {
 	return moves, parts
 }
 
-// injectPartitionSets partitions the stores of the two Sets from each other, which blocks any Set
-// that waits for a commit or abort decision.
+// injectPartitionSets cuts the network between the stores of the two Sets. A migration in progress
+// then stalls, because a Set cannot learn whether it was committed or aborted.
 func injectPartitionSets(x *nemesis) bool {
 	d, dir := x.r.Between(500*time.Millisecond, 6*time.Second), x.r.Below(directions)
 	if !x.quiet([]string{"between sets"}) {
@@ -235,8 +236,6 @@ func injectPartitionSets(x *nemesis) bool {
 	return true
 }
 
-// directory returns the newest metadata, including the directory, that any store of the first Set
-// has applied.
 func (c *Cluster) directory() (d *state.Meta) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -292,7 +291,7 @@ func (k watchedKeys) Commit(index uint64, meta *state.Meta) {
 	k.Backend.Commit(index, meta)
 }
 
-// Each iterates over all records, for state.Check and Cluster.examine.
+// Each calls f for every key's record. The checks at the end of a run use it.
 func (k watchedKeys) Each(f func(terms.Key, state.Record) bool) {
 	for after, done := (terms.Key{}), false; !done; {
 		var page []disk.KeyRecord

@@ -27,7 +27,8 @@ func (p *play) recreateSet(set string) {
 	p.registerSets()
 }
 
-// warmManyKeys makes an owner hold more keys than fit in one batch or one page.
+// warmManyKeys loads so many keys into an AllocSvr's memory that the stores must process them in
+// several steps.
 func (p *play) warmManyKeys(node string) {
 	p.t.Helper()
 	q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
@@ -38,7 +39,6 @@ func (p *play) warmManyKeys(node string) {
 	p.must(err == nil, "%v", err)
 }
 
-// current reads the last number of a uid from an AllocSvr, and records the result.
 func (p *play) current(node string, uid uint64) (last int64, err error) {
 	id := p.log.Call(history.Op{Kind: history.Current, Key: uidKey(uid)})
 	a := history.Op{Outcome: history.Failed, Err: "unavailable"}
@@ -54,11 +54,12 @@ func (p *play) current(node string, uid uint64) (last int64, err error) {
 	return last, nil
 }
 
-// setTraps test the state that remains in a Set after ranges migrate in and out.
+// setTraps are scenarios in which state left over from an earlier migration could cause a
+// violation.
 var setTraps = []trap{
 	{
-		// The AllocSvrs' sessions from the retired Set appear valid in the recreated Set, whose
-		// session IDs start at 1 again.
+		// A Set is deleted and recreated under the same name while its AllocSvrs keep running.
+		// Session IDs restart at 1, so the new Set could mistake an old session for one of its own.
 		name: "take a Set's second life for its first",
 		want: "serves nobody",
 		bugs: Bugs{Store: state.Bugs{ReuseFounding: true}},
@@ -82,23 +83,24 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An owner releases the keys of a frozen migration chunk, and then its machine is lost. The
-		// chunk is unfrozen while the stores are recording the gaps from that loss.
+		// An AllocSvr releases the keys that are about to migrate, and then its machine is lost.
+		// The Set resumes serving those keys while the stores are still recording the gaps from
+		// that loss.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},
 		tune: func(o *Options) { twoSets(o); o.FreezeTimeout = time.Minute },
 		play: func(p *play) {
-			p.migrateAll(away) // makes the directory's commands cross the network
+			p.migrateAll(away) // so that later migration commands cross the network and can be dropped
 			node := p.mustAllocIn(away, one, 5, 5*time.Second)
 			p.warmManyKeys(node)
-			// The owner acquires a key, but the reply is lost.
+			// The AllocSvr reserves a range for a key, but the stores' reply is lost.
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
 			p.background(func() { _, _ = p.alloc(node, two, 1, 100*time.Millisecond) })
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				d, ok := m.Body.(*seqpb.SessionDown) // drop the lists of the lost owner's keys, so that the next owner does not prefetch them
+				d, ok := m.Body.(*seqpb.SessionDown) // keep the next owner from prefetching the lost owner's keys
 				return network.Verdict{Exact: true, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
 			})
 			part := uids()

@@ -29,7 +29,6 @@ var (
 	failoversFlag = flag.Int64("failovers", 0, "simulate until there were so many failovers (0: 150)")
 )
 
-// checkReport fails the test if a run had violations, and prints the command that reproduces it.
 func checkReport(t *testing.T, rep Report) {
 	t.Helper()
 	if rep.OK() {
@@ -136,7 +135,7 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 }
 
 // Drains and restarts are tested separately. A stopping node hands its deduplication cache to a
-// peer, and would lose the cache if all peers were drained.
+// peer that is not drained. If the two were combined, there might be no such peer.
 func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{
@@ -201,7 +200,8 @@ func TestSimulatorDetectsKeyUnavailableAtEndOfRun(t *testing.T) {
 	}
 }
 
-// All stores are rolled back between elections, which only the AllocSvrs can detect.
+// All stores are rolled back to an earlier state, amid crashes and elections. Only the AllocSvrs
+// can detect the rollback.
 func TestRollbackOfAllStoresCausesNoDuplicates(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{
@@ -234,7 +234,8 @@ func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 	}
 }
 
-// A section with this many keys is released in many batches, so faults occur during the release.
+// With this many keys, handing a section to another node takes many requests, so faults occur
+// during the handover.
 func TestLargeSectionsViolateNothing(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
@@ -249,7 +250,6 @@ func TestLargeSectionsViolateNothing(t *testing.T) {
 	t.Log(summary([]Report{rep}))
 }
 
-// One store silently loses a key.
 func TestSimulatorDetectsReplicaWithMissingKey(t *testing.T) {
 	rep := Run(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]

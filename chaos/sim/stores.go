@@ -20,15 +20,16 @@ type storeHost struct {
 	set   *simSet
 	clock *skewedClock
 	disk  drive
-	// peers lists the peers in the store's configuration. If it is empty, the store waits to be
+	// The peers field is the store's configured peer list. If it is empty, the store waits to be
 	// added to a Set.
 	peers []string
-	// standalone is set if the store's configuration names no other store. Such a store may have
-	// bootstrapped its own Set, so the simulator must not query it.
+	// standalone is set if the store is configured with no peers but itself. It may then have
+	// created a separate Set, so the simulator must not query it.
 	standalone bool
 	proc       *network.Process
 	node       *storesvr.Node
-	// ended is closed when all goroutines of the machine's most recent process have exited.
+	// The ended channel is closed when all goroutines of the machine's most recent process have
+	// exited.
 	ended chan struct{}
 }
 
@@ -84,8 +85,8 @@ func (c *Cluster) tryStore(id string) error {
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
-		// A follower may be one AppendEntries request further ahead than its leader knows, so
-		// TrailingLogs must cover at least one such request.
+		// TrailingLogs must cover at least one AppendEntries request, because a follower's log can
+		// be that much longer than the leader believes.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },
@@ -170,7 +171,6 @@ func (c *Cluster) endStore(id string, end func(*storeHost)) {
 	}()
 }
 
-// leader returns the leader of the first Set.
 func (c *Cluster) leader() string { return c.leaderOf(c.sets[0]) }
 
 // leaderOf returns the Set's leader with the highest term, or "" if there is none.
@@ -178,8 +178,8 @@ func (c *Cluster) leaderOf(set *simSet) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	best, term := "", uint64(0)
-	// Include a store that is being added, since it may become leader before the operator knows
-	// that it is a member.
+	// Check all machines, not only the known members. A newly added store may become leader before
+	// the simulator has recorded it as a member.
 	for _, id := range set.machines {
 		if h := c.stores[id]; h.node != nil && !h.standalone {
 			if lead, t := h.node.Leading(); lead && t >= term {

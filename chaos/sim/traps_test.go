@@ -24,7 +24,7 @@ type trap struct {
 	name string
 	// want is text that one of the violations must contain.
 	want string
-	// The also field, if set, is additional text that a violation must contain.
+	// The also field, if set, is a second text that one of the violations must contain.
 	also string
 	bugs Bugs
 	tune func(*Options)
@@ -51,7 +51,6 @@ func (s *signal) seen(within time.Duration) bool {
 	}
 }
 
-// loseFirst drops the first matching message, and returns a signal that fires when it does.
 func (p *play) loseFirst(meant func(*network.Message) bool) *signal {
 	lost := newSignal()
 	p.net.Hook(func(m *network.Message) network.Verdict {
@@ -85,8 +84,9 @@ func loseWarmOwner(p *play) {
 
 var traps = []trap{
 	{
-		// The network duplicates a request that releases a key's unused range above 57. The
-		// duplicate arrives after the owner has reserved a new range and issued 58 to 80.
+		// An AllocSvr returns its unused numbers above 57 to the stores, and the network duplicates
+		// that request. The duplicate arrives after the AllocSvr has reserved a new range and
+		// issued 58 to 80.
 		name: "accept a delayed hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
@@ -116,8 +116,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A request that releases a key's unused range above 57 arrives late, after its sender has
-		// crashed and a new process has resumed the session.
+		// An AllocSvr returns its unused numbers above 57 to the stores, and crashes. The request
+		// is delayed until a new process has resumed the session and issued more numbers.
 		name: "accept a dead incarnation's hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipIncarnationFence: true}},
@@ -133,7 +133,8 @@ var traps = []trap{
 			o := p.playOwner("a9", nil)
 			o.extend(one, 0)
 			o.issue(one, 1, 57)
-			// Skip some batch sequence numbers, as if several attempts had been lost.
+			// Use a much higher request sequence number, so that the stores cannot reject the
+			// request as old on that basis.
 			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
@@ -156,7 +157,7 @@ var traps = []trap{
 		tune: threeAllocs,
 		play: func(p *play) {
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpRelease) })
-			// The owner holds no keys, so the batch contains only the section's release.
+			// The owner has no keys in memory, so it gives up the section in a single request.
 			node := p.ownerOf(0)
 			p.background(func() { p.drain(node, nil) })
 			p.must(lost.seen(5*time.Second), "the section was not released")
@@ -208,7 +209,7 @@ var traps = []trap{
 		},
 	},
 	{
-		// A rebooted machine finds a stale copy of the arena before the lease has expired.
+		// A rebooted AllocSvr finds an old copy of its shared memory before its lease has expired.
 		name: "trust any arena",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{Arena: arena.Bugs{TrustAnyArena: true}}},
@@ -222,14 +223,15 @@ var traps = []trap{
 			p.expectLoss(node)
 			p.crashAlloc(node, false)
 			<-h.ended
-			_ = stale.Close(false) // a dead process holds no lock on its arena
+			_ = stale.Close(false) // release the file lock, as the death of a process would
 			h.region, h.boot = stale, h.boot+1
 			p.startAlloc(node)
 			p.mustAlloc(one, 5, 10*time.Second)
 		},
 	},
 	{
-		// A leader without a quorum acknowledges a reservation, which its successor never sees.
+		// A leader without a quorum acknowledges a range reservation. The next leader never sees
+		// that reservation.
 		name: "acknowledge before commit",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{AckBeforeCommit: true}},
@@ -247,8 +249,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A new leader reassigns a section whose owner has not contacted it but still holds a
-		// lease.
+		// A new leader reassigns a section because it has not heard from the owner. The owner's
+		// lease from the old leader is still valid.
 		name: "skip the new leader's wait",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{SkipLeaderWait: true}},
@@ -278,7 +280,6 @@ var traps = []trap{
 		tune: oneSection,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
-			// Keep the section under load throughout the drain.
 			over := make(chan struct{})
 			for range 8 {
 				p.background(func() {
@@ -299,7 +300,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// Midway through releasing a section, the owner is told to keep it.
+		// While an AllocSvr is handing a section over, a forged message tells it to keep the
+		// section.
 		name: "reopen a closing section",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ReopenClosing: true}},
@@ -334,9 +336,9 @@ var traps = []trap{
 		},
 	},
 	{
-		// The first request to release a key's unused range is lost. An owner that has already
-		// dropped the key cannot resend it, so the section is handed over without the key's final
-		// counter.
+		// An AllocSvr sends a key's final counter to the stores, and the request is lost. With the
+		// safeguard disabled, the AllocSvr has already dropped the key and cannot resend it. The
+		// next owner then starts from an outdated counter.
 		name: "forget a key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
@@ -350,8 +352,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// After a handover, the new owner issues numbers for the keys that the old owner listed,
-		// without first reserving ranges for them.
+		// After a planned handover, the new owner is told which keys were in use. With the
+		// safeguard disabled, it serves them without first reserving numbers.
 		name: "issue numbers of a key that was only heard of",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -363,8 +365,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// After a machine loss, the new owner issues numbers for the keys that the leader listed,
-		// without first reserving ranges for them.
+		// After a machine loss, the new owner is told which keys were in use. With the safeguard
+		// disabled, it serves them without first reserving numbers.
 		name: "issue numbers of a key that a lost owner had",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -372,8 +374,8 @@ var traps = []trap{
 		play: loseWarmOwner,
 	},
 	{
-		// The key is prefetched before its first caller arrives, and that caller is not told about
-		// the gap.
+		// After a machine loss, the new owner prefetches a key. With the safeguard disabled, it
+		// does not tell the key's first caller about the skipped numbers.
 		name: "leave out the hole of a key that is raised ahead",
 		want: "undeclared hole",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutHole: true}},
@@ -381,8 +383,8 @@ var traps = []trap{
 		play: loseWarmOwner,
 	},
 	{
-		// An AllocSvr evicts an idle key, and a duplicate of the release arrives after the key is
-		// in use again.
+		// An AllocSvr evicts an idle key and returns its unused numbers to the stores. A duplicate
+		// of that request arrives after the key is in use again.
 		name: "accept a delayed hand-back of an idle key",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipBatchFence: true}},
@@ -407,7 +409,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// An owner forgets an idle key although its release was lost, and then treats the key as
+		// An AllocSvr evicts an idle key, and the request with the key's final counter is lost.
+		// With the safeguard disabled, the AllocSvr drops the key anyway, and later treats it as
 		// new.
 		name: "forget an idle key before its hand-back is acknowledged",
 		want: "duplicate",
@@ -421,8 +424,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A lost reply is reported as a call that was not sent, so the SDK retries without a
-		// request ID.
+		// The transport wrongly tells the SDK that a request was never sent when its reply is lost.
+		// The SDK retries, and so allocates twice.
 		name: "tell a lost answer as not sent",
 		want: "told that nothing was allocated",
 		also: "undeclared hole",
@@ -440,9 +443,10 @@ var traps = []trap{
 	},
 }
 
-// Each scenario must pass playSeeds seeds with its safeguard enabled. With the safeguard disabled,
-// it must cause a violation within the number of seeds given by attempts. Several tries are needed
-// because the script does not control elections, timers or scheduling.
+// With its safeguard enabled, a scenario must pass with each of playSeeds seeds. With the safeguard
+// disabled, it must fail with at least one seed, and the attempts constant limits how many are
+// tried. One seed is not enough, because the script does not control elections, timers or
+// scheduling.
 const (
 	playSeeds = 3
 	attempts  = 20
@@ -455,8 +459,6 @@ func (tr *trap) caught(violations []string) bool {
 	return says(tr.want) && says(tr.also)
 }
 
-// expectViolations runs each trap with its safeguard disabled until the checkers report the
-// expected violation.
 func expectViolations(t *testing.T, traps []trap) {
 	for _, tr := range traps {
 		t.Run(tr.name, func(t *testing.T) {
@@ -519,7 +521,6 @@ func TestLostSessionResumeRepliesLoseNoNumbers(t *testing.T) {
 	}
 }
 
-// routesAt returns the version of the route table that a node reports for its Set.
 func (p *play) routesAt(node string) uint64 {
 	p.t.Helper()
 	rep, err := network.SeqConn(p.net.Dial(p.from, rpcAddr(node))).GetRoutes(context.Background(), &seqpb.RoutesRequest{})

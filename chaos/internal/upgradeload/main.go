@@ -1,6 +1,6 @@
-// Command upgradeload allocates numbers until its standard input ends, and prints
-// "KEY NUMBER" for each. It fails at the first error or out-of-order number.
-// scripts/rolling-upgrade builds it with both SDKs, so it uses only released API.
+// Command upgradeload allocates numbers until its standard input ends, and prints "KEY NUMBER" for
+// each. It fails at the first error or out-of-order number. It must use only released API, because
+// scripts/rolling-upgrade builds it with both the old and the new SDK.
 package main
 
 import (

@@ -15,10 +15,9 @@ type Ring struct {
 	events []event
 	next   int
 	full   bool
-	// overview keeps only faults and log lines, so it reaches further back. It is nil in the
-	// overview ring itself.
-	overview *Ring
-	// logCounts counts the processes' log messages by text.
+	// The overview ring keeps only faults and log lines, so it covers a longer period. Its own
+	// overview field is nil.
+	overview  *Ring
 	logCounts map[string]int
 	// Wrong is called when a process logs an unexpected error.
 	Wrong func(format string, args ...any)
@@ -53,7 +52,8 @@ func (r *Ring) Add(format string, args ...any) {
 	r.mu.Unlock()
 }
 
-// Tell adds an event to both the ring and its longer-lived overview.
+// Tell records an important event. Unlike Add, it also writes the event to the overview, which
+// keeps events longer.
 func (r *Ring) Tell(format string, args ...any) {
 	r.Add(format, args...)
 	r.overview.Add(format, args...)
@@ -71,7 +71,7 @@ func (r *Ring) Counted(message string) int {
 	return r.logCounts[message]
 }
 
-// Dump writes the overview and then the recent events, oldest first.
+// Dump writes the summary of faults and log lines, followed by all recent events, oldest first.
 func (r *Ring) Dump(w io.Writer) {
 	if r.overview != nil {
 		r.overview.Dump(w)

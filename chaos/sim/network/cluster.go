@@ -7,11 +7,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The identified interface is implemented by AllocSvrs, whose calls are checked against the
-// expected cluster ID. Stores need no such check, because their route replies include the ID.
+// AllocSvrs implement the identified interface, so that the network can reject calls meant for
+// another cluster. Stores do not need it, because clients check the cluster ID in their replies.
 type identified interface{ ClusterID() string }
 
-// checkCluster simulates the frame server's check of the cluster ID that a connection expects.
+// checkCluster rejects a call if the client expects a different cluster ID, as a real server does.
 func (c conn) checkCluster(server any) error {
 	node, ok := server.(identified)
 	if !ok || c.cluster == nil {
@@ -23,7 +23,7 @@ func (c conn) checkCluster(server any) error {
 	return status.CheckCluster(node.ClusterID(), (*c.cluster)())
 }
 
-// Probe is a leader's check that an AllocSvr of its cluster answers at an address.
+// Probe checks that the AllocSvr at an address is reachable and belongs to the given cluster.
 func (n *Network) Probe(ctx context.Context, from *Process, addr, clusterID string) error {
 	_, err := unary(ctx, n.Dial(from, addr), "Probe", func(node identified, _ context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingRequest, error) {
 		return q, status.CheckCluster(node.ClusterID(), clusterID)

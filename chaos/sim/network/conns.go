@@ -12,7 +12,8 @@ type conn struct {
 	net  *Network
 	From *Process
 	addr string
-	// cluster returns the cluster ID that an SDK expects; nil for any.
+	// cluster returns the cluster ID that the client expects. If the function is nil, any cluster
+	// is accepted.
 	cluster *func() string
 }
 
@@ -20,7 +21,6 @@ type conn struct {
 // needs, such as SeqConn.
 func (n *Network) Dial(from *Process, addr string) conn { return conn{net: n, From: from, addr: addr} }
 
-// unary calls a method of service S on the process that listens at the connection's address.
 func unary[S any, Q, R any, QP pointer[Q], RP pointer[R]](ctx context.Context, c conn, name string, method func(S, context.Context, QP) (RP, error), q QP) (RP, error) {
 	return call(c, ctx, name, q, func(p *Process) func(context.Context, QP) (RP, error) {
 		s, ok := service[S](p)

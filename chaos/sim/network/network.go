@@ -68,15 +68,15 @@ type Message struct {
 	Body any
 }
 
-// changesMembership reports whether the message adds or removes a store by name. Such messages are
-// never duplicated: a late copy could affect a different store that has since taken the name, which
-// no real connection or operator would cause.
+// changesMembership reports whether the message adds or removes a store. The network never
+// duplicates such messages. A late copy could affect a new store with the same name, which cannot
+// happen on a real connection.
 func (m *Message) changesMembership() bool {
 	return m.Method == "AddStore" || m.Method == "RemoveStore"
 }
 
-// Verdict is a hook's decision about a message. With the zero Verdict, the network's Weather
-// applies.
+// Verdict is what a test's hook (see Network.Hook) decides to do with a message. With the zero
+// value, the usual random delay, loss and duplication apply.
 type Verdict struct {
 	// Exact delivers the message after the usual delay, with no loss or duplication.
 	Exact bool
@@ -97,26 +97,26 @@ type Network struct {
 	hosts   map[string]*host
 	links   map[[2]string]*link
 	hook    func(*Message) Verdict
-	// serverLanes holds the server-to-client direction of the newest stream, by caller and method,
-	// so that scenarios can forge messages.
+	// serverLanes lets tests inject fake server messages into a stream. It holds the
+	// server-to-client half of the newest stream for each caller and method.
 	serverLanes map[[2]string]any
 	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
 	// The down channel is closed at the end of the run, which cancels all waits.
-	down   chan struct{}
-	closed bool
-	// flights counts goroutines that carry messages.
+	down    chan struct{}
+	closed  bool
 	flights sync.WaitGroup
 }
 
-// Answerer tracks one request at its server. Leaves is called when the server sends the reply.
+// Answerer observes one request at its server. Its Leaves method is called when the server sends
+// the reply.
 type Answerer interface{ Leaves(reply *Message) }
 
 // host is a machine on the network. It outlives its processes.
 type host struct {
 	name string
 	proc *Process
-	// gate is non-nil while the host is paused; it is closed when it resumes.
+	// The gate channel is non-nil while the host is paused, and is closed when the host resumes.
 	gate chan struct{}
 }
 
@@ -124,17 +124,16 @@ type host struct {
 type link struct {
 	sent uint64
 	name uint64
-	// cut is non-nil while the link is partitioned, and is closed when it heals.
+	// The cut channel is non-nil while the link is partitioned, and is closed when the partition
+	// heals.
 	cut chan struct{}
 }
 
 // Process is one run of a binary on a host.
 type Process struct {
-	Host string
-	// ctx ends when the process dies.
-	ctx    context.Context
-	cancel context.CancelFunc
-	// services are the process's RPC services and its Raft transport.
+	Host     string
+	ctx      context.Context
+	cancel   context.CancelFunc
 	services []any
 	// silent is set if the process died with its machine, in which case peers get no connection
 	// reset.
@@ -209,8 +208,8 @@ func (n *Network) Kill(p *Process, silent bool) {
 	p.cancel()
 }
 
-// enter returns the process at addr, or nil, and registers a handler on it. The caller must call
-// Handlers.Done on a non-nil process.
+// enter returns the process at addr, or nil. It counts a new request in the process's Handlers, so
+// the caller must call Handlers.Done on a non-nil result.
 func (n *Network) enter(addr string) *Process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -245,8 +244,8 @@ func (n *Network) Resume(name string) {
 	}
 }
 
-// Cut stops one direction between two hosts. If to is HOST:PORT, it stops only what is sent
-// to that port, as a firewall does: the connections that the host opens itself still work.
+// Cut blocks traffic in one direction between two hosts. If the destination has the form HOST:PORT,
+// only that port is blocked, as by a firewall.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -334,11 +333,11 @@ func (n *Network) spawn(f func()) bool {
 	return true
 }
 
-// plan describes how one message is delivered. It is fixed when the message is sent.
+// A plan describes how one message will be delivered. It is fixed when the message is sent.
 type plan struct {
 	delay time.Duration
 	lost  bool
-	// again is the delay before a duplicate is delivered, or 0 for no duplicate.
+	// The again field is the delay before a duplicate is delivered, or 0 for no duplicate.
 	again time.Duration
 	// If waitsOut is true, a partition delays the message until it heals, as TCP retransmission
 	// would. Otherwise the partition drops the message.

@@ -18,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// echo replies to Alloc with the requested uids, and counts the calls.
 type echo struct {
 	seqpb.Seq
 	calls atomic.Int32
@@ -172,7 +171,7 @@ func TestStreamDeliversInOrderAndEndsWithEOF(t *testing.T) {
 	})
 }
 
-// holder keeps a stream open until it breaks, and then reports the error.
+// holder is a fake server that keeps a stream open until it breaks, and then reports the error.
 type holder struct {
 	echo
 	ended chan error

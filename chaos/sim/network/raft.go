@@ -26,7 +26,7 @@ type raftTransport struct {
 
 	mu   sync.Mutex
 	host raftnet.Host
-	// met holds the peer processes with which preambles have been exchanged.
+	// The met map holds the peers with which the connection handshake has been completed.
 	met map[*Process]bool
 }
 
@@ -34,8 +34,8 @@ func NewRaftTransport(n *Network, p *Process, addr string) *raftTransport {
 	return &raftTransport{net: n, proc: p, addr: raft.ServerAddress(addr), consumer: make(chan raft.RPC, 64), met: map[*Process]bool{}}
 }
 
-// SetHost and Visit implement raftnet.Introducer. The first call between two processes starts with
-// a handshake, in which they exchange a raftnet.Preamble.
+// SetHost and Visit implement raftnet.Introducer, so that simulated stores perform the same
+// connection handshake as real ones.
 func (t *raftTransport) SetHost(h raftnet.Host) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -48,7 +48,8 @@ func (t *raftTransport) speaker() raftnet.Host {
 	return t.host
 }
 
-// visit is a request that only exchanges preambles.
+// visit is a request that performs only the connection handshake, so that a store can learn a
+// peer's identity.
 type visit struct{ node string }
 
 func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error) {
@@ -56,7 +57,8 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet performs the connection handshake with a peer, when a request reaches that peer.
+// meet performs the connection handshake with a peer. It is skipped if the two processes have
+// already done it, unless the request asks for a handshake.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

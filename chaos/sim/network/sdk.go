@@ -18,7 +18,8 @@ type Transport struct {
 	// AnyCluster enables a deliberate bug: calls omit the ID of the cluster that they are meant
 	// for.
 	AnyCluster bool
-	// cluster is set by ForCluster. It is a pointer to keep Transport comparable.
+	// cluster returns the expected cluster ID. It is a pointer to a function so that Transport
+	// stays comparable.
 	cluster *func() string
 }
 

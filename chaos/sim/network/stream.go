@@ -16,7 +16,6 @@ import (
 // blocks, as under flow control.
 const streamQueue = 256
 
-// end is one endpoint of a stream, with its context and final error.
 type end struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -49,7 +48,6 @@ func (e *end) reason() error {
 	return e.ctx.Err()
 }
 
-// item is one message in flight, or the marker that closes its direction.
 type item[P any] struct {
 	m      *Message
 	body   P
@@ -130,8 +128,8 @@ func (l *lane[T, P]) take(it item[P]) (P, error) {
 	return it.body, nil
 }
 
-// pump delivers messages until the stream ends. A partition that outlasts the lane's timeout breaks
-// the stream, which the two sides notice at different times.
+// pump delivers messages until the stream ends. A partition that outlasts the timeout breaks the
+// stream. The sender notices first, and the receiver later.
 func (l *lane[T, P]) pump() {
 	n := l.net
 	for {
@@ -144,7 +142,7 @@ func (l *lane[T, P]) pump() {
 			return
 		}
 		if it.plan.verdict.Drop {
-			continue // dropped by a hook; real streams lose no messages
+			continue // only a test's hook drops stream messages
 		}
 		if it.plan.verdict.Hold != nil && !n.await(it.plan.verdict.Hold) {
 			return
@@ -175,7 +173,8 @@ func (l *lane[T, P]) pump() {
 	}
 }
 
-// cross waits for a partitioned link to heal, up to the lane's timeout.
+// cross waits for a partitioned link to heal. It returns false if the stream times out or ends
+// first.
 func (l *lane[T, P]) cross() bool {
 	n := l.net
 	timer := time.NewTimer(l.timeout)
@@ -254,8 +253,8 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 	n.serverLanes[[2]string{from.Host, method}] = s.down
 	n.mu.Unlock()
 
-	// Each side learns of the other's end after a short delay, or after a timeout if the other's
-	// machine was lost.
+	// When one side closes, the other notices after a short delay. If the machine was lost, the
+	// other side notices only after a timeout.
 	watch := func(self, peer *end, proc *Process) {
 		select {
 		case <-self.ctx.Done():

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Source is a random stream for one purpose. Each message, each client and the fault schedule has
-// its own Source, derived from the seed and the purpose, so a change in goroutine scheduling does
-// not affect the other streams.
+// Source is a stream of random numbers for one purpose: a message, a client or the fault schedule.
+// Each Source depends only on the seed and its purpose, so goroutine scheduling does not affect its
+// values.
 type Source struct{ pcg rand.PCG }
 
 // Hash returns the FNV-1a hash of a name, which is the same in every process.
