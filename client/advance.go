@@ -15,25 +15,25 @@ import (
 // Target asks for a key's counter to be advanced to at least To.
 type Target struct {
 	Key Key
-	// To is the new counter value, so the key's next number is above it.
+	// To is the new counter value. The key's next number will be greater.
 	To int64
 	// IfNone advances the key only if it has no number yet. The check and the advance are atomic.
 	// The skipped numbers are not recorded as a gap.
 	IfNone bool
-	// Hash, if not zero, identifies a named key by the hash of its name, as stored in backups. Only
-	// the space of Key is then used.
+	// Hash, if not zero, identifies the key by the hash of its name, which is how backups store
+	// names. The Key field then supplies only the space.
 	Hash [16]byte
-	// Issued means that another system issued the numbers up to To, so they are not recorded as a
-	// gap. A missing key is created, even if To is 0. If IfNone is also set, an existing key is
-	// left unchanged even if its counter is 0.
+	// Issued declares that another system has already issued the numbers up to To, so they are not
+	// recorded as a gap. A missing key is created, even if To is 0. If IfNone is also set, an
+	// existing key is never changed.
 	Issued bool
 }
 
 // Advanced is the result of advancing one Target.
 type Advanced struct {
 	Key Key
-	// Before and Current are the key's counter before and after the call, or 0 if it had no number.
-	// They are equal if the key was not advanced.
+	// Before is the key's counter before the call, and Current is the counter after it. The counter
+	// of an unused key is 0.
 	Before, Current int64
 	// Err is set in results of AdvanceMany only.
 	Err error
@@ -48,8 +48,8 @@ func (a *Advanced) Existed() bool { return a.presence.Exists(terms.Seq(a.Before)
 // Raised reports whether this call advanced the key.
 func (a *Advanced) Raised() bool { return a.Current > a.Before }
 
-// Advance increases a key's counter so that its next number is above to. It never lowers a counter,
-// so it is safe to retry. The skipped numbers are recorded as a gap.
+// Advance increases a key's counter to at least the given value. It never lowers a counter, so it
+// is safe to retry. The skipped numbers are recorded as a gap.
 func (c *Client) Advance(ctx context.Context, key Key, to int64) (Advanced, error) {
 	out, err := c.AdvanceMany(ctx, []Target{{Key: key, To: to}})
 	if err != nil {

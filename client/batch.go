@@ -12,29 +12,29 @@ import (
 
 // sentBatch is a batch that has been sent and is not yet fully answered.
 //
-// It has no goroutine of its own, because each handoff between goroutines wakes a thread, which
-// would dominate the cost of a call. The goroutine that enqueued the first op sends the batch. The
-// connection's reader delivers the replies, and sends the ops that have queued since.
+// It has no goroutine of its own, because switching goroutines would dominate the cost of a call.
+// The caller that queued the first operation sends the batch. The goroutine that reads the
+// connection delivers the replies and sends the next batch.
 type sentBatch struct {
 	l     *lane
-	set   string // Set that the batch was routed to
+	set   string
 	since time.Time
 	// The last field is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
-	// silent is the time at which an unanswered batch for an exact space is retried on another
-	// node. It is zero for other batches.
+	// The silent field is the time at which the client stops waiting and retries the batch on
+	// another node. It is set only for exact spaces, which any node can serve.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
 	// this one.
 	rest [][]*op
 
-	// batch holds the ops in request order; answered ops are set to nil. The node's mutex guards
-	// this field and those below.
+	// The batch field holds the operations in request order. An entry becomes nil when it is
+	// answered. The node's mutex guards this field and those below.
 	batch []*op
-	// replied is set after the first reply or a failure. From then on, the batch does not count
-	// toward the in-flight limit.
+	// The replied field is set after the first reply or a failure. From then on, the batch does not
+	// count toward the in-flight limit.
 	replied bool
 	started Started // nil until StartAlloc or StartCurrent has returned
 	gaveUp  bool
@@ -42,22 +42,23 @@ type sentBatch struct {
 }
 
 const (
-	// stalledAfter is how long a batch may be unanswered before the client fetches the routes, and
-	// how often it then fetches them again. The route subscription is not enough, because the node
-	// that serves it may have died without closing its connections.
+	// stalledAfter is how long the client waits for a reply before it refetches the route table,
+	// and the interval between further fetches. The client cannot rely on pushed route updates,
+	// because the node that pushes them may have died silently.
 	stalledAfter = 150 * time.Millisecond
-	// lateAfter is how long a batch may be unanswered before a second, partly filled batch is sent
-	// concurrently. The first reply usually takes a fraction of this time.
+	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
+	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
-	// serverWaitMax limits how long a server keeps a key waiting before the client retries. Older
-	// servers answer only whole batches, so one waiting key delays all results. The limit must be
-	// below strandedAfter, so that the client does not give up on those results.
+	// serverWaitMax is the longest server-side timeout that the client requests. Older servers send
+	// one reply per batch, so a single slow key delays all its results. The value must be below
+	// strandedAfter, so that those results arrive before the client stops waiting for a former
+	// owner.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked appends the queues that should send another batch now, and takes an in-flight
-// slot for each. If a queue may send only after lateAfter has passed, it sets the timer for that
-// time.
+// startableLocked finds the queues that may send another batch now, and appends them to the given
+// slice. Each uses up one slot of its in-flight limit. For queues that must wait, it sets the
+// node's timer.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -82,21 +83,19 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends a queue's next batch without blocking. The caller must hold one of the queue's
-// in-flight slots, which is released if there is nothing to send.
+// drive sends a queue's next batch without blocking. The caller must have reserved a slot of the
+// queue's in-flight limit. If the queue is empty, the slot is freed.
 func (n *node) drive(l *lane) {
 	if t := n.nextBatch(l); t != nil {
 		n.start(t)
 	}
 }
 
-// nextBatch takes the next batch from a queue. If the queue is empty, it releases the caller's
-// in-flight slot and returns nil.
 func (n *node) nextBatch(l *lane) *sentBatch {
 	n.mu.Lock()
 	if l.last > 1 {
-		// The last batch had several ops, so more are likely to arrive. Yield to let runnable
-		// callers join this batch. A lone caller skips the yield.
+		// The previous batch had several operations, so other goroutines are probably about to add
+		// more. Yield so that they can join this batch.
 		n.mu.Unlock()
 		runtime.Gosched()
 		n.mu.Lock()
@@ -112,8 +111,6 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 	return t
 }
 
-// takeLocked builds a batch from the front of the lane's queue. It returns nil if no ops are
-// waiting.
 func (n *node) takeLocked(l *lane) *sentBatch {
 	var batch []*op
 	taken := 0
@@ -135,7 +132,6 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 	return n.newBatchLocked(l, batch)
 }
 
-// newBatchLocked registers a batch as in flight, and sets the timer for it.
 func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 	t := &sentBatch{l: l, batch: batch, set: batch[0].set, since: time.Now()}
 	l.sent = t.since
@@ -149,8 +145,8 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 	return t
 }
 
-// workerEnds drops the references taken by holdLocked. It may run on the goroutine that reads the
-// connection, so it closes the connection in a new goroutine.
+// workerEnds undoes holdLocked, and closes the connection if it is no longer needed. Closing
+// happens in a new goroutine, because the caller may be the connection's reader.
 func (n *node) workerEnds() {
 	conn := n.unref()
 	if conn == nil {
@@ -197,8 +193,8 @@ type batchReply interface {
 	GetSetVersion() uint64
 }
 
-// receive completes the operations that a reply answers, after the fill function has written their
-// results. It does not block.
+// receive delivers a reply's results to the waiting calls. The fill function decodes the reply into
+// their operations. receive does not block.
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		n.end(t, err)
@@ -247,7 +243,8 @@ func (t *sentBatch) takeLocked(index []uint32, more bool) (ops []*op, err error)
 	return ops, nil
 }
 
-// end unregisters a batch, and fails its unanswered ops with err. It does not block.
+// The end method unregisters a batch, and fails its unanswered operations with err. It does not
+// block.
 func (n *node) end(t *sentBatch, err error) {
 	n.mu.Lock()
 	if i := slices.Index(n.batches, t); i >= 0 {
@@ -307,7 +304,7 @@ func (n *node) holdLocked() {
 	n.pool.workers.Add(1)
 }
 
-// wakeLocked makes sure that the timer fires no later than at.
+// wakeLocked makes sure that the node's timer fires no later than the given time.
 func (n *node) wakeLocked(at, now time.Time) {
 	if !n.due.IsZero() && !at.Before(n.due) {
 		return
@@ -320,8 +317,8 @@ func (n *node) wakeLocked(at, now time.Time) {
 	}
 }
 
-// checkBatches runs on the node's timer, and handles late, stalled and expired batches. It does not
-// rearm the timer once no batches are in flight.
+// checkBatches runs on the node's timer and handles unanswered batches. Depending on their age, it
+// sends further batches, refetches the routes, or cancels them.
 func (n *node) checkBatches() {
 	var start []*lane
 	n.mu.Lock()
@@ -329,7 +326,7 @@ func (n *node) checkBatches() {
 	n.due = time.Time{}
 	refresh := false
 	var over []*sentBatch
-	silent := map[string]bool{} // per Set, whether every timed-out batch had at least one reply
+	silent := map[string]bool{} // Sets with timed-out batches; true if all of those were partly answered
 	for _, t := range n.batches {
 		next := t.since.Add(stalledAfter)
 		if !next.After(now) {
@@ -368,8 +365,8 @@ func (n *node) checkBatches() {
 	n.driveAll(start)
 }
 
-// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. A batch
-// that is still being started is canceled by node.start instead.
+// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. If the
+// request is still being sent, it is not appended: node.start cancels it afterward.
 func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
 	if t.gaveUp {
 		return to

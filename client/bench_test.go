@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// instant answers every Alloc immediately, so that benchmarks measure only the client.
+// The instant type answers every Alloc immediately, so that benchmarks measure only the client.
 type instant struct{ *fakeCluster }
 
 type instantConn struct{ client.Conn }

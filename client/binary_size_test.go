@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Users link whatever the SDK imports, so it must not pull in an RPC framework, a JSON compiler or
-// an assembler.
+// Everything that the SDK imports ends up in users' binaries, so the SDK must not depend on large
+// libraries such as an RPC framework.
 func TestSDKStaysWithinDependencyAndBinarySizeLimits(t *testing.T) {
 	testenv.Slow(t)
 	if testing.Short() {
@@ -31,7 +31,7 @@ func TestSDKStaysWithinDependencyAndBinarySizeLimits(t *testing.T) {
 			t.Errorf("%s came into the build: go list -deps ./client says by which package", m.Path)
 		}
 	}
-	if n := len(info.Deps) + 1; n > modulesMax { // the extra one is the main module
+	if n := len(info.Deps) + 1; n > modulesMax {
 		t.Errorf("%d modules, at most %d are allowed", n, modulesMax)
 	}
 	f, err := os.Stat(program)

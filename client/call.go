@@ -10,51 +10,53 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// A call is one API call. It has one op per key, and a loop that retries each op until it
-// completes. The loop runs in the caller's goroutine, and only the loop may access ops in state
-// opIdle.
+// A call is the state of one API call, with one operation (op) per key. A loop in the caller's
+// goroutine retries each operation until it completes. Only that loop may access operations in
+// state opIdle.
 type call struct {
 	c   *Client
 	ctx context.Context
 	// deadline is the context's deadline or, if it has none, the time limit set by WithBudget.
 	deadline time.Time
-	// ownTimer is set if the context has no deadline, so that the call must enforce deadline
-	// itself.
+	// ownTimer is set if the context has no deadline, so the call needs its own timer to enforce
+	// the time limit.
 	ownTimer bool
 	timer    *time.Timer
-	// seen is the route table against which the outstanding ops were last checked.
+	// The seen field is the last route table that this call has handled. A newer table triggers
+	// rerouting.
 	seen *router.Table
-	// completed receives ops whose attempt has ended. Its capacity limits the number of outstanding
-	// ops, so a send never blocks.
+	// The completed channel receives the operations whose attempt has ended. The call never has
+	// more operations outstanding than the channel can hold, so a send never blocks.
 	completed chan *op
 
-	ready    []*op // ops waiting to be submitted
+	ready    []*op
 	delayed  []*op // ops waiting for their back-off to end
 	backlogs []setBacklog
-	// outstanding holds the ops that are queued at a node or in flight, by their index in the call.
-	// All other entries are nil.
+	// The outstanding slice holds the operations that are queued or in flight, by their index in
+	// the call. All other entries are nil.
 	outstanding    []*op
 	numOutstanding int
 	unfinished     int
 	// strandedAt is the next time to check for unanswered requests to nodes that no longer own the
 	// requested key. It is zero if there are no such requests.
 	strandedAt time.Time
-	// dirty is set once an op has been abandoned. Neither the op nor the call may then be reused.
+	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
+	// write to that operation, so the call's memory must not be reused.
 	dirty bool
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
 }
 
-// outstandingMax is the maximum number of outstanding ops per call and Set. The limit keeps a large
-// call from delaying small ones.
+// outstandingMax limits how many keys one call may have queued or in flight for each Set. The limit
+// keeps a large call from delaying small ones.
 func outstandingMax(opts *options) int { return 4 * opts.maxBatch }
 
-// setBacklog counts a call's outstanding ops for one Set, and holds the ops that exceed
-// outstandingMax. Each Set has its own, so that an unresponsive Set does not block the others.
+// setBacklog enforces outstandingMax for one call and one Set, and holds the operations that must
+// wait. The limit is per Set, so that an unresponsive Set does not block the others.
 type setBacklog struct {
 	set         string
 	outstanding int
-	held        []*op // in submission order
+	held        []*op
 }
 
 // The returned pointer is valid only until the next call of this method.
@@ -111,8 +113,8 @@ func (k *call) run() {
 	}
 }
 
-// submit queues the ready ops at their nodes. Ops deferred by the per-Set limit go first, unless
-// the deadline has passed and the caller could no longer receive their results.
+// submit queues the operations that are ready to send. Those that were held back by outstandingMax
+// go first, unless the call's deadline has passed.
 func (k *call) submit() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
@@ -139,8 +141,8 @@ func (k *call) submit() {
 	}
 }
 
-// hold defers an op and returns true if the op's Set has reached outstandingMax, or if earlier ops
-// for that Set are still deferred.
+// hold puts an operation in its Set's backlog if outstandingMax is reached or others are already
+// waiting there. It reports whether it did so.
 func (k *call) hold(o *op) bool {
 	c := k.backlog(o.set)
 	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
@@ -150,9 +152,8 @@ func (k *call) hold(o *op) bool {
 	return true
 }
 
-// submitMany enqueues ops, grouped by node. Nodes are served in order of their first op, and each
-// node's ops keep their order. The turn parameter is true for ops that the per-Set limit already
-// deferred once, and exempts them from that limit.
+// submitMany queues operations at their nodes, preserving their order. The turn parameter is true
+// if the operations come from the backlog, so that they are not held back again.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node
@@ -218,8 +219,9 @@ func (k *call) enqueue(n *node, ops []*op) {
 	}
 }
 
-// route returns the node to send an op to. If there is none, it finishes or delays the op and
-// returns nil. prev, if not nil, is the node of the previous op, and saves a pool lookup.
+// The route method returns the node that should receive an operation. If there is none, it fails
+// the operation or schedules a retry, and returns nil. The prev parameter, if not nil, is a likely
+// result that saves a pool lookup.
 func (k *call) route(o *op, prev *node) *node {
 	r, exact, err := k.c.routes.lookupOp(k.c.routes.hub.Load(), o)
 	if err != nil {
@@ -242,8 +244,8 @@ func (k *call) route(o *op, prev *node) *node {
 	return o.node
 }
 
-// collect finishes or retries a linked list of ops whose attempts have ended, and then any others
-// that are waiting in k.completed.
+// collect handles the results of a linked list of operations, and then those already waiting in the
+// completed channel.
 func (k *call) collect(o *op) {
 	for {
 		for o != nil {
@@ -260,7 +262,7 @@ func (k *call) collect(o *op) {
 	}
 }
 
-// settle finishes an op or schedules its next attempt.
+// settle handles the result of one attempt. It completes the operation or schedules a retry.
 func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_OK {
 		k.unfinished--
@@ -307,7 +309,7 @@ func (k *call) fail(o *op, giveUp error) {
 		kind = KindUnavailable
 	}
 	if o.method == methodCurrent && kind == KindUnknownResult {
-		kind = KindUnavailable // a read has no result that could be lost
+		kind = KindUnavailable // a read has no side effects, so its outcome is never in doubt
 	}
 	if o.maybeAllocated {
 		kind = KindUnknownResult
@@ -320,11 +322,10 @@ func (k *call) fail(o *op, giveUp error) {
 	k.finish(o, e)
 }
 
-// singleCall is a reusable single-key call, together with its storage.
 type singleCall struct {
 	call
 	op    op
-	slots [2]*op // backing array of ready and outstanding
+	slots [2]*op
 	err   error
 	final *op
 }
@@ -333,16 +334,14 @@ type singleCall struct {
 // thousand keys take half a megabyte.
 type bulk struct {
 	call
-	ops []op
-	// slots is the backing array of ready and outstanding.
+	ops   []op
 	slots []*op
 }
 
-// bulkKeysMax is the size, in keys, of the largest bulk that is kept for reuse.
+// bulkKeysMax is the most keys that a call may have for its memory to be reused.
 const bulkKeysMax = 4096
 
-// bulk returns storage for a call of n keys. Its ready and outstanding slices hold n nil entries
-// each.
+// The bulk method returns memory for a call of n keys, reusing that of an earlier call if possible.
 func (c *Client) bulk(n int) *bulk {
 	b, _ := c.bulks.Get().(*bulk)
 	if b == nil || cap(b.ops) < n {
@@ -357,13 +356,14 @@ func (c *Client) bulk(n int) *bulk {
 	return b
 }
 
-// recycle keeps a finished call for reuse. A call that abandoned an op is discarded, because a
-// worker may still write to that op.
+// recycle keeps a finished call's memory for reuse. If the call stopped waiting for an operation,
+// the memory is discarded, because a late reply may still be written to it.
 func (c *Client) recycle(b *bulk) {
 	if b.dirty || len(b.ops) > bulkKeysMax {
 		return
 	}
-	// Drop the references to the caller's data. Only the strings in its keys stay reachable.
+	// Drop the references to the caller's data, so that it can be garbage collected. Only the key
+	// strings stay reachable.
 	b.ctx, b.finish, b.seen, b.delayed, b.backlogs = nil, nil, nil, nil, b.backlogs[:0]
 	b.strandedAt = time.Time{}
 	clear(b.slots)

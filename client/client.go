@@ -22,13 +22,13 @@ type Client struct {
 	routes *routes
 	pool   *pool
 
-	// mu guards the closed flag, after which new calls are rejected. The WaitGroup counts the calls
-	// in flight.
+	// mu guards the closed flag. Once the flag is set, new calls are rejected. The WaitGroup counts
+	// the calls in flight.
 	mu     sync.RWMutex
 	closed bool
 	calls  sync.WaitGroup
 
-	// stop cancels base, which ends the background goroutines and any remaining RPCs.
+	// Canceling the base context ends the background goroutines and any remaining RPCs.
 	base       context.Context
 	stop       context.CancelFunc
 	background sync.WaitGroup
@@ -88,7 +88,6 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	return c, nil
 }
 
-// firstRoutes retries until a server returns a route table.
 func (c *Client) firstRoutes(ctx context.Context) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -160,7 +159,7 @@ func (c *Client) Current(ctx context.Context, key Key) (int64, error) {
 	return r.First, asReadError(err)
 }
 
-// CurrentMany reads many keys; see Current, and AllocMany for errors.
+// CurrentMany is like Current for many keys. It reports errors as AllocMany does.
 func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error) {
 	reqs := make([]Request, len(keys))
 	for i, k := range keys {
@@ -252,8 +251,8 @@ func partial(failed, total int, errOf func(int) error) error {
 }
 
 // Route reports where a key is served. If the client knows the owner, it contacts no server.
-// Otherwise it waits for an owner until ctx ends (or for the budget, if ctx has no deadline), and
-// then returns the route without an owner.
+// Otherwise it waits for an owner, and returns a route without one if ctx ends first. If ctx has no
+// deadline, the timeout set by WithBudget applies.
 func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 	if err := c.enter(); err != nil {
 		return Route{}, asReadError(err)
@@ -302,7 +301,7 @@ func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	if err := c.enter(); err != nil {
 		return asReadError(err)
 	}
-	c.leave() // a watch does not hold up Close
+	c.leave() // Close does not wait for watches
 	for t := c.routes.hub.Load(); ; {
 		f(t)
 		var err error
@@ -314,8 +313,8 @@ func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	}
 }
 
-// Close rejects new calls, waits for the calls in flight, and closes all connections. The wait is
-// bounded by the calls' contexts or the budget.
+// Close rejects new calls, waits for the calls in flight, and closes all connections. Each call
+// ends by its context's deadline or the timeout set by WithBudget.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -330,8 +329,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// enter registers a call in flight, or fails if the client is closed. The caller must then call
-// leave.
+// enter registers a call in flight, or fails if the client is closed. After a success, the caller
+// must call Client.leave.
 func (c *Client) enter() error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -344,7 +343,7 @@ func (c *Client) enter() error {
 
 func (c *Client) leave() { c.calls.Done() }
 
-// withBudget returns ctx, with the budget as its timeout if it has no deadline.
+// withBudget adds the client's default timeout to a context that has no deadline.
 func (c *Client) withBudget(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}

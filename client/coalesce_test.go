@@ -93,8 +93,8 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 	})
 }
 
-// late exceeds the client's lateAfter, so a batch in flight for this long no longer delays the next
-// one.
+// The late constant is just long enough that the client stops waiting for a reply and sends its
+// next batch (see lateAfter).
 const late = 3 * time.Millisecond
 
 func TestSecondBatchIsSentOnlyWhenFullOrFirstIsLate(t *testing.T) {
@@ -327,7 +327,7 @@ func TestKeysWaitingForStoresDoNotDelayKeysInMemory(t *testing.T) {
 		c := dial(t, f)
 		synctest.Wait()
 		var wg sync.WaitGroup
-		for i := range 20 { // stagger the calls so that every batch contains a cold key
+		for i := range 20 { // stagger the calls so that every batch has a key that waits for the stores
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 50 * time.Millisecond)
 				if _, err := c.Alloc(t.Context(), client.UID(uint64(1+i))); err != nil {
@@ -346,7 +346,7 @@ func TestKeysWaitingForStoresDoNotDelayKeysInMemory(t *testing.T) {
 	})
 }
 
-// This simulates a section move, during which keys become warm one at a time.
+// This simulates a node that has just taken over a section, and loads its keys one at a time.
 func TestNewlyLoadedKeyIsNotDelayedByKeysWaitingForStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")

@@ -46,7 +46,6 @@ var ErrClosed = errors.New("the client is closed")
 
 func (k Kind) Error() string { return status.CodeText(seqpb.Code(k)) }
 
-// outcome returns the part of the error message that states whether a number was allocated.
 func (k Kind) outcome() string {
 	switch {
 	case k == KindUnknownResult:
@@ -86,14 +85,16 @@ type Error struct {
 	Key Key
 	// Owner is the address that answered or was called last, if any.
 	Owner string
-	// Epoch is the last known epoch of the key's section. It is relevant to routing errors.
+	// Epoch is the last known ownership version (epoch) of the key's section. It helps to diagnose
+	// routing errors.
 	Epoch uint64
 	// Err is the cause.
 	Err error
-	// reads is set if the call was read-only. The message then omits whether a number was
+	// The reads field is set if the call was read-only. The message then omits whether a number was
 	// allocated.
 	reads bool
-	// watch is set if the error comes from a watch that keeps retrying.
+	// The watch field is set if the error comes from WatchKeys, which keeps retrying in the
+	// background.
 	watch bool
 }
 
@@ -112,7 +113,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Detail describes what went wrong, without the outcome and the remedy.
+// Detail describes what went wrong. Unlike Error, it omits whether a number was allocated and what
+// the caller should do.
 func (e *Error) Detail() string {
 	var b strings.Builder
 	if e.Key != (Key{}) {
@@ -128,7 +130,6 @@ func (e *Error) Detail() string {
 	return b.String()
 }
 
-// cause returns the text of Err, omitting the kind if that would repeat e.Kind.
 func (e *Error) cause() string {
 	//nolint:errorlint // only the outermost error repeats the kind
 	if r, ok := e.Err.(*status.Failure); ok && Kind(r.Code) == e.Kind {
@@ -137,11 +138,11 @@ func (e *Error) cause() string {
 	return e.Err.Error()
 }
 
-// SeqCode returns the kind as a protocol code, so that a server that forwards the error replies
-// with it.
+// SeqCode returns the error's protocol code. A server that uses this client can pass the code on to
+// its own callers.
 func (e *Error) SeqCode() seqpb.Code { return seqpb.Code(e.Kind) }
 
-// Unwrap returns the kind, as a sentinel, and the cause.
+// Unwrap returns the sentinel error of the kind, such as ErrBusy, and the underlying cause.
 func (e *Error) Unwrap() []error {
 	if e.Err == nil {
 		return []error{e.Kind}
@@ -170,8 +171,8 @@ func invalid(k Key, format string, args ...any) error {
 	return &Error{Kind: KindInvalidArgument, Key: k, Err: fmt.Errorf(format, args...)}
 }
 
-// kindOfRead converts a code to a Kind for a read-only call. A read has no result to lose, so
-// UnknownResult becomes Unavailable.
+// kindOfRead converts a protocol code to a Kind for a read-only call. It maps UnknownResult to
+// Unavailable, because a read cannot have allocated anything.
 func kindOfRead(code seqpb.Code) Kind {
 	if code == seqpb.Code_CODE_UNKNOWN_RESULT {
 		return KindUnavailable
@@ -187,7 +188,6 @@ func asReadError(err error) error {
 	return err
 }
 
-// joinErrors wraps two errors in a one-line message; either may be nil.
 func joinErrors(a, b error) error {
 	switch {
 	case a == nil:

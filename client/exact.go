@@ -14,13 +14,14 @@ import (
 // Each allocation has a request ID, so it is safe to retry on the new node.
 
 const (
-	// silentAfter is how long a batch may stay unanswered before it is retried on another node. To
-	// allow for slow disks, it doubles with each retry, up to silentDoublings times.
+	// silentAfter is how long the client waits for a reply before it retries an exact-space batch
+	// on another node. To allow for slow disks, the wait doubles with each retry, at most
+	// silentDoublings times.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// The client avoids a node for the duration avoidFailed if the node did not reply at all. If
-	// the node replied but could not commit, the shorter avoidSlow applies, because the cause may
-	// be a leader election that affects all nodes.
+	// avoidFailed is how long the client avoids a node that did not reply at all. avoidSlow applies
+	// if the node replied but could not commit. It is shorter, because the cause may be a leader
+	// election that affects all nodes.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
@@ -30,8 +31,8 @@ type exactNodes struct {
 	ids *terms.IDSource
 
 	mu sync.Mutex
-	// chosen maps a Set to its node's address. avoided maps an address to the time until which
-	// other nodes are preferred.
+	// The chosen map holds the address of the node in use for each Set. The avoided map holds the
+	// time until which each failed node is avoided.
 	chosen  map[string]string
 	avoided map[string]time.Time
 }
@@ -65,7 +66,6 @@ func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.N
 	return best
 }
 
-// avoid steers a Set's exact-space calls away from the node at addr for the duration d.
 func (e *exactNodes) avoid(set, addr string, d time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -101,9 +101,10 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	return nil
 }
 
-// lookup is like Table.Lookup, but routes all keys of an exact space to one node per Set. There is
-// one exception: shortly after a space becomes exact, a call with a caller-supplied request ID
-// still goes to the section's owner, which may have the ID in its deduplication cache.
+// lookup returns the route for a key. It sends all keys of an exact space to one node per Set.
+//
+// For a while after a space becomes exact, calls with a caller-supplied request ID still go to the
+// key's owner. That node may hold the ID from before the change, and can recognize a retry.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)
@@ -120,8 +121,8 @@ func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
 	return r.lookup(t, o.id, o.callersID)
 }
 
-// avoidIfFailed switches a Set's exact spaces to another node if code shows that the node at addr
-// cannot serve them.
+// avoidIfFailed redirects a Set's exact-space calls to another node if the error code shows that
+// the current node cannot serve them.
 func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	switch code {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
@@ -141,7 +142,6 @@ func silentAt(batch []*op, sent time.Time) time.Time {
 	return sent.Add(silentAfter << doublings)
 }
 
-// avoidSilent moves the calls for exact spaces away from a node that has not answered a batch.
 func (n *node) avoidSilent(set string, replied bool) {
 	d := avoidFailed
 	if replied {

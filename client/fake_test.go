@@ -29,8 +29,7 @@ type fakeCluster struct {
 // fakeNode is a fake node and its connections. Modify its fields only inside fakeCluster.change.
 type fakeNode struct {
 	*fake.Node
-	c *fakeCluster
-	// The following fields inject faults.
+	c           *fakeCluster
 	down        bool          // the node refuses connections
 	stuck       chan struct{} // if not nil, calls block until it is closed or their context ends
 	dropReplies bool          // the node executes calls but drops the replies
@@ -39,11 +38,11 @@ type fakeNode struct {
 	latency     time.Duration
 	// If the fail function returns a code other than OK for a key, the node reports that code.
 	fail func(key string) seqpb.Code
-	// cold reports whether a key is waiting for the stores. Such a key waits until the request
-	// times out.
+	// The cold function reports whether the node must load a key from the stores before it can
+	// serve it. Calls for such a key block.
 	cold func(key string) bool
-	// wholeBatches makes the node answer each batch as a whole, like an older server, so that one
-	// cold key delays the rest.
+	// wholeBatches makes the node send one reply per batch, like an older server, so that one slow
+	// key delays the rest.
 	wholeBatches bool
 	// If the refuse function returns an error, the node rejects the whole request.
 	refuse func(keys []string) error
@@ -51,7 +50,7 @@ type fakeNode struct {
 	deny bool
 	// noGaps makes Gaps calls fail with NOT_OWNER.
 	noGaps bool
-	// hint overrides the owner address in NOT_OWNER replies.
+	// The hint field, if set, overrides the owner address in NOT_OWNER replies.
 	hint *string
 
 	arrivals   int   // Alloc requests received, whether executed or not
@@ -89,7 +88,8 @@ func (c *fakeCluster) add(addr string) *fakeNode {
 	return n
 }
 
-// change runs f under the cluster's lock, and then ends the streams of nodes that are down.
+// The change method runs f under the cluster's lock, and then ends the streams of nodes that are
+// down.
 func (c *fakeCluster) change(f func()) {
 	c.Change(func() {
 		f()
@@ -119,8 +119,8 @@ func succeeds(_ any, err error) func(*testing.T) {
 	}
 }
 
-// assign gives a section to a node, or unassigns it if addr is "". Watchers are notified only by
-// Push.
+// assign gives a section to a node, or unassigns it if addr is "". Subscribed clients are not
+// notified until the test calls Push.
 func (c *fakeCluster) assign(s terms.Section, addr string) {
 	if addr == "" {
 		c.Assign(s, nil)
@@ -249,7 +249,7 @@ func (f *fakeConn) taken(keys []string) (err error) {
 	return err
 }
 
-// lost returns a connection error if the node is set to drop replies.
+// The lost method returns a connection error if the node is set to drop replies.
 func (f *fakeConn) lost() (err error) {
 	f.n.c.change(func() {
 		if f.n.dropReplies {
@@ -292,8 +292,8 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 	})
 }
 
-// answerLater sends a partial reply for the keys that succeeded, and retries the keys that are
-// waiting for the stores every millisecond until the request times out.
+// answerLater replies at once for the keys that succeeded. It retries the blocked keys every
+// millisecond until the request times out.
 func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep *seqpb.AllocReply, told func(*seqpb.AllocReply, error)) (*seqpb.AllocReply, error) {
 	index, uids := make([]uint32, len(req.Uids)), req.Uids
 	for i := range index {
@@ -419,7 +419,7 @@ type fakeStream[M any] struct {
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	in     chan *M
-	begun  bool          // set after the first message
+	begun  bool
 	over   chan struct{} // closed when the stream has ended and err is set
 	err    error
 	closed func()
@@ -543,7 +543,6 @@ func (l fixedReplyConn) StartAlloc(_ time.Time, _ *seqpb.AllocRequest, told func
 
 var errDeadline = context.DeadlineExceeded
 
-// watches returns the number of WatchKeys requests that a node has received.
 func (c *fakeCluster) watches(addr string) (n int) {
 	c.change(func() { n = c.nodes[addr].keyWatches })
 	return n

@@ -26,7 +26,7 @@ type KeyGaps struct {
 	Err  error
 }
 
-// GapsMany lists the gaps of many keys; see Gaps, and AllocMany for errors.
+// GapsMany is like Gaps for many keys. It reports errors as AllocMany does.
 func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	if err := c.enter(); err != nil {
 		return nil, asReadError(err)
@@ -95,25 +95,25 @@ func (r *routes) anyOf(set string) string {
 	return ""
 }
 
-// Mark is a reader's position in a key: the reader has every number up to Last, or none if Last is
-// 0.
+// Mark records how far a consumer has read a key's sequence. Last is the last number it has seen,
+// or 0 for none.
 type Mark struct {
 	Key  Key
 	Last int64
 }
 
-// Difference describes how far a reader's Mark is behind the key's counter.
+// Difference compares the last number that a consumer has seen with the key's current counter.
 type Difference struct {
 	Mark
 	// Current is the last number issued for the key.
 	Current int64
-	// Missing is Current-Last: how many numbers came after Last.
+	// Missing is how many numbers the consumer has not seen: Current minus Last.
 	Missing int64
-	// InHoles is how many of the Missing numbers lie in gaps (see Gaps). Most of them were never
-	// issued, but some may have been. It is -1 if the gaps could not be read from the stores.
+	// InHoles is how many of the unseen numbers lie in gaps (see Client.Gaps), and so were probably
+	// never issued. It is -1 if the gaps could not be read from the stores.
 	InHoles int64
-	// Ahead is Last-Current if the reader claims a number that was never issued, which means that
-	// it has confused two keys or two clusters. Missing is then 0.
+	// Ahead is how far Last exceeds the key's counter. A value above 0 means that the consumer has
+	// confused two keys or two clusters. Missing is then 0.
 	Ahead int64
 	// Err is why the key could not be read.
 	Err error
@@ -121,13 +121,14 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports whether Current is above 0 only because a restore added its margin to a key that
-// the backup did not contain. Missing still counts those numbers, because the key may have been
-// used after the backup.
+// Unused reports whether the key has no known allocations although its counter is above 0. This
+// happens after a restore, which increases all counters, including those of keys absent from the
+// backup. The Missing field still counts those numbers, because the key may have been used after
+// the backup.
 func (d Difference) Unused() bool { return d.unused }
 
-// Unread is how many of the missing numbers are known to have been issued: those outside
-// gaps. ok is false if the key or its gaps could not be read.
+// Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is
+// false if the key or its gaps could not be read.
 func (d Difference) Unread() (n int64, ok bool) {
 	if d.Err != nil || d.InHoles < 0 {
 		return 0, false
@@ -135,12 +136,12 @@ func (d Difference) Unread() (n int64, ok bool) {
 	return d.Missing - d.InHoles, true
 }
 
-// Exact reports that Unread is the true count. Otherwise it is a lower bound, because some
-// of the missing numbers lie in gaps, and may or may not have been issued.
+// Exact reports whether Difference.Unread returns the true count. Otherwise that count is a lower
+// bound, because some unseen numbers lie in gaps and may have been issued.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
-// Diff reports, for each mark, how many numbers its reader has missed. It reads the keys, and
-// returns errors, as CurrentMany does.
+// Diff takes the last number that a consumer has seen for each key, and reports how many numbers it
+// has missed. It reports errors as CurrentMany does.
 func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	keys := make([]Key, len(marks))
 	for i, m := range marks {
@@ -166,8 +167,8 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 	return out, err
 }
 
-// countInGaps sets InHoles. It waits at most gapsTimeout for the stores, because the other fields
-// of a Difference are valid without the gaps.
+// countInGaps counts how many of the unseen numbers lie in gaps. It gives up after gapsTimeout,
+// because the rest of the result is useful without that count.
 func (c *Client) countInGaps(ctx context.Context, ds []Difference) {
 	var keys []Key
 	var behind []*Difference
@@ -184,7 +185,7 @@ func (c *Client) countInGaps(ctx context.Context, ds []Difference) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
-	found, _ := c.GapsMany(ctx, keys) // InHoles stays at -1 for a key whose gaps cannot be read
+	found, _ := c.GapsMany(ctx, keys)
 	for i, g := range found {
 		if g.Err == nil {
 			behind[i].InHoles = behind[i].within(g.Gaps)

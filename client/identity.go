@@ -7,18 +7,20 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status. A
-// restore changes the ID, so such a client does not follow a restore. Without this option, the
-// client stays with the first cluster that answers for as long as any of its nodes responds.
+// WithClusterID restricts the client to the cluster with this ID, as shown by seqctl status.
+// Restoring a cluster from a backup changes its ID, so the client then needs the new ID.
+//
+// Without this option, the client uses the first cluster that answers. It can switch to another
+// only when no node of the first one responds.
 func WithClusterID(id string) Option { return WithClusterIDSource(func() string { return id }) }
 
-// WithClusterIDSource is WithClusterID for an ID that may change. id must not block.
+// WithClusterIDSource is like WithClusterID for an ID that may change. The function must not block.
 // While it returns "", the option has no effect.
 func WithClusterIDSource(id func() string) Option { return func(o *options) { o.clusterID = id } }
 
-// clusterTransport is a Transport that can prevent calls from running on nodes of other clusters.
 type clusterTransport interface {
-	// ForCluster returns a Transport whose calls, except those for routes, run only in the cluster that id names.
+	// ForCluster returns a Transport whose calls are rejected unless the server has the cluster ID
+	// that the function returns. Route requests are exempt.
 	ForCluster(id func() string) Transport
 }
 
@@ -27,7 +29,6 @@ func (t framesTransport) ForCluster(id func() string) Transport {
 	return t
 }
 
-// pinnedID returns the cluster ID set with WithClusterID, or "" if there is none.
 func (o *options) pinnedID() string {
 	if o.clusterID == nil {
 		return ""
@@ -54,12 +55,12 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor returns the routes of a cluster that has replaced the client's cluster, or nil. It is
-// called after no known node has answered for the old cluster.
+// successor decides whether the client should switch to another cluster after its own has stopped
+// answering. It returns the new cluster's routes, or nil.
 //
-// The old cluster may merely be unreachable, while an unrelated cluster has taken over one of its
-// addresses. A new cluster is therefore accepted only if it was restored more recently than the old
-// one, or answers at a majority of the addresses given to Dial.
+// An unrelated cluster may have taken over an address during an outage. The client therefore
+// switches only to a cluster that was restored more recently than the old one, or that answers at a
+// majority of the addresses given to Dial.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil

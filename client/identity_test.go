@@ -13,7 +13,7 @@ import (
 // takenOver is a network in which some addresses lead to a second cluster.
 type takenOver struct {
 	old, other *fakeCluster
-	// restored makes the second cluster report a restore.
+	// The restored field makes the second cluster claim to be restored from a backup.
 	restored bool
 }
 

@@ -36,8 +36,8 @@ func UID(uid uint64) Key { return Key{space: DefaultSpace, uid: uid, form: formU
 // Name returns the key of a name in a space of names.
 func Name(space, name string) Key { return Key{space: space, text: name, form: formName} }
 
-// In returns the key for text, which is a decimal uid or a name, depending on the kind of the
-// space.
+// In returns a key in the given space. The text is a decimal uid or a name, depending on the kind
+// of the space.
 func In(space, text string) Key { return Key{space: space, text: text, form: formText} }
 
 // Space is the name of the key's space.
@@ -54,8 +54,6 @@ func (k Key) Text() string {
 // String is SPACE/TEXT.
 func (k Key) String() string { return k.space + "/" + k.Text() }
 
-// resolve validates the key against the table's spaces, and returns its internal form and its
-// space.
 func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 	var space *terms.Space
 	for i := range t.Spaces {
@@ -85,8 +83,6 @@ func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 	return id, space, nil
 }
 
-// appendTo appends the key to a request's list of uids or of names, depending on the kind of its
-// space.
 func (k *Key) appendTo(id terms.Key, space *terms.Space, uids *[]uint64, names *[]string) {
 	if space.Kind == terms.KindUID {
 		*uids = append(*uids, id.UID())
@@ -120,19 +116,22 @@ type Result struct {
 	Key   Key
 	First int64
 	Count int64
-	// Prev is First-1. It was issued, unless Discontinuity is set.
+	// Prev is the number before First. It was issued to an earlier call, unless Discontinuity is
+	// set.
 	Prev int64
-	// Discontinuity is the gap that ends at Prev. It is nil except in the first reply after the gap
-	// was created, for example by a machine loss.
+	// Discontinuity is the range of numbers that were skipped just before this result, for example
+	// after a machine loss. Only the first result after the gap reports it. Otherwise it is nil.
 	Discontinuity *Hole
 	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
 	Replayed bool
-	// Repeated is set if the client retried the call after an attempt with an unknown outcome. If
-	// Replayed is false and WindowSince is later than the start of the call, that attempt may have
-	// allocated numbers that no caller received.
+	// Repeated is set if the client retried the call after an attempt with an unknown outcome.
+	//
+	// Normally the server recognizes the retry. If Replayed is false and WindowSince is after the
+	// start of the call, the server may have lost the request ID. The earlier attempt may then have
+	// consumed numbers that nobody received.
 	Repeated bool
-	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
-	// It is zero if the call had no request ID.
+	// WindowSince is the time at which the server's deduplication cache started recording request
+	// IDs. It is zero if the call had no request ID.
 	WindowSince time.Time
 	// Err is set only in results of AllocMany. All other fields except Key are then zero.
 	Err error
@@ -144,19 +143,20 @@ func (r *Result) Last() int64 { return r.First + r.Count - 1 }
 // Hole is a gap: the numbers From to To (inclusive) may never have been issued.
 type Hole struct{ From, To int64 }
 
-// Reading is the last number issued for a key, 0 for none yet.
+// Reading is the result of reading a key's counter. Current is the last number issued, or 0 if
+// there is none.
 type Reading struct {
 	Key     Key
 	Current int64
-	// Err is set in readings of CurrentMany only.
+	// Err is the error for this key. Only CurrentMany sets it.
 	Err error
 
 	presence terms.Presence
 }
 
-// Exists reports whether the key was ever used or seeded. For results of CurrentMany, this is more
-// accurate than testing Current > 0: a key seeded with 0 exists, and a key whose counter was only
-// increased by a restore does not.
+// Exists reports whether the key was ever used or given an initial value. For results of
+// CurrentMany, it is more accurate than testing Current > 0. A key initialized to 0 exists, and an
+// unused key can have a counter above 0 after a restore.
 func (r Reading) Exists() bool { return r.presence.Exists(terms.Seq(r.Current)) }
 
 // Gap is a recorded gap in a key's history: the numbers From to To (inclusive) may never have been

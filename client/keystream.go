@@ -17,8 +17,8 @@ import (
 // every second.
 const silentMax = 3 * time.Second
 
-// keyStream is a keyWatch's subscription to one node. Fields that are shared with other goroutines
-// are guarded by keyWatch.mu.
+// keyStream is a subscription to some of the watched keys on one node. Fields that are shared with
+// other goroutines are guarded by keyWatch.mu.
 type keyStream struct {
 	streamTarget
 	w    *keyWatch
@@ -120,7 +120,6 @@ func (s *keyStream) apply(m *seqpb.KeyValues) error {
 	return nil
 }
 
-// ended detaches the stream's remaining keys and schedules them for a new stream.
 func (s *keyStream) ended(err error) {
 	w := s.w
 	if w.ctx.Err() != nil {

@@ -31,8 +31,8 @@ func loggerOf(l any) logger {
 	if l, ok := l.(*slog.Logger); ok {
 		return l
 	}
-	// Naming the result type of (*zap.Logger).Sugar would link zap into every binary that uses the
-	// client, so the method is called by reflection.
+	// Call the Sugar method by reflection. Importing zap would link it into every binary that uses
+	// the client.
 	if sugar := v.MethodByName("Sugar"); sugar.IsValid() && sugar.Type().NumIn() == 0 && sugar.Type().NumOut() == 1 {
 		if l, ok := sugar.Call(nil)[0].Interface().(sugaredLogger); ok {
 			return zapLogger{l}

@@ -11,33 +11,29 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// node holds the connection to one AllocSvr and the ops queued for it.
+// node holds the connection to one AllocSvr and the operations queued for it.
 //
-// An op is sent immediately if no batch is in flight. Otherwise it queues, and all queued ops form
-// the next batch when the reply arrives. Batches therefore grow with the load, and a lone caller
-// never waits for a timer. A further batch is sent concurrently only if it is full, or if the batch
-// in flight is late, which suggests that it is waiting for the stores. Two small batches would cost
-// twice the system calls.
+// An operation is sent immediately if no batch is in flight. Otherwise it is queued, and the queue
+// forms the next batch when the reply arrives. Batches therefore grow with the load, and a lone
+// caller never waits for a timer. To save system calls, a second batch is sent concurrently only if
+// it is full or the first reply is overdue.
 //
-// No goroutine waits for a batch. The goroutine that enqueues an op sends it, and the goroutine
-// that reads the reply delivers the results and sends the next batch; see batch.go.
-//
-// The server answers a batch's warm keys at once, and each cold key after its commit. A batch stops
-// counting as in flight with its first reply, so cold keys delay no other call.
+// The server replies at once for keys in its memory, and later for keys that need a Raft commit.
+// The first reply lets the client send the next batch, so slow keys delay no other call.
 type node struct {
 	pool *pool
 	addr string
-	// stalled counts the batches that have been unanswered for longer than stalledAfter.
+	// The stalled field counts the batches that have been unanswered for longer than stalledAfter.
 	stalled atomic.Int32
 
 	mu    sync.Mutex // guards the fields below
 	lanes map[laneKey]*lane
 	conn  Conn
-	// refs counts workers, subscriptions and unbatched calls. The connection stays open while it is
-	// above 0.
+	// refs counts the users of the connection: batches in flight, subscriptions and unbatched
+	// calls. The connection stays open while the count is above 0.
 	refs int
-	// retired is set once the node has left the pool. The connection then closes with the last
-	// reference.
+	// The retired field is set once the node has left the pool. The connection then closes when its
+	// last user is done.
 	retired bool
 	// batches holds the batches in flight. The timer runs checkBatches at the time in the due
 	// field, which is zero while the timer is not set.
@@ -48,29 +44,29 @@ type node struct {
 	unhook func() bool
 }
 
-// laneKey identifies the ops that can share a request.
 type laneKey struct {
 	method method
 	space  terms.SpaceID
 }
 
-// lane is a node's queue for one method and space.
+// lane is a node's queue of operations that can share a batch, because they have the same method
+// and key space.
 type lane struct {
 	method method
 	space  terms.Space
-	// queue is in arrival order, and is bounded by options.queue. Abandoned ops stay in it until a
-	// worker skips them or the queue is full.
+	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
+	// removed lazily, when a batch is built or the queue is full.
 	queue []*op
-	// workers is at most options.inFlight. A worker is a slot for one batch that has had no reply
-	// yet; it has no goroutine of its own.
+	// The workers field counts the batches that are waiting for their first reply. WithInFlight
+	// sets its limit.
 	workers int
-	// last is the size of the previous batch, and sent is when that batch was sent.
+	// The last field is the size of the previous batch. The sent field is when that batch was sent.
 	last int
 	sent time.Time
 }
 
-// enqueue queues ops of one call, and returns those that did not fit. If the node has been retired,
-// it returns all of them.
+// enqueue queues the operations of one call, and returns those that did not fit. If the node has
+// left the pool, it returns all of them.
 func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	var room [4]*lane
 	start := room[:0]
@@ -134,9 +130,9 @@ func (n *node) bounceLocked(elsewhere func(*op) bool) {
 	}
 }
 
-// deadlines returns the earliest and the latest deadline in a batch. The server waits only until
-// the earliest, so that it issues no number to a caller that has given up. Keys that can be served
-// without waiting are not affected.
+// deadlines returns the earliest and the latest caller deadline in a batch. The earliest one limits
+// how long the server waits for slow keys, so that it issues no number to a caller that has given
+// up.
 func deadlines(batch []*op) (first, last time.Time) {
 	for i, o := range batch {
 		d := o.call.deadline
@@ -150,8 +146,8 @@ func deadlines(batch []*op) (first, last time.Time) {
 	return first, last
 }
 
-// answerSlackMax is the maximum time by which the server's timeout precedes the caller's deadline,
-// so that a definite answer arrives in time.
+// answerSlackMax limits how much shorter the server's timeout is than the caller's. The difference
+// lets the server's timeout error arrive before the caller gives up.
 const answerSlackMax = 50 * time.Millisecond
 
 func timeoutMillis(left time.Duration) uint32 {
@@ -159,8 +155,8 @@ func timeoutMillis(left time.Duration) uint32 {
 	return uint32(min(max(left.Milliseconds(), 1), 1<<31))
 }
 
-// connect returns the node's connection, and dials if there is none. The caller must hold a
-// reference.
+// connect returns the node's connection, and dials if there is none. The caller must have
+// incremented node.refs.
 func (n *node) connect() (Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -174,18 +170,19 @@ func (n *node) connect() (Conn, error) {
 	return n.conn, nil
 }
 
-// retire reroutes the node's queued ops, and closes its connection once the last reference is
-// released.
+// retire takes the node out of service. It reroutes the queued operations, and closes the
+// connection once it is unused.
 func (n *node) retire() {
 	n.mu.Lock()
 	n.retired = true
 	n.bounceLocked(func(*op) bool { return true })
-	n.refs++ // take a reference, so that n.release closes the connection if no other remains
+	n.refs++ // the call below drops this reference, and closes an unused connection
 	n.mu.Unlock()
 	n.release()
 }
 
-// acquire takes a reference. It returns false if the node is retired.
+// acquire keeps the connection open until node.release is called. It returns false if the node has
+// left the pool.
 func (n *node) acquire() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -224,7 +221,8 @@ type pool struct {
 	base   context.Context // canceled by Close after all calls have ended
 	opts   *options
 	routes *routes
-	// workers lets Close wait until the queues are empty and all RPCs have ended.
+	// The workers WaitGroup lets Client.Close wait until the queues are empty and all RPCs have
+	// ended.
 	workers sync.WaitGroup
 
 	mu    sync.Mutex
@@ -235,7 +233,6 @@ func newPool(base context.Context, opts *options, r *routes) *pool {
 	return &pool{base: base, opts: opts, routes: r, nodes: make(map[string]*node)}
 }
 
-// get returns the node for an address, creating it if needed. The node connects on first use.
 func (p *pool) get(addr string) *node {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -248,8 +245,8 @@ func (p *pool) get(addr string) *node {
 	return n
 }
 
-// stalls returns 1 if the node at addr has a stalled batch, and 0 otherwise. It is used as a sort
-// key.
+// The stalls method returns 1 if the node at addr has an overdue reply, and 0 otherwise. It is used
+// to sort unresponsive nodes last.
 func (p *pool) stalls(addr string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -259,7 +256,7 @@ func (p *pool) stalls(addr string) int {
 	return 0
 }
 
-// use runs f with the connection to an address, outside any queue.
+// The use method runs f on the connection to an address, bypassing the batch queues.
 func (p *pool) use(addr string, f func(Conn) error) error {
 	n := p.get(addr)
 	for !n.acquire() { // the node left the pool after the lookup, so look it up again
@@ -273,8 +270,8 @@ func (p *pool) use(addr string, f func(Conn) error) error {
 	return f(conn)
 }
 
-// follow updates the pool for a new route table. It retires the nodes that are no longer listed,
-// and reroutes queued ops whose section has another owner.
+// follow updates the pool for a new route table. It closes the nodes that are no longer listed, and
+// reroutes queued operations whose key has another owner.
 func (p *pool) follow(t *router.Table) {
 	listed := make(map[string]bool)
 	for _, s := range t.Sets {
@@ -304,7 +301,7 @@ func (p *pool) follow(t *router.Table) {
 	}
 }
 
-// close retires all nodes; the workers must have ended.
+// close closes the connections to all nodes. No batch may be in flight.
 func (p *pool) close() {
 	p.mu.Lock()
 	nodes := p.nodes

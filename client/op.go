@@ -20,29 +20,32 @@ const (
 	methodCurrent
 )
 
-// opState determines which goroutine may touch an op. It changes by compare-and-swap, because a
-// caller can give up while a worker is sending the op.
+// opState determines which goroutine may access an operation. It changes by compare-and-swap,
+// because a caller can give up while another goroutine is sending the operation.
 type opState = uint32
 
 const (
-	// opIdle means that the op belongs to its call's loop.
+	// opIdle means that only the caller's goroutine may access the operation.
 	opIdle opState = iota
-	// opQueued means that the op is in a node's queue. A worker or the caller may remove it.
+	// opQueued means that the operation is in a node's queue. The sending goroutine or the caller
+	// may remove it.
 	opQueued
-	// opSent means that a worker holds the op and will write its reply.
+	// opSent means that the operation is in flight. The goroutine that receives the reply will
+	// write to it.
 	opSent
-	// opAbandoned means that the caller has stopped waiting. The op is neither sent nor delivered.
+	// opAbandoned means that the caller has stopped waiting. The operation is not sent, and any
+	// reply is discarded.
 	opAbandoned
 )
 
-// op tracks one key of a call across all its attempts.
+// An op (operation) tracks one key of a call across all its attempts.
 type op struct {
 	call  *call
 	index int
 	// The following fields describe the request, and do not change between attempts.
 	key    Key
 	id     terms.Key
-	space  *terms.Space // points into a route table
+	space  *terms.Space
 	method method
 	n      uint32
 	// callersID is set if the caller supplied reqID. Otherwise the client generates an ID when it
@@ -52,16 +55,16 @@ type op struct {
 	hasID     bool
 
 	state atomic.Uint32
-	// next links the ops of one call that are delivered together.
+	// The next field links operations of the same call, so that one channel send can deliver all
+	// their results.
 	next *op
-	// reply is written by the goroutine that receives the response, in state opSent. The calling
-	// goroutine reads it in state opIdle.
+	// The reply field is written by the goroutine that receives the response, in state opSent. The
+	// caller's goroutine reads it in state opIdle.
 	reply reply
 
 	attempt
 }
 
-// init validates a request and initializes the op from it. It sends nothing.
 func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) error {
 	if req.N < 1 || req.N > math.MaxUint32 {
 		return invalid(req.Key, "requested %d numbers, want 1 to %d", req.N, uint32(math.MaxUint32))
@@ -84,10 +87,10 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	return nil
 }
 
-// idempotent reports whether the op is safe to execute twice.
 func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
 
-// clone returns a fresh copy of an op, for retrying while a worker still holds the original.
+// clone copies an operation for a retry. The original cannot be reused, because a late reply may
+// still be written to it.
 func (o *op) clone() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
@@ -95,37 +98,35 @@ func (o *op) clone() *op {
 	}
 }
 
-// attempt is the routing and retry state of an op. It belongs to the call's loop.
+// attempt is the routing and retry state of an operation. Only the caller's goroutine may access
+// it.
 type attempt struct {
-	// node and set are the target of the last attempt.
-	node *node
-	set  string
-	// epoch is the section's epoch at the last attempt.
+	// The node and set fields identify where the last attempt was sent.
+	node  *node
+	set   string
 	epoch terms.Epoch
-	// exact is set if the key's space was exact at the last attempt.
+	// The exact field is set if the key's space was in exact (gapless) mode at the last attempt.
 	exact bool
 	history
 }
 
 // history records an op's failed attempts. It is zero if nothing has gone wrong.
 type history struct {
-	// hint is the redirect target from a node's rejection; see attempt.route.
+	// The hint field holds the redirect that a node returned when it rejected the key.
 	hint      hint
 	redirects int // redirects followed since the last back-off
 	waits     int
 	denied    int // NOT_OWNER replies since the last forced refresh of the routes
-	// unknown counts the attempts with an unknown outcome.
-	unknown int
-	// maybeAllocated is set once an allocation attempt has an unknown outcome. No later failure is
-	// then definite.
+	unknown   int
+	// maybeAllocated is set once an allocation attempt has an unknown outcome. If the operation
+	// then fails for any reason, the error is UnknownResult.
 	maybeAllocated bool
-	// code and cause describe the last failure.
-	code  seqpb.Code
-	cause error
-	// due is when a delayed op is retried.
+	code           seqpb.Code
+	cause          error
+	// The due field is the time of the next retry.
 	due time.Time
-	// moved is the time at which the client learned that the key changed owner while this op was in
-	// flight.
+	// The moved field is when the client learned that the key had changed owner while this
+	// operation was in flight.
 	moved time.Time
 }
 
@@ -176,7 +177,6 @@ func keysOf(l *lane, batch []*op) (uids []uint64, names []string) {
 	return nil, names
 }
 
-// reply is the outcome of one attempt. On success, cause and hint are empty.
 type reply struct {
 	code  seqpb.Code
 	cause error
@@ -252,7 +252,6 @@ func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
 	return nil
 }
 
-// failures clears the replies of a batch, and fills in those of the keys that failed.
 func failures(batch []*op, answered int, list []*seqpb.Failure) error {
 	n := len(batch)
 	if answered != n {
@@ -277,8 +276,8 @@ func hintOf(f *seqpb.Failure) hint {
 // errMalformed reports an invalid reply. The request may have been executed.
 var errMalformed = errors.New("malformed reply")
 
-// deliver returns a sent or queued op, with its reply, to its call. It never blocks, because the
-// channel can hold all outstanding ops of the call.
+// deliver passes an operation's result to the waiting call. It never blocks, because the call's
+// channel has room for all its outstanding operations.
 func (o *op) deliver(from opState, r reply) {
 	o.reply = r
 	if o.state.CompareAndSwap(from, opIdle) {
@@ -287,8 +286,8 @@ func (o *op) deliver(from opState, r reply) {
 	}
 }
 
-// deliverAll returns a batch of answered ops to their calls. Adjacent ops of one call are delivered
-// as a linked list, because one channel send per key would dominate the cost.
+// deliverAll passes a batch's results to the waiting calls. Adjacent results for one call are sent
+// as a linked list, because one channel send per key would be too slow.
 func deliverAll(batch []*op) {
 	var first, last *op
 	for _, o := range batch {
@@ -311,7 +310,7 @@ func deliverAll(batch []*op) {
 	}
 }
 
-// result writes the op's allocation into r, which must be zero.
+// The result method copies the allocated numbers into r, which must be a zero Result.
 func (o *op) result(r *Result) {
 	r.Key, r.First, r.Count, r.Prev = o.key, int64(o.reply.value), int64(o.n), int64(o.reply.value)-1
 	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybeAllocated

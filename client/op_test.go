@@ -10,7 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// Ops are reused, and init clears only the fields that may have been written.
+// Operation structs are reused. For speed, op.init clears only the fields that may have been
+// written, and it must not miss any.
 func TestInitResetsReusedOp(t *testing.T) {
 	table := &router.Table{Spaces: terms.DefaultSpaces()}
 	trouble := history{

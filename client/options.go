@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Defaults of the options.
+// These are the default values of the options.
 const (
 	DefaultBudget   = 5 * time.Second
 	DefaultMaxBatch = 1000
@@ -27,7 +27,7 @@ const (
 
 type options struct {
 	relay     RelayMode
-	transport Transport // nil selects the frames transport
+	transport Transport
 	frames    framesTransport
 	cluster   string
 	clusterID func() string
@@ -61,7 +61,7 @@ func WithTransport(t Transport) Option { return func(o *options) { o.transport =
 // files or the environment, not in code. Whitespace around the token is ignored.
 func WithToken(token string) Option { return WithTokenSource(func() string { return token }) }
 
-// WithTokenSource is WithToken for a token that may change. The function is called for every
+// WithTokenSource is like WithToken for a token that may change. The function is called for every
 // request, so it must not block.
 func WithTokenSource(token func() string) Option {
 	return func(o *options) {
@@ -86,8 +86,8 @@ func WithTLS(c *tls.Config) Option {
 
 const tlsTimeout = 2 * time.Second
 
-// WithCluster refuses servers whose cluster has another name. Names need not be
-// unique; see WithClusterID.
+// WithCluster rejects servers whose cluster has a different name. Two clusters can share a name, so
+// WithClusterID is the stricter check.
 func WithCluster(name string) Option { return func(o *options) { o.cluster = name } }
 
 // WithBudget limits the total time, over all attempts, of a call whose context has no deadline. It
@@ -97,9 +97,9 @@ func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d
 // WithMaxBatch sets the maximum number of keys in one RPC.
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
-// WithInFlight sets how many batches per space may be in flight to a node. An additional batch is
-// sent only if it is full or the previous batch is slow. A batch counts until its first reply, so
-// keys that wait for a commit do not count.
+// WithInFlight limits how many batches per key space may be waiting for their first reply from a
+// node. Within that limit, an additional batch is sent only if it is full or the previous reply is
+// overdue.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
 
 // WithQueue sets how many keys per space may be queued for a node. Beyond that limit, calls back
@@ -161,7 +161,6 @@ func WithRequestID(id [16]byte) CallOption {
 	return func(o *callOptions) { o.requestID, o.hasRequestID, o.badRequestID = id, true, nil }
 }
 
-// lockedRand is a random number generator that is safe for concurrent use.
 type lockedRand struct {
 	mu sync.Mutex
 	r  *rand.Rand
@@ -193,11 +192,13 @@ type Transport interface {
 //     executed, unless the code is CODE_UNKNOWN_RESULT.
 //   - Otherwise the call may have been executed. When in doubt, return an error without a code.
 type Conn interface {
-	// StartAlloc and StartCurrent send a request without blocking. The callback told receives the
-	// final outcome exactly once, on another goroutine, possibly before the method returns. It does
-	// not block or close the connection. After the deadline, no caller waits for the answer. If
-	// req.Incremental is set, told may first receive replies with More set; a Conn may also ignore
-	// that flag and deliver a single reply.
+	// StartAlloc and StartCurrent send a request without blocking. The Conn must call the callback
+	// with the final outcome exactly once, on another goroutine. It may do so before the method
+	// returns. The callback never blocks or closes the connection. After the deadline, no caller
+	// waits for the answer.
+	//
+	// If req.Incremental is set, the Conn may first pass partial replies, which have More set, to
+	// the callback.
 	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
 	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
 	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)
@@ -208,7 +209,7 @@ type Conn interface {
 	Close() error
 }
 
-// Started is a call in flight.
+// Started is a handle for canceling a request in flight.
 type Started interface {
 	// Cancel ends the call as its deadline would. The callback receives the outcome soon
 	// afterwards.
@@ -222,7 +223,8 @@ type RouteStream interface {
 	Close() error
 }
 
-// KeyStream is a subscription to keys; see RouteStream.
+// KeyStream is a subscription to changes of key counters. It ends under the same conditions as a
+// RouteStream.
 type KeyStream interface {
 	Recv() (*seqpb.KeyValues, error)
 	Close() error
@@ -234,12 +236,12 @@ type NotSent = status.NotSent
 
 type framesTransport struct {
 	dialer *relay.Dialer
-	// secure performs the TLS handshake on a new connection, and is nil without TLS. It is a
-	// function so that binaries that do not use WithTLS do not link TLS code.
+	// The secure function performs the TLS handshake on a new connection. It is nil without TLS.
+	// Using a function value keeps TLS code out of binaries that do not call WithTLS.
 	secure func(c net.Conn, addr string) (net.Conn, error)
 	// token returns the login token. It is nil if the client does not log in.
 	token func() string
-	// cluster returns the ID of the cluster in which calls must run.
+	// cluster returns the cluster ID that servers must have to accept the client's calls.
 	cluster func() string
 }
 
@@ -253,7 +255,6 @@ func (t framesTransport) Dial(addr string) (Conn, error) {
 	return framesConn{c}, nil
 }
 
-// framesConn adapts the result types of frames.Client to the Conn interface.
 type framesConn struct{ *frames.Client }
 
 func (c framesConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started {

@@ -15,19 +15,17 @@ const codeBounced seqpb.Code = -1
 const (
 	// redirectsMax is how many redirects are followed without back-off.
 	redirectsMax = 3
-	// deniedMax is the number of NOT_OWNER replies for a key after which the client replaces its
-	// route table, even with one of a lower version. This lets it recover when the cluster's route
-	// versions have gone backward.
+	// deniedMax is how many NOT_OWNER replies a key may get before the client discards its route
+	// table and fetches a new one. Normally the client ignores tables with a lower version, which
+	// would leave it stuck after a cluster rollback.
 	deniedMax = 8
 )
 
 type outcome struct {
-	code seqpb.Code
-	// idempotent is set if the call is safe to execute twice: it is a read, or has a request ID.
+	code       seqpb.Code
 	idempotent bool
 	// The elsewhere field is set if the key's owner is known to differ from the node that answered.
 	elsewhere bool
-	// redirects counts the redirects followed since the last back-off.
 	redirects int
 }
 
@@ -35,15 +33,13 @@ type step uint8
 
 const (
 	stepFail step = iota
-	// stepNow retries immediately.
 	stepNow
-	// stepWait retries after a back-off.
 	stepWait
 )
 
-// decide returns the next step after a failed attempt, and whether to refresh the routes. A
-// rejection with any code means that nothing was allocated, so a retry is safe. After an unknown
-// result, only idempotent calls are retried. Attempts that get no answer are handled by call.wake.
+// decide returns whether and when to retry a failed attempt, and whether to refresh the routes. If
+// the server rejected the request, nothing was allocated, so a retry is safe. If the outcome is
+// unknown, only reads and calls with a request ID are retried.
 func decide(o outcome) (s step, refresh bool) {
 	switch o.code {
 	case codeBounced:
@@ -63,9 +59,9 @@ func decide(o outcome) (s step, refresh bool) {
 	return stepFail, false
 }
 
-// backoff is the range of retry delays for one failure code. The delay doubles from first to
-// longest. An unreachable node is retried often, because a killed process is back after about 200
-// ms and any longer wait would extend the outage.
+// backoff is the range of retry delays for one failure code. The delay doubles with each retry, up
+// to the maximum. The maximum for an unreachable node is low, because a killed process restarts in
+// about 200 ms.
 type backoff struct{ first, longest time.Duration }
 
 var backoffs = map[seqpb.Code]backoff{
@@ -78,8 +74,9 @@ var backoffs = map[seqpb.Code]backoff{
 	seqpb.Code_CODE_UNAVAILABLE:    {5 * time.Millisecond, 50 * time.Millisecond},
 }
 
-// delay returns the next back-off after waits consecutive ones. jitter, in [0, 1), picks a value
-// between half and all of the exponential delay, which spreads out the callers' retries.
+// delay returns the back-off before the next retry. The waits parameter counts the earlier
+// back-offs. The jitter parameter, in [0, 1), scales the delay to between 50% and 100%, which
+// spreads out retries.
 func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	b := backoffs[code]
 	d := b.longest
@@ -93,17 +90,17 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 // the back-off early.
 func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY }
 
-// hint is a redirect: the owner that a node named when it rejected a key. Epochs from different
-// Sets are not comparable.
+// hint is a redirect. It names the node that owns a key, according to a node that rejected the key.
 type hint struct {
-	// owner is the owner's address, or "" if there is no hint.
+	// owner is the redirect's target address, or "" if there is no redirect.
 	owner string
-	// set is the owner's Set, and epoch is the section's epoch in that Set.
+	// The set field is the target node's Set. The epoch field is the section's ownership version,
+	// which is comparable only within that Set.
 	set   string
 	epoch terms.Epoch
-	// If the key has moved to another Set, the fields over and overEpoch identify the stale route
-	// that this redirect overrides. They hold the Set and the epoch that the client's table had
-	// when the redirect arrived.
+	// The fields over and overEpoch are used for a redirect to another Set. They hold the Set and
+	// epoch of the client's route when the redirect arrived. The redirect applies only until that
+	// route changes.
 	over      string
 	overEpoch terms.Epoch
 }
@@ -118,9 +115,11 @@ func (h *hint) supersedes(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// relativeTo adjusts a redirect so that it can be compared with the client's route. The asked
-// parameter is the address of the node that sent the redirect. The result supersedes the route if
-// it has a later epoch, if the route has no owner, or if the route points to that same node.
+// relativeTo prepares a redirect for comparison with the client's own route. The asked parameter is
+// the address of the node that sent the redirect.
+//
+// Normally a redirect wins only if its epoch is later. The result also wins if the route has no
+// owner, or points to the node that just rejected the key.
 func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
 		h.set = askedSet // an empty Set means the node's own Set
@@ -135,8 +134,8 @@ func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	return h
 }
 
-// route returns the address to send to, taken from the route or from a newer hint. It returns "" if
-// there is no owner.
+// The route method returns the address for the next attempt. It prefers a redirect that is newer
+// than the route table, and returns "" if the key has no owner.
 func (o *attempt) route(r *router.Route) string {
 	o.set, o.epoch = r.Set, r.Epoch
 	if o.hint.supersedes(r) {
@@ -188,8 +187,9 @@ var (
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
 
-// wake handles a call's expired timers. Ops whose back-off has ended become ready to send. Ops that
-// have waited for strandedAfter on a former owner are retried if idempotent, and otherwise fail.
+// wake handles a call's expired timers. It resubmits the operations whose back-off has ended. It
+// also stops waiting for nodes that no longer own the requested key (see strandedAfter). Those
+// operations are retried if they are idempotent, and otherwise fail.
 func (k *call) wake() {
 	now := time.Now()
 	rest := k.delayed[:0]
@@ -223,8 +223,7 @@ func (k *call) wake() {
 	}
 }
 
-// arm sets the call's timer for its next event: a retry, a check for ops stuck on a former owner,
-// or the deadline if the context has none. It returns nil if no timer is needed.
+// arm sets the call's timer for the next retry or timeout. It returns nil if no timer is needed.
 func (k *call) arm() <-chan time.Time {
 	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
 		return nil
@@ -249,12 +248,12 @@ func (k *call) arm() <-chan time.Time {
 // reroute handles a new route table. It ends the back-offs that were waiting for new routes, and
 // retries reads that are in flight to a former owner.
 //
-// Allocations in flight to a former owner are given the duration strandedAfter to complete, even if
-// they have a request ID. In a planned move their reply is usually on its way, and an early retry
-// could get a second number because the new owner may not have the ID yet.
+// Allocations in flight to a former owner are not retried until strandedAfter has passed, because
+// their reply is usually on its way. An early retry could allocate twice, since the new owner may
+// not have received the request ID yet.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
-		k.release() // ops deferred by the per-Set limit may now belong to other Sets
+		k.release() // keys that are waiting to be sent may now belong to other Sets
 	}
 	k.seen = t
 	rest := k.delayed[:0]
@@ -291,11 +290,11 @@ func (k *call) scheduleStrandedCheck(at time.Time) {
 	}
 }
 
-// leave abandons an outstanding op, and records whether its outcome is unknown. It returns false if
-// the op is already being delivered.
+// leave stops waiting for an operation. If the operation was already sent, its outcome becomes
+// unknown. leave returns false if the result has already arrived.
 func (k *call) leave(o *op) bool {
 	switch {
-	case o.state.CompareAndSwap(opQueued, opAbandoned): // never sent
+	case o.state.CompareAndSwap(opQueued, opAbandoned):
 	case o.state.CompareAndSwap(opSent, opAbandoned):
 		o.code, o.cause = seqpb.Code_CODE_UNKNOWN_RESULT, errNoAnswer
 		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
@@ -332,8 +331,7 @@ func (k *call) abandon(why error) {
 	}
 }
 
-// release moves the ops that were deferred by the per-Set limit to the ready list, so that they are
-// routed again.
+// release empties the per-Set backlogs, so that their operations are routed again.
 func (k *call) release() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]

@@ -15,7 +15,6 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 	return r
 }
 
-// Epochs of different Sets are not comparable.
 func TestRedirectEpochsAreComparedOnlyWithinOneSet(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint

@@ -6,17 +6,18 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// RelayMode controls when the client reaches nodes through the addresses given to Dial instead of
-// at their advertised addresses.
+// RelayMode controls whether the client connects to each node directly, or relays its connections
+// through the addresses given to Dial.
 type RelayMode int
 
 const (
-	// RelayAuto connects directly where it can, and relays otherwise, as behind a load
-	// balancer or port mapping. The client logs the first use of a relay. It is the default.
+	// RelayAuto, the default, connects directly if possible and relays otherwise, for example
+	// behind a load balancer or port mapping. The client logs the first use of a relay.
 	RelayAuto = RelayMode(relay.Auto)
 	// RelayNever only connects directly.
 	RelayNever = RelayMode(relay.Never)
-	// RelayAlways is for networks in which the advertised addresses lead to other hosts.
+	// RelayAlways never connects directly. Use it if the nodes' advertised addresses lead to
+	// unrelated hosts in the client's network.
 	RelayAlways = RelayMode(relay.Always)
 )
 

@@ -19,10 +19,10 @@ const hyphenatedUUID = `[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}`
 
 var uuidText = regexp.MustCompile(`^(?:([[:xdigit:]]{32})|(?i:urn:uuid:)?(` + hyphenatedUUID + `)|\{(` + hyphenatedUUID + `)\})$`)
 
-// ParseRequestID maps an application's own identifier, such as a ULID, an order number or an
-// integer in decimal, to a request ID, as the HTTP API and seqctl do. A UUID stands for itself.
-// Any other text becomes its version 5 UUID in the namespace 5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65.
-// Empty text, text above MaxRequestIDLength and the nil UUID are errors.
+// ParseRequestID converts an application's own identifier, such as a ULID or an order number, to a
+// request ID. The HTTP API and seqctl use the same conversion. A UUID is used unchanged. Any other
+// text becomes its version 5 UUID in the namespace 5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65. Empty
+// text, text longer than MaxRequestIDLength and the nil UUID are errors.
 func ParseRequestID(text string) ([16]byte, error) {
 	var id [16]byte
 	if text == "" || len(text) > MaxRequestIDLength {
@@ -42,8 +42,8 @@ func ParseRequestID(text string) ([16]byte, error) {
 	return id, nil
 }
 
-// WithRequestIDText is WithRequestID for text. The call fails with ErrInvalidArgument if
-// ParseRequestID refuses the text.
+// WithRequestIDText is like WithRequestID for a text identifier. The call fails with
+// ErrInvalidArgument if ParseRequestID rejects the text.
 func WithRequestIDText(text string) CallOption {
 	id, err := ParseRequestID(text)
 	return func(o *callOptions) { o.requestID, o.hasRequestID, o.badRequestID = id, true, err }

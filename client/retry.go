@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// retryKey is one key of an idempotent call that is not coalesced with other calls.
+// retryKey is the retry state of one key in an Advance or Gaps call. Such calls are not batched
+// with other calls.
 type retryKey struct {
 	index int
 	key   Key
@@ -21,24 +22,24 @@ type retryKey struct {
 	space *terms.Space
 	// variant holds per-request flags. Only keys with equal flags can share a request.
 	variant [3]bool
-	// set, addr and cause describe the last attempt. cause is nil after a success.
+	// These fields describe the last attempt. The cause field is nil after a success.
 	set, addr string
 	code      seqpb.Code
 	cause     error
-	// exact is set if the key's space was exact at the last attempt.
+	// The exact field is set if the key's space was in exact (gapless) mode at the last attempt.
 	exact bool
 }
 
 func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), cause }
 
-// retrier configures the retry loop for idempotent calls that are not coalesced. Each pass groups
-// the keys by node, sends the groups in parallel, and backs off before retrying the keys that
-// failed temporarily.
+// retrier configures the retry loop of Advance and Gaps calls. Each pass groups the keys by node,
+// sends the groups in parallel, and backs off before retrying the keys that failed temporarily.
 type retrier struct {
 	// anyNode is set if every node of a key's Set can answer, not only the key's owner.
 	anyNode  bool
 	batchMax int
-	// send makes one request. It fails single keys with retryKey.fail, or all by returning an error.
+	// send makes one request. It reports the failure of a single key by calling retryKey.fail, and
+	// the failure of the whole request by returning an error.
 	send func(ctx context.Context, conn Conn, batch []*retryKey) error
 }
 
@@ -91,7 +92,6 @@ func (c *Client) sendGroup(ctx context.Context, r retrier, group []*retryKey) {
 	}
 }
 
-// retryGroup identifies keys that can share a request.
 type retryGroup struct {
 	addr, set, space string
 	variant          [3]bool
@@ -103,11 +103,11 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
 		route, exact, err := c.routes.lookup(table, k.id, false)
-		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // ask the owner, which still holds a range reserved before the space became exact
+		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the space has just become exact, and the key's owner must still handle it
 			route, err = table.Lookup(k.id)
 		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil
-		if err == nil && anyNode { // one node per Set: the first key's owner, if it has one
+		if err == nil && anyNode { // send all keys of a Set to the same node
 			if k.addr = cmp.Or(chosen[k.set], k.addr); k.addr == "" {
 				k.addr = c.routes.anyOf(k.set)
 			}

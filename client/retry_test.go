@@ -232,8 +232,8 @@ func TestRequestTimeoutFollowsEarliestCallerDeadline(t *testing.T) {
 			f.change(func() { told = slices.Clone(f.nodes["a:1"].timeouts) })
 			return told
 		}
-		// The server's timeout is slightly shorter than the caller's, so that a definite answer
-		// arrives in time.
+		// The server's timeout is slightly shorter than the caller's, so that the server's timeout
+		// error arrives before the caller gives up.
 		if got := ask(1000); len(got) == 0 || got[0] != 360 {
 			t.Errorf("timeouts %v ms, want 360 first", got)
 		}

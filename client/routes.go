@@ -21,8 +21,8 @@ const (
 	fetchTimeout = 500 * time.Millisecond
 )
 
-// routes keeps the route table up to date. It uses a subscription and the deltas in replies, and
-// fetches the table when it still appears to be stale.
+// The routes type keeps the client's route table up to date. It applies the updates that servers
+// push or attach to replies, and fetches the whole table if it still appears stale.
 type routes struct {
 	opts    *options
 	servers []string // addresses given to Dial
@@ -30,19 +30,21 @@ type routes struct {
 	pool    *pool
 	exact   *exactNodes
 
-	// replace makes the next fetched table replace the current one, even if its version is lower.
+	// The replace flag makes the client accept the next fetched table even if its version is lower
+	// than the current one.
 	replace atomic.Bool
 
 	base       context.Context
 	background *sync.WaitGroup
 
 	mu sync.Mutex // guards the fields below
-	// ending is set when the client is closing. No goroutine may be started after that.
+	// The ending flag is set when the client is closing. No goroutine may be started after that.
 	ending bool
-	// wants holds one channel per Set for requesting a route refresh. The key "" requests the whole
-	// table. Each channel has capacity 1, so repeated requests are coalesced.
+	// The wants map holds one channel per Set for requesting a route refresh. The key "" requests
+	// the whole table. Each channel has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
-	// watched is the address of the current subscription, and stopWatch cancels that subscription.
+	// The watched field is the address of the server that pushes route updates. stopWatch cancels
+	// that subscription.
 	watched   string
 	stopWatch context.CancelFunc
 }
@@ -51,7 +53,6 @@ func newRoutes(opts *options, servers []string, t *router.Table) *routes {
 	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), exact: newExactNodes(), wants: make(map[string]chan struct{})}
 }
 
-// cluster is the name of the cluster, once known.
 func (r *routes) cluster() string {
 	if r.opts.cluster != "" {
 		return r.opts.cluster
@@ -67,11 +68,11 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	return t.Map.Version, setVersion
 }
 
-// learn applies the route delta in a reply, and requests a refresh if the reply shows that newer
-// versions exist.
+// learn applies the route update attached to a reply. It requests a refresh if the reply shows that
+// the client's routes are still outdated.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
 	if pb != nil && r.apply(pb) != nil {
-		return // apply has already requested a refresh if one would help
+		return // the call to r.apply has already requested any needed refresh
 	}
 	if m, s := r.versions(set); m < mapVersion || s < setVersion {
 		r.refresh("")
@@ -98,7 +99,6 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	return err
 }
 
-// refreshReplacing requests a table that replaces the current one even if its versions are lower.
 func (r *routes) refreshReplacing() {
 	r.replace.Store(true)
 	r.refresh("")
@@ -131,15 +131,12 @@ func (r *routes) refresh(set string) {
 	notify.Ring(want)
 }
 
-// end prevents new refresh goroutines from starting.
 func (r *routes) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ending = true
 }
 
-// runRefresh serves the refresh requests for one Set, one at a time and at most once per
-// refreshEvery.
 func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{}) {
 	for {
 		select {
@@ -155,7 +152,8 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 	}
 }
 
-// fetch gets the routes of a Set, "" for all, from the first server that has them.
+// fetch tries the servers in turn until one returns the routes of a Set, or of all Sets if the name
+// is empty.
 func (r *routes) fetch(ctx context.Context, set string) error {
 	var all error
 	var foreign []*foreignError
@@ -179,8 +177,8 @@ func (r *routes) fetch(ctx context.Context, set string) error {
 	return all
 }
 
-// fetchFrom fetches the route table from one server. If set is not empty, it fetches only that
-// Set's owners and the directory.
+// fetchFrom fetches the route table from one server. If a Set is named, it fetches only that Set's
+// section owners and the map from key ranges to Sets.
 func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -215,9 +213,10 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	})
 }
 
-// candidates returns the addresses to query for a Set's routes, or for all routes if set is "".
-// AllocSvrs come first, starting at a random one, followed by the Set's StoreSvrs or the addresses
-// given to Dial. Stalled nodes come last.
+// The candidates method lists the servers to ask for routes, in order of preference. If a Set is
+// named, they are its AllocSvrs and then its stores. Otherwise they are all AllocSvrs and then the
+// addresses given to Dial. The first AllocSvr is chosen at random, and unresponsive nodes are moved
+// to the end.
 func (r *routes) candidates(set string) (addrs []string) {
 	more := r.servers
 	for _, s := range r.hub.Load().Sets {
@@ -248,14 +247,15 @@ func nodesOf(s *router.SetRoutes) (out []string) {
 	return out
 }
 
-// After a subscription is lost, the client resubscribes at the next server. The delay doubles from
-// rewatchFirst to rewatchLongest.
+// When the subscription to route updates breaks, the client subscribes at the next server. The
+// delay before each attempt doubles from rewatchFirst to rewatchLongest.
 const (
 	rewatchFirst   = 20 * time.Millisecond
 	rewatchLongest = time.Second
 )
 
-// runWatch keeps a subscription with one server at a time.
+// runWatch subscribes to route updates from one server, and switches to another whenever the
+// subscription ends.
 func (r *routes) runWatch(ctx context.Context) {
 	wait := rewatchFirst
 	var tried []string // addresses tried since the last working subscription
@@ -302,7 +302,7 @@ func (r *routes) watch(ctx context.Context, addr string) (messages int, err erro
 				return err
 			}
 			if err := r.apply(pb); err != nil {
-				return err // a new subscription begins with the whole table
+				return err // resubscribing fetches the whole table
 			}
 			silent.Stop()
 			messages++
@@ -328,7 +328,7 @@ func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 		r.pool.follow(t)
 		r.mu.Lock()
 		if r.stopWatch != nil && lists(last, r.watched) && !lists(t, r.watched) {
-			r.stopWatch() // the node has left the cluster and might not close the stream
+			r.stopWatch()
 		}
 		r.mu.Unlock()
 		last = t
@@ -342,7 +342,6 @@ func lists(t *router.Table, addr string) bool {
 // saveEvery is the minimum interval between writes of the cache file.
 const saveEvery = time.Second
 
-// loadCache returns the cached route table, or nil if there is no usable one.
 func loadCache(opts *options) *router.Table {
 	if opts.cache == "" {
 		return nil

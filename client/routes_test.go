@@ -85,8 +85,8 @@ func TestRouteSubscriptionFailsOverWhenUnresponsiveNodeIsRemoved(t *testing.T) {
 		if f.nodes[other].watches > 0 {
 			watched, other = other, watched
 		}
-		// The watched node goes silent, so the client learns of its removal only from the other
-		// node's reply.
+		// The node that pushes route updates goes silent. The client learns of its removal only
+		// from another node's reply.
 		f.change(func() { f.nodes[watched].silent = true; f.moveAll(other); f.remove(watched); f.Push() })
 		uid := inSection(0)
 		if f.nodes[other].Session == 2 {

@@ -18,7 +18,7 @@ func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
 			t.Fatal(err)
 		}
-		f.change(func() { f.assign(0, "b:1") }) // no Push, so subscribers are not notified
+		f.change(func() { f.assign(0, "b:1") }) // clients are not notified of this change
 		start := time.Now()
 		r, err := c.Alloc(t.Context(), client.UID(0))
 		if err != nil || r.First != 2 {
@@ -196,7 +196,7 @@ func TestDrainFailsNoCalls(t *testing.T) {
 }
 
 // routeChangeDelay is the maximum time for a client to learn of a route change, even if the node
-// that it subscribes to has died silently.
+// that pushes route updates has died silently.
 const routeChangeDelay = 200 * time.Millisecond
 
 func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
@@ -246,7 +246,7 @@ func TestDeadNodeIsDetectedForAnyServerOrder(t *testing.T) {
 			defer close(stuck)
 			f.change(func() {
 				f.nodes["a:1"].stuck, f.nodes["a:1"].silent = stuck, true
-				f.nodes["b:1"].silent = true // the live node's subscription is silent too
+				f.nodes["b:1"].silent = true // the live node pushes no route updates either
 				f.moveAll("b:1")
 				f.remove("a:1")
 				f.Push()
@@ -304,7 +304,7 @@ func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 func TestAllocWaitsForReplyInFlightWhenKeyMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		f.Forgetful = true // request IDs are not transferred with the section
+		f.Forgetful = true // the new owner does not receive the old owner's request IDs
 		held := make(chan struct{})
 		f.nodes["a:1"].held = held
 		c := dialOne(t, f, "b:1")

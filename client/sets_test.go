@@ -15,8 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// twoSets is a cluster of two Sets: s1 has all names and the uids below 4096, and s2 has the other
-// uids. Each Set knows only the directory and the other Set's store address.
+// twoSets is a fake cluster of two Sets. s1 owns all names and the uids below 4096, and s2 owns the
+// other uids. Neither Set knows the other's AllocSvrs, only the address of its store.
 type twoSets map[string]*fakeCluster
 
 func (s twoSets) Dial(addr string) (client.Conn, error) {
@@ -109,8 +109,8 @@ func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 	})
 }
 
-// The call starts with more keys for the hung Set than may be outstanding at once. The healthy
-// Set's keys must still be served immediately, and the others must fail individually.
+// The call begins with enough keys for the unresponsive Set to reach the client's in-flight limit.
+// The healthy Set's keys must still be served immediately, and the others must fail individually.
 func TestHungSetDoesNotDelayOtherSetsKeysInSameCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -173,7 +173,7 @@ func TestHungSetDoesNotDelayOtherSetsKeysInSameCall(t *testing.T) {
 		if sent == 0 || sent > 4000 {
 			t.Errorf("%d keys were sent to the Set that hangs", sent)
 		}
-		// The same holds for reads.
+		// A multi-key read must also return the healthy Set's keys.
 		keys := make([]client.Key, len(reqs))
 		for i := range reqs {
 			keys[i] = reqs[i].Key
@@ -187,7 +187,8 @@ func TestHungSetDoesNotDelayOtherSetsKeysInSameCall(t *testing.T) {
 	})
 }
 
-// Ops beyond the per-Set limit must be sent as earlier ones complete.
+// The call has more keys than may be in flight to one Set. The rest must be sent as earlier ones
+// complete.
 func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -225,8 +226,8 @@ func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 	})
 }
 
-// A key's gaps are stored in its own Set, so the client must query that Set even if it knows no
-// owner there.
+// Only the Set that owns a key stores its gaps. The client must ask that Set, even if the key is
+// assigned to no node.
 func TestGapQueryIsSentToSetThatOwnsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
@@ -240,7 +241,6 @@ func TestGapQueryIsSentToSetThatOwnsKey(t *testing.T) {
 				f.Gaps[fmt.Sprintf("uid/%d", inS2)] = []*seqpb.Gap{{From: 3, To: 9}}
 			})
 		}
-		// The key's section has no owner, so the client may query any node of its Set.
 		s["s2"].change(func() {
 			s["s2"].assign(0, "")
 			s["s2"].Push()

@@ -18,12 +18,12 @@ type KeyNews struct {
 	// Readings holds the newest values. Each key appears at most once, and its value never
 	// decreases between updates.
 	Readings []Reading
-	// Missed is set if some values were replaced by newer ones before they could be delivered,
-	// because the previous callback was slow or the node could not send them in time.
+	// Missed is set if intermediate values were skipped. This happens when a key changes faster
+	// than the node can send updates or the callback can handle them.
 	Missed bool
-	// Unwatched lists the keys that the client has been unable to watch for the duration set by
-	// WithBudget, with the reasons. Each is reported once. The client keeps retrying, and lists the
-	// key in Readings once it is watched again, even if its value has not changed.
+	// Unwatched lists the keys that the client has failed to watch for longer than the timeout set
+	// by WithBudget. Each failure is reported once, and the client keeps retrying. When a key
+	// recovers, it appears in Readings again, even if its value has not changed.
 	Unwatched []KeyFailure
 }
 
@@ -33,15 +33,17 @@ type KeyFailure struct {
 	Err error
 }
 
-// WatchKeys calls f with the current number of each key soon after it starts, and then with the
-// newest numbers whenever keys change, coalesced over about ten milliseconds. It follows keys to
-// new owners across moves and failures without missing their latest values. It returns when ctx
-// ends, the client is closed or a key is invalid. f is not called concurrently. Updates are not
-// queued while f runs: the next call gets the newest values, with Missed set.
+// WatchKeys calls f with the current number of each key, and then with the newest numbers whenever
+// keys change. Changes are coalesced over about ten milliseconds. The watch continues when a key
+// changes owner, without missing its latest value. WatchKeys returns when ctx ends, the client is
+// closed or a key is invalid.
 //
-// A key that cannot be watched for as long as the budget (WithBudget) is reported in Unwatched, and
-// the other keys are unaffected. The error is ErrBusy if the key's node has reached its limit of
-// watched keys, which the message names. In that case, watch fewer keys or add nodes.
+// f is not called concurrently. Updates are not queued while f runs: the next call gets the newest
+// values, with KeyNews.Missed set.
+//
+// If a key cannot be watched within the timeout set by WithBudget, it is reported in
+// KeyNews.Unwatched. The other keys are unaffected. ErrBusy means that the key's node has reached
+// its limit of watched keys. In that case, watch fewer keys or add nodes.
 //
 // Watching an idle key costs almost nothing. Reported values may be a few milliseconds old; use
 // Current for an exact value.
@@ -49,7 +51,7 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	if err := c.enter(); err != nil {
 		return asReadError(err)
 	}
-	c.leave() // a watch does not hold up Close
+	c.leave() // Close does not wait for watches
 	w := &keyWatch{
 		c: c, keys: make([]watchedKey, len(keys)), streams: make(map[*keyStream]struct{}),
 		news: make(chan struct{}, 1), wake: make(chan struct{}, 1),
@@ -95,7 +97,7 @@ type keyWatch struct {
 	ctx  context.Context
 	wg   sync.WaitGroup
 	news chan struct{} // capacity 1; signals that there are updates to collect
-	wake chan struct{} // capacity 1; wakes the follow goroutine
+	wake chan struct{} // capacity 1; wakes keyWatch.follow
 
 	mu     sync.Mutex
 	keys   []watchedKey
@@ -108,8 +110,6 @@ type keyWatch struct {
 	fatal     error
 }
 
-// watchedKey is the state of one watched key. The key either has a stream or is scheduled to get
-// one.
 type watchedKey struct {
 	key   Key
 	id    terms.Key
@@ -119,11 +119,11 @@ type watchedKey struct {
 	// listed in keyWatch.dirty.
 	seen, dirty bool
 	stream      *keyStream
-	// lost is when the key lost its working stream. It is zero while a stream reports the key's
-	// value.
+	// The lost field is the time at which updates for the key stopped. It is zero while the key is
+	// being watched successfully.
 	lost time.Time
-	// failure is set once the key has had no working stream for the duration set by WithBudget.
-	// failureDue is true until the failure has been reported to the caller.
+	// The failure field is set once the key could not be watched for the duration set by
+	// WithBudget. failureDue is true until that failure has been reported to the caller.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -196,14 +196,13 @@ func (w *keyWatch) reroute(t *router.Table) {
 // mergeAt is how many small streams to one node may accumulate before the client merges them.
 const mergeAt = 4
 
-// streamTarget identifies the keys that can share a stream.
 type streamTarget struct {
 	addr  string
 	space string
 }
 
-// place starts streams for the keys that are due, and returns the time at which the next key is
-// due.
+// place opens streams for the keys that have none and whose back-off has ended. It returns the time
+// at which the next back-off ends.
 func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -232,8 +231,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 		}
 	}
 	for to, keys := range groups {
-		// Do not merge the node's existing streams while it is rejecting keys as busy, because it
-		// might reject the merged stream too.
+		// Do not merge the node's existing streams while it is at its limit of watched keys.
+		// Merging reopens them, and the node might reject the new stream.
 		if !slices.ContainsFunc(keys, func(i int) bool { return w.keys[i].code == seqpb.Code_CODE_BUSY }) {
 			w.startAll(to.streamTarget, w.detachSmallStreams(to.streamTarget))
 		}
@@ -250,8 +249,8 @@ func (w *keyWatch) startAll(to streamTarget, keys []int) {
 	}
 }
 
-// route returns the address that serves a key. If there is none, it schedules a retry and returns
-// "".
+// The route method returns the address of the node that serves a key. If there is none, it
+// schedules a retry and returns "".
 func (w *keyWatch) route(t *router.Table, i int) string {
 	k := &w.keys[i]
 	r, exact, err := w.c.routes.lookup(t, k.id, false)
@@ -264,7 +263,7 @@ func (w *keyWatch) route(t *router.Table, i int) string {
 	if err == nil {
 		err = errNoOwner
 	}
-	k.node = nil // no node was contacted
+	k.node = nil
 	w.scheduleRetry(i, seqpb.Code_CODE_NOT_READY, err)
 	return ""
 }
@@ -351,12 +350,13 @@ func (w *keyWatch) scheduleRetry(i int, code seqpb.Code, cause error) {
 	k.waits++
 }
 
-// fullRetryInterval is the maximum delay between attempts to watch a key on a node that is at its
-// limit, once the caller has been notified. It is long so that the retries do not load the node.
+// fullRetryInterval is the maximum delay between attempts to watch a key on a node that has reached
+// its limit of watched keys. It applies after the failure has been reported to the caller, and is
+// long to spare the node.
 const fullRetryInterval = 2 * time.Second
 
 // markWatched resets the key's failure state after its stream has delivered a value. It reports
-// whether the key had been marked as unwatched.
+// whether the key had been declared unwatchable.
 func (k *watchedKey) markWatched() (unwatched bool) {
 	k.waits, k.redirects, k.denied, k.code = 0, 0, 0, seqpb.Code_CODE_OK
 	unwatched = k.failure != nil
@@ -366,5 +366,4 @@ func (k *watchedKey) markWatched() (unwatched bool) {
 
 var errNoOwner = errors.New("its section has no owner yet")
 
-// errSilent reports that a stream sent no keepalive within silentMax.
 var errSilent = errors.New("the node's stream has been silent for too long")

@@ -23,15 +23,14 @@ type watched struct {
 	values map[client.Key]int64
 	calls  int
 	missed bool
-	// unwatched holds the error of each key that is currently unwatched, and refusals counts all
-	// such reports.
+	// The unwatched map holds the error of each key that currently cannot be watched. The refusals
+	// field counts all such errors so far.
 	unwatched map[client.Key]error
 	refusals  int
 	ctx       context.Context
 	end       context.CancelFunc
 	done      chan error
-	// slow is the duration of each callback.
-	slow atomic.Int64
+	slow      atomic.Int64
 }
 
 // watchKeys starts a watch in the background. Its results may be read after synctest.Wait.
@@ -73,8 +72,6 @@ func (w *watched) stop() {
 	}
 }
 
-// refused returns the total number of Unwatched reports, and the errors of the keys that are
-// currently unwatched.
 func (w *watched) refused() (int, map[client.Key]error) {
 	synctest.Wait()
 	w.mu.Lock()
