@@ -32,8 +32,8 @@ func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
 	return c.alloc(ctx, key, 1, client.WithRequestID(sharedRequest))
 }
 
-// Advance implements ids.AdvancingCounter. It first tries to set the initial value of an unused
-// counter, which needs only the allocate role, unlike a regular advance.
+// Advance implements ids.AdvancingCounter. A regular advance needs the operate role. Advance
+// therefore first tries to initialize an unused counter, which needs only the allocate role.
 func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
 	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})

@@ -11,9 +11,9 @@ import (
 
 var _ ids.RestorableCounter = counter{}
 
-// Floor implements ids.RestorableCounter. After a restore, a new key starts with a gap that begins
-// at 1, and Floor returns the end of that gap. The gap is fixed at the key's first allocation and
-// migrates with the key.
+// Floor implements ids.RestorableCounter. After a restore from backup, a new key skips the numbers
+// from 1 up to a safety margin. Floor returns the last skipped number. That value is fixed at the
+// key's first allocation, and is kept when the key migrates.
 func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
 	key := client.Name(c.space, name)
 	gaps, err := c.client.Gaps(ctx, key)

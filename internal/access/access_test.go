@@ -131,8 +131,8 @@ func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 		who      string
 		caller   Caller
 		token    string
-		role     Role // highest role granted for rules with scope Keys
-		whole    Role // highest role granted for rules with scope Whole
+		role     Role // highest role granted for per-key operations
+		whole    Role // highest role granted for operations on all keys
 		imNames  bool
 		allNames bool
 	}{
@@ -175,7 +175,7 @@ func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 func TestRemovingUserRevokesOpenLoginsAndStreams(t *testing.T) {
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")})
 	g := NewGuard()
-	l := g.Login(Caller{}, "a") // this login predates the first user
+	l := g.Login(Caller{}, "a") // logs in before any user exists
 	g.Learn(u)
 	watch, done := l.Hold(context.Background(), func() error { return l.May(Rule{Read, Any}) })
 	defer done()
@@ -187,7 +187,7 @@ func TestRemovingUserRevokesOpenLoginsAndStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.Learn(next)
-	g.Learn(u) // a stale list that arrives late
+	g.Learn(u) // an outdated user list, which must be ignored
 	if l.May(Rule{Read, Any}) == nil {
 		t.Error("a removed user may still read")
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Cutover describes a Redis server whose counters are being migrated to this cluster. Until the
-// cutover ends, only the Redis ports may issue numbers for those keys, because they check with the
-// Redis server whether a key has been migrated. The cutover is distributed with the user list, so
-// that a node learns of it before serving any caller.
+// Cutover describes a Redis server whose counters are being migrated to this cluster. During the
+// migration, those keys can be allocated only through this cluster's Redis protocol ports, which
+// coordinate with that server. The Cutover is stored in the user list, so a node receives it before
+// serving any caller.
 type Cutover struct {
 	// ID uniquely identifies this cutover.
 	ID string
@@ -47,8 +47,8 @@ func (c *Cutover) Has(space, key string) bool {
 	return (cmp.Or(space, terms.DefaultSpace) == c.SpaceOf(key) || space == c.Names && n > terms.DefaultMaxUID) && c.Matches(key)
 }
 
-// SpaceOf returns the space to which database 0 of a Redis port maps a key. A decimal number maps
-// to the uid space.
+// SpaceOf returns the key space that holds a key of Redis database 0: the uid space for a decimal
+// number, and c.Names for any other key.
 func (c *Cutover) SpaceOf(key string) string {
 	if uid, err := strconv.ParseUint(key, 10, 64); err == nil && strconv.FormatUint(uid, 10) == key {
 		return terms.DefaultSpace
@@ -62,7 +62,7 @@ func (c *Cutover) Matches(key string) bool {
 	return globMatch(c.Pattern, key) && !strings.HasPrefix(key, cutoverPrefix)
 }
 
-// globMatch matches text against a Redis glob pattern. It does not support character classes.
+// globMatch matches a Redis glob pattern, without support for character classes.
 func globMatch(pattern, text string) bool {
 	star, mark := -1, 0
 	p, t := 0, 0
@@ -101,8 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin returns a copy of the user list in which the cutover c is running. If Users.Key is empty,
-// it is set to the key parameter.
+// Begin returns a copy of the user list with c as the running cutover. The key parameter becomes
+// the nodes' shared token (Users.Key) if there is none yet.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err

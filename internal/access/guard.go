@@ -16,8 +16,8 @@ import (
 // allows everything. A non-nil Guard rejects callers with a retryable error until the stores have
 // confirmed its user list, even an empty one.
 type Guard struct {
-	// Starting is an optional channel that is closed when the node's startup no longer needs to
-	// delay callers (see Await). It must be set before the ports open.
+	// Starting is an optional channel. Until it is closed, Await delays callers. It must be set
+	// before the node's ports open.
 	Starting <-chan struct{}
 
 	index atomic.Pointer[userIndex]
@@ -39,10 +39,8 @@ type userIndex struct {
 type source uint8
 
 const (
-	// missing means that the node has no user list yet.
 	missing source = iota
-	// recalled marks a user list saved before the node started, which may lack a revocation or a
-	// cutover.
+	// recalled marks a user list loaded from disk, which may be out of date.
 	recalled
 	// confirmed marks a user list that the stores have supplied since the node started.
 	confirmed
@@ -93,8 +91,8 @@ func (g *Guard) Learn(u Users) {
 // a new bootstrap of the cluster.
 func (g *Guard) Replace(u Users) { g.set(u, confirmed) }
 
-// Recall installs a user list read from the node's disk. Such a list grants access only to what is
-// needed to diagnose an outage: status, routes and metrics.
+// Recall installs a user list read from the node's disk. Because it may be out of date, it grants
+// access only to diagnostics: status, routes and metrics.
 func (g *Guard) Recall(u Users) { g.set(u, recalled) }
 
 func (g *Guard) set(u Users, from source) {
@@ -168,13 +166,13 @@ func (g *Guard) HasUsers() bool { return g != nil && len(g.index.Load().users.Li
 // so a change also applies to open connections. A nil Login may do everything.
 type Login struct {
 	guard *Guard
-	// caller is the identity that was proven without a token.
+	// caller is the identity known from the connection itself, such as its certificate.
 	caller Caller
 	token  TokenHash
 	cached atomic.Pointer[identity]
 }
 
-// identity is the result of resolving a login against one version of the user list.
+// identity caches who a login is, and its role, under one version of the user list.
 type identity struct {
 	by     *userIndex
 	caller Caller
@@ -223,8 +221,7 @@ func (l *Login) resolve() *identity {
 	return s
 }
 
-// member returns the user that the credentials identify. A token takes precedence over a
-// certificate, because the caller presented the token deliberately.
+// member returns the user that the credentials identify. A token overrides a certificate.
 func (l *Login) member(k *userIndex) *member {
 	switch {
 	case l.token != (TokenHash{}):
@@ -276,9 +273,8 @@ func (l *Login) May(r Rule) error {
 	s := l.resolve()
 	switch {
 	case r.Role == Node:
-		// Callers of node-to-node operations have already been authenticated by certificate.
-		// Without certificates, the network must protect these ports, because a starting node has
-		// no other credentials.
+		// With TLS, the caller's node certificate has already been checked. Without TLS, a starting
+		// node has no credentials, so the network must protect the node-to-node ports.
 		return nil
 	case r.Role == Open:
 		return nil
@@ -298,7 +294,8 @@ func (l *Login) May(r Rule) error {
 	return denied("user %s has the role %v, and this needs %v", s.user.Name, s.role, r.Role)
 }
 
-// Key returns nil if the caller may use a key. The name is empty for a uid, which matches no prefix.
+// Key returns nil if the caller may use a key. For a numeric key (uid), name is empty, so a user
+// who is restricted to a name prefix is rejected.
 func (l *Login) Key(space string, name []byte) error {
 	if l == nil {
 		return nil
@@ -344,8 +341,8 @@ type rateLimiter struct {
 	spent atomic.Uint64
 }
 
-// paceAhead is the allowed burst: how far into the future a user may consume quota. One large call
-// may consume up to paceMost more, and later calls are then rejected until that time has passed.
+// paceAhead is the allowed burst: a user may spend this much time's worth of quota in advance.
+// paceMost caps the time's worth of quota that one large call is charged.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {

@@ -11,9 +11,9 @@ import (
 type Scope uint8
 
 const (
-	// Any marks an operation that reveals nothing about keys and changes nothing.
+	// Any marks an operation that restricted users may run, because it reveals and changes no keys.
 	Any Scope = iota
-	// Keys marks an operation for which the request pipeline also checks each key with Login.Key.
+	// Keys marks an operation that restricted users may run only on their own keys; see Login.Key.
 	Keys
 	// Whole marks an operation that concerns all keys, so restricted users may not run it.
 	Whole

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// OldTokenSuffix is appended to a user's name to form an extra user that keeps the old token valid
-// during a rotation. The extra user has the same rights as the original, and is removed with it.
+// OldTokenSuffix forms the name of a temporary user that holds another user's old token during a
+// rotation. It has the same rights as the original user, and is removed with it.
 const OldTokenSuffix = ".old-token"
 
 // Update returns a copy of the list with change applied to the named user. If the change gives the
@@ -49,7 +49,7 @@ func (u Users) Update(name string, change func(*User)) (Users, error) {
 	return next, nil
 }
 
-// RemoveWithOldToken is Remove, and also revokes the user's former token if it has one.
+// RemoveWithOldToken is like Remove, but also revokes an old token that a rotation has left valid.
 func (u Users) RemoveWithOldToken(name string) (_ Users, err error) {
 	if _, rotating := u.find(name + OldTokenSuffix); rotating {
 		if u, err = u.Remove(name + OldTokenSuffix); err != nil {

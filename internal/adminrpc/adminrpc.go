@@ -46,8 +46,8 @@ func Unary[Q any, R Reply](r *R, call func(*rpc.AdminConn, context.Context, Q) (
 	}
 }
 
-// Stream returns an Attempt that passes each message to handle, up to and including
-// a refusal or the end of a drain.
+// Stream returns an Attempt for a streaming RPC, which passes each message to the handle callback.
+// It stops after a message that reports a refusal or a completed node drain.
 func Stream[Q, T any](open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, handle func(*T) error) Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		w, err := open(c, ctx, q)
@@ -80,7 +80,7 @@ func Within(d time.Duration, attempt Attempt) Attempt {
 	}
 }
 
-// Forwarder keeps one connection per server until Close.
+// Forwarder sends admin RPCs to the leader. It keeps one connection per server until it is closed.
 type Forwarder struct {
 	*leaderconn.Conns[*rpc.AdminConn]
 }
@@ -89,7 +89,7 @@ type Forwarder struct {
 func New(d rpc.Dialer) Forwarder { return Forwarder{leaderconn.New(d.Admin)} }
 
 // Once tries each address, following redirects, until a server executes the RPC or rejects it
-// permanently. After a lost reply it continues only if the safe parameter is true (see RetryOf).
+// permanently. The safe parameter allows a retry after a lost reply (see RetryOf).
 func (f Forwarder) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt) error {
 	r, err := f.Call(addrs, safe, func(c *rpc.AdminConn) (*seqpb.Refusal, error) { return attempt(ctx, c) })
 	if err == nil && r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {

@@ -18,7 +18,7 @@ const (
 // Safe reports whether the RPC may be retried.
 func (r Retry) Safe() bool { return r >= Idempotent }
 
-// RetryOf classifies an admin RPC by its request. It is the only table of retry safety.
+// RetryOf reports whether an admin request is safe to retry. All callers share this classification.
 func RetryOf(request any) Retry {
 	switch q := request.(type) {
 	case *seqpb.StatusRequest, *seqpb.SetListRequest, *seqpb.SetMovesRequest, *seqpb.UserListRequest,

@@ -12,7 +12,8 @@ const (
 	DefaultMB = 400
 	// MinMB is the smallest budget that can buffer enough changed keys to flush them efficiently.
 	MinMB = 200
-	// MaxMB bounds the size of one flush, and the log that a restart replays.
+	// MaxMB is the largest budget. It limits the size of a flush and of the log replayed on
+	// restart.
 	MaxMB = 16 << 10
 
 	// fixedMB covers the runtime, Raft's buffers and one bbolt transaction.
@@ -20,8 +21,8 @@ const (
 	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
 	// entry, doubled to allow for garbage collection.
 	keyBytes = 560
-	// IDsPerKey is the number of stored request IDs that use as much memory as one unflushed key,
-	// including index and garbage collection overhead.
+	// IDsPerKey is the memory cost of one unflushed key divided by that of one stored request ID.
+	// Both costs include index and garbage collection overhead.
 	IDsPerKey = 5
 )
 
@@ -29,8 +30,8 @@ const (
 // mb is 0, DefaultMB applies.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs returns how many request IDs a Set keeps, given the result of DirtyKeys. The IDs share
-// the memory budget of unflushed keys, and use at most half of it.
+// RequestIDs returns how many request IDs a Set may keep for deduplication, given the result of the
+// DirtyKeys function. They may use half of the memory budgeted for unflushed keys.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -28,7 +28,6 @@ func NewAuthority(cluster string, valid time.Duration) (PEM, error) {
 		return PEM{}, err
 	}
 	c := &x509.Certificate{
-		// The CA's common name is the cluster's name.
 		Subject:   pkix.Name{Organization: []string{scheme}, CommonName: cluster},
 		NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(valid),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,

@@ -28,8 +28,8 @@ type Own struct {
 	lastPoll time.Time
 	seen     [3]stamp
 	now      *loaded
-	// hosts lists the hosts of the advertised addresses. refused is the reason why the files on
-	// disk are not in use.
+	// A reloaded certificate must stay valid for every name in the hosts field. The refused field
+	// is the error from the last rejected reload.
 	hosts   []string
 	refused error
 }
@@ -152,9 +152,8 @@ func (o *Own) current() *loaded {
 	return o.now
 }
 
-// KeepCovering requires a reloaded certificate to stay valid for the hosts of these addresses,
-// because clients would otherwise reject the node. It accepts a nil receiver and ignores empty
-// addresses.
+// KeepCovering makes later reloads reject a certificate that is not valid for the hosts in addrs.
+// It accepts a nil receiver and ignores empty addresses.
 func (o *Own) KeepCovering(addrs ...string) {
 	if o == nil {
 		return
@@ -177,7 +176,7 @@ func (o *Own) keepsHosts(next *loaded) error {
 	return nil
 }
 
-// Refused returns the reason why the files on disk are not in use. It is empty if they are in use,
+// Refused returns why the certificate files on disk were rejected. It is empty if they were loaded,
 // or if o is nil.
 func (o *Own) Refused() string {
 	if o == nil {
@@ -240,7 +239,7 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 		c := &tls.Config{
 			Certificates: []tls.Certificate{l.cert}, ClientCAs: l.roots, ClientAuth: tls.RequestClientCert,
 			NextProtos: protocols, DynamicRecordSizingDisabled: true, // small records would cost a system call each
-			// A resumed session would be authenticated by the certificate of the original session.
+			// Disable session resumption, which would skip checking the peer's current certificate.
 			SessionTicketsDisabled: true,
 			VerifyConnection: func(s tls.ConnectionState) error {
 				if len(s.PeerCertificates) == 0 && !nodesOnly {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ExpiryWarning is how long before its expiry a certificate is reported.
+// ExpiryWarning is how long before a certificate expires the warnings begin.
 const ExpiryWarning = 14 * 24 * time.Hour
 
 // ExpiryMillis returns when the node's certificate and the chain of CAs above it expire,

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// boottime reads CLOCK_BOOTTIME through the vDSO function fn, or by system call if fn is 0. Both
-// read the same clock, and nothing is cached.
+// boottime reads CLOCK_BOOTTIME through the vDSO function at address fn, or by system call if fn is
+// 0.
 type boottime struct{ fn uintptr }
 
 // Boottime returns CLOCK_BOOTTIME, the clock used in production. Unlike CLOCK_MONOTONIC, which

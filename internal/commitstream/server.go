@@ -87,7 +87,7 @@ func (s *server) write(readerDone, stop <-chan struct{}) {
 		case <-stop:
 			return
 		}
-		runtime.Gosched() // Yield, so that the other replies of this commit share one write.
+		runtime.Gosched() // Yield, so that other replies from the same Raft commit are sent in the same write.
 		s.mu.Lock()
 		replies := s.replies
 		out, s.out, s.replies = s.out, out[:0], 0

@@ -23,7 +23,8 @@ import (
 
 // Limits configures a Crowd. Both limits must be above 0.
 type Limits struct {
-	// All limits the open connections. Strangers limits those that have never been active.
+	// All limits all open connections. Strangers limits connections that have not yet done useful
+	// work.
 	All, Strangers int
 }
 
@@ -36,10 +37,9 @@ type Crowd struct {
 
 	mu     sync.Mutex
 	guests map[*Guest]struct{}
-	// offenders maps a host to the time at which one of its connections was last cut off.
+	// offenders maps a host to the last time one of its connections was closed for abuse.
 	offenders map[string]time.Time
-	// strangers counts the connections that have never been active, and kept counts those that are
-	// exempt from eviction.
+	// These count the connections that have never been active, and those exempt from eviction.
 	strangers, kept int
 }
 
@@ -116,8 +116,7 @@ func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	return most[:min(len(most), limit/16+1)]
 }
 
-// Heard records incoming bytes. They count as activity only if the connection has been active
-// before.
+// Heard records that bytes arrived. It resets the idle time only after a first call to Active.
 func (g *Guest) Heard() {
 	if g.known.Load() {
 		g.Active()

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// suspectDuration is how long a host stays suspect after one of its connections was cut off.
+	// suspectDuration is how long Suspect returns true for a host after a call to CutOff.
 	suspectDuration = time.Minute
 	offendersMax    = 4096
 )
 
-// CutOff closes an abusive connection. Other connections from its host are suspect for a while,
-// because a flooding client usually reconnects at once.
+// CutOff closes an abusive connection. It also flags the host for a while (see Suspect), because a
+// flooding client usually reconnects at once.
 func (g *Guest) CutOff(why error) {
 	c, now := g.crowd, time.Now()
 	c.mu.Lock()
@@ -32,7 +32,7 @@ func (g *Guest) CutOff(why error) {
 	}
 }
 
-// Suspect reports whether a connection from the same host was cut off recently.
+// Suspect reports whether a connection from the same host was recently closed for abuse.
 func (g *Guest) Suspect() bool {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()

@@ -9,8 +9,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Admit validates and authorizes the request, charges its quota and applies the cutover policy.
-// Repeated calls return the first result. Every method that runs a request calls Admit.
+// Admit validates and authorizes the request, charges its quota, and checks for keys that are being
+// migrated from Redis. Repeated calls return the first result. Every method that runs a request
+// calls Admit.
 func (r *Request) Admit() error {
 	if r.admitted {
 		return r.err
@@ -60,8 +61,8 @@ func (r *Request) checkSize(keys int) error {
 	return nil
 }
 
-// authorize makes the checks that depend on the items: the stricter rule for an unconditional
-// advance, and a user's restriction to a space or key prefix.
+// authorize makes the per-key permission checks. Advancing an existing counter needs a higher role,
+// and a user may be restricted to a space or key prefix.
 func (r *Request) authorize(items []Item) error {
 	login := r.caller.Login
 	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone }) {
@@ -84,10 +85,9 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy handles keys that the old Redis server may still increment during a cutover. Only
-// the Config.Cutover backend coordinates with that server, so requests for these keys are diverted
-// to that backend or rejected. Requests from other nodes are exempt, because the backend itself
-// sends them.
+// cutoverPolicy diverts or rejects requests for keys that are being migrated from Redis. The old
+// Redis server may still increment such keys, and only the Config.Cutover backend coordinates with
+// it. That backend sends node-to-node requests itself, so those are exempt.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {
@@ -113,8 +113,8 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 
 var errCutoverStarted = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
 
-// failCutoverRaces fails an allocation if a cutover of its key started in the meantime. Redis may
-// have read the counter before the allocation, and could then issue the same numbers.
+// failCutoverRaces fails an allocation if a migration of its key from Redis began while it ran.
+// Redis may have copied the counter's earlier value, and could issue the same numbers.
 func (r *Request) failCutoverRaces(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {
@@ -127,7 +127,7 @@ func (r *Request) failCutoverRaces(items []Item) {
 	}
 }
 
-// stillAllowed repeats the checks that a change of users or a new cutover can invalidate.
+// stillAllowed repeats the access checks, since the users or the Redis cutover may have changed.
 func (r *Request) stillAllowed() error {
 	if err := r.caller.Login.May(r.op.rule); err != nil {
 		return err

@@ -19,7 +19,7 @@ type Series struct {
 	Seconds float64
 }
 
-// Snapshot returns every series that has had a request, and always the series for Alloc.
+// Snapshot returns totals per protocol and operation. Unused operations are omitted, except Alloc.
 func (m *Metrics) Snapshot() (all []Series) {
 	for p := range protocols {
 		for _, op := range operations {

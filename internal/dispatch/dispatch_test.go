@@ -91,8 +91,8 @@ func TestOnlyRoutingFailuresAreForwarded(t *testing.T) {
 	}
 }
 
-// unknownResult is an unknown-outcome error that wraps a rejection, as the SDK returns when a retry
-// is rejected.
+// unknownResult is an error with an unknown outcome that wraps a rejection. The SDK returns such an
+// error when a reply is lost and the retry is rejected.
 type unknownResult struct{ error }
 
 func (e unknownResult) Unwrap() error     { return e.error }

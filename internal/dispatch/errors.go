@@ -45,8 +45,8 @@ func Retryable(err error) bool {
 	return code == seqpb.Code_CODE_BUSY || misrouted(code)
 }
 
-// forwardedError wraps a Remote's error. It reports every routing failure as UNAVAILABLE, because
-// clients that rely on forwarding do not track owners.
+// forwardedError wraps the error of a forwarded request. It reports routing errors such as
+// NOT_OWNER as UNAVAILABLE, because the client does not choose nodes and cannot act on them.
 type forwardedError struct{ error }
 
 func (e forwardedError) Unwrap() error { return e.error }
@@ -61,8 +61,8 @@ func (e forwardedError) SeqCode() seqpb.Code {
 // ForwardedFailure converts a Remote's error to the failure returned to the client.
 func ForwardedFailure(err error) *status.Failure { return failureOf(forwardedError{err}) }
 
-// failureOf converts err to a Failure. It must not unwrap err: an unknown-outcome error may wrap
-// the rejection of a retry, and reporting that rejection would wrongly imply that nothing was
+// failureOf converts err to a Failure without unwrapping it. An error with an unknown outcome may
+// wrap the rejection of a retry. Reporting that rejection would wrongly imply that nothing was
 // allocated.
 func failureOf(err error) *status.Failure {
 	if f, ok := err.(*status.Failure); ok { //nolint:errorlint // see above

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Deferred represents the items of an incremental request that the local backend answers after its
-// Alloc method has returned.
+// Deferred represents the keys of a request that are still unanswered when Local.Alloc returns. The
+// backend answers them asynchronously.
 type Deferred interface {
 	// Park registers a callback that receives the indexes of items as they finish, and must be
 	// called exactly once. From then on, only the goroutine that runs the callback may access the
@@ -78,7 +78,6 @@ func (r *Request) positions(done bool) (list []uint32) {
 	return list
 }
 
-// The answers function returns the number of items that a reply covers.
 func answers(items []Item, index []uint32, more bool) int {
 	if more || len(index) > 0 {
 		return len(index)

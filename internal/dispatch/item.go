@@ -10,8 +10,8 @@ import (
 // RequestID makes an allocation idempotent.
 type RequestID = [16]byte
 
-// RedisKey is the original Redis key of an item, if that key is not a valid name or refers to a
-// Redis hash.
+// RedisKey is the key as a Redis client sent it. It is kept when the counter's name differs, as for
+// a Redis hash or a key that is not a valid name.
 type RedisKey struct {
 	Key  string
 	Hash bool
@@ -30,7 +30,7 @@ type Item struct {
 	// ID and N are the arguments of Alloc.
 	ID *RequestID
 	N  uint32
-	// IfNone, Issued and To are the arguments of Advance.
+	// IfNone, Issued and To hold the arguments of the Advance operation.
 	IfNone, Issued bool
 	To             terms.Seq
 
@@ -47,8 +47,8 @@ type Item struct {
 	WindowSinceMs uint64
 	// Replayed is true if the numbers come from an earlier request with the same ID.
 	Replayed bool
-	// Presence indicates whether the key exists. Combine it with the Value field after a read, and
-	// with the Before field after an advance.
+	// Presence is the input from which the Exists and Existed methods determine whether the key
+	// exists.
 	Presence terms.Presence
 
 	done bool

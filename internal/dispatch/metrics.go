@@ -67,8 +67,8 @@ func (m *Metrics) TrackConnections(p Protocol, open func() int) {
 type tally struct {
 	began    time.Duration // since Metrics.epoch
 	outcomes []outcome
-	// shard selects the metric counters to update. It never changes, because a pooled Request tends
-	// to stay on one processor.
+	// shard selects the set of metric counters to update. It is fixed, because a pooled Request
+	// usually stays on one CPU.
 	shard uint32
 }
 
@@ -87,13 +87,13 @@ func (t *tally) start(m *Metrics) {
 	if t.shard == 0 {
 		t.shard = nextShard.Add(1)
 	}
-	t.began = time.Since(m.epoch) // reads only the monotonic clock
+	t.began = time.Since(m.epoch)
 }
 
 func (t *tally) add(op *Operation, err error) {
 	code := seqpb.Code_CODE_OK
 	if err != nil {
-		if code = codeOf(err); code <= 0 || code >= codeCount { // a newer node may know more codes
+		if code = codeOf(err); code <= 0 || code >= codeCount { // a newer node may return a code unknown to this one
 			code = seqpb.Code_CODE_UNKNOWN_RESULT
 		}
 	}

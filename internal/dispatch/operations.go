@@ -14,8 +14,8 @@ type Operation struct {
 	name string
 	// check validates the arguments of the items and returns their cost in quota units.
 	check func(*Config, []Item) (cost uint64, err error)
-	// duringCutover is true if every protocol, not only Redis, may run the operation on keys that
-	// are being migrated from Redis.
+	// duringCutover allows the operation over any protocol for keys that are being migrated from
+	// Redis.
 	duringCutover bool
 	// The local and remote functions are nil for an operation that does not use Request.Run.
 	local  func(Local, *Request) error
@@ -76,8 +76,8 @@ func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 		if it.N == 0 || it.N > cfg.MaxCount {
 			return 0, invalid("count %d is outside the allowed range: want 1 to %d", it.N, cfg.MaxCount)
 		}
-		// A zero ID is probably an unset UUID, which would give every message the first message's
-		// number.
+		// An all-zero request ID is probably an unset UUID. Deduplication would give all such
+		// requests the same number.
 		if it.ID != nil && *it.ID == (RequestID{}) {
 			return 0, invalid("request id %d is zero: use the UUID of the message", i)
 		}

@@ -22,7 +22,7 @@ const (
 	Redis
 )
 
-// protocols lists every way in which the pipeline treats protocols differently.
+// protocols holds the pipeline's per-protocol settings.
 var protocols = [...]struct {
 	name string
 	// forwards is true if clients do not know which node owns a key, so the node forwards for them.
@@ -42,10 +42,10 @@ var protocols = [...]struct {
 
 func (p Protocol) String() string { return protocols[p].name }
 
-// Local is the backend that runs operations on this node. Each operation answers the request's
-// pending items, or returns an error and changes none. If Request.CanWait is false, it leaves
-// pending the items that would block. If Request.Forwards is true, it may also leave other nodes'
-// keys pending.
+// Local is the backend that runs operations on this node. Each method either answers the request's
+// pending items, or returns an error and changes nothing. Two kinds of items may stay unanswered:
+// those that would block, if Request.CanWait is false, and those owned by other nodes, if
+// Request.Forwards is true.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
 	Alloc(*Request) error
@@ -63,7 +63,7 @@ type Remote interface {
 	Current(context.Context, []*Item) error
 	Advance(context.Context, []*Item) error
 	Gaps(context.Context, []*Item) error
-	// Watch reports changes until ctx ends. Changes coalesce while report runs.
+	// Watch passes key changes to the callback until ctx ends. It merges changes that queue up.
 	Watch(ctx context.Context, items []Item, report func(*seqpb.KeyValues)) error
 }
 
@@ -75,8 +75,8 @@ type Config struct {
 	Routes Routes
 	// Remote is needed for gRPC and HTTP.
 	Remote Remote
-	// Cutover is the backend that replaces Remote for Redis requests. It also receives this node's
-	// own keys while they are being migrated from Redis.
+	// Cutover replaces the Remote backend for Redis protocol requests. It also serves local keys
+	// that are being migrated from Redis.
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
@@ -92,8 +92,8 @@ type Config struct {
 // Pipeline serves the requests of one node.
 type Pipeline struct {
 	cfg Config
-	// slots is a semaphore that limits running large requests to one per CPU. Without it, they
-	// could starve heartbeats of CPU time until the lease expired.
+	// slots is a semaphore that allows one large request per CPU. More could starve the heartbeats,
+	// and the node would lose its lease.
 	slots   chan struct{}
 	watched atomic.Int64
 }

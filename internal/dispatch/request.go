@@ -21,8 +21,8 @@ type Caller struct {
 	Login *access.Login
 	// Context bounds the request.
 	Context context.Context
-	// BeforeWait, if set, is called when the request is about to block, and returns the context to
-	// use instead of the Context field.
+	// BeforeWait is an optional hook that is called before the request blocks. The request then
+	// waits on the context that the hook returns.
 	BeforeWait func() context.Context
 }
 
@@ -36,18 +36,18 @@ type Request struct {
 	Items []Item
 	// Timeout limits the time that the request spends blocked.
 	Timeout time.Duration
-	// Independent makes each item a request of its own, as pipelined Redis commands are: the
-	// items run together, but are admitted and recorded separately.
+	// Independent treats each item as a separate request for authorization and metrics, although
+	// the items run together. It is used for pipelined Redis commands.
 	Independent bool
-	// Partial lets Alloc return once some items are done, and fail those that are still waiting for
-	// a range reservation. Only the SDK of version 0.3.0 requests it.
+	// Partial lets Alloc return as soon as some keys are answered. Keys that are still waiting for
+	// the stores then fail. Only version 0.3.0 of the SDK sets it.
 	Partial bool
 	// Incremental lets Alloc return while items are still pending. The backend then sets the
 	// Deferred field, through which it answers them later.
 	Incremental bool
 	Deferred    Deferred
-	// Prefer is the address of another node that serves exact spaces faster. The local backend sets
-	// it, and it is returned as seqpb.AllocReply.Prefer.
+	// Prefer is the address of a node that is faster for key spaces in exact mode. The local
+	// backend sets it, and the client receives it in seqpb.AllocReply.Prefer.
 	Prefer string
 	// Scratch is memory that the local backend reuses from one request to the next.
 	Scratch any
@@ -68,7 +68,7 @@ type progress struct {
 	strict bool
 	// diverted is true if all items go to Config.Cutover.
 	diverted bool
-	// cutover is the cutover that was in progress before the first item was admitted.
+	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover
 	unknownSpace string
 
@@ -76,8 +76,7 @@ type progress struct {
 }
 
 const (
-	// largeKeys is the number of keys above which a request counts as large, and must acquire the
-	// Pipeline.slots semaphore.
+	// Requests with more than largeKeys keys must acquire the Pipeline.slots semaphore.
 	largeKeys = 512
 	// pooledKeys is the capacity above which a request's memory is not reused.
 	pooledKeys = 16 << 10
@@ -117,7 +116,8 @@ func (r *Request) Next(op *Operation, login *access.Login) {
 	r.err = login.May(op.rule)
 }
 
-// Record notes the outcome: err, or else the first failure of an item. Only the first call counts.
+// Record stores the outcome for the metrics: err, or else the first error of any item. Later calls
+// are ignored.
 func (r *Request) Record(err error) {
 	if r.recorded {
 		return
@@ -200,7 +200,7 @@ func (r *Request) Add(space *terms.Space, key terms.Key, name []byte) *Item {
 
 func add[T string | []byte](r *Request, space *terms.Space, key terms.Key, name T) *Item {
 	n := len(r.Items)
-	r.Items = slices.Grow(r.Items, 1)[:n+1] // spare capacity is always zeroed
+	r.Items = slices.Grow(r.Items, 1)[:n+1] // the new element is already zeroed
 	it := &r.Items[n]
 	it.Space, it.Key = space, key
 	if space.Kind == terms.KindName {
@@ -227,7 +227,7 @@ func (r *Request) SetKeys(space string, keys []string) error {
 	return nil
 }
 
-// prepare finds a space by name and reserves capacity for n keys. It may block.
+// prepare looks up a key space by name and makes room for n items. It may block.
 func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 	if r.err != nil {
 		return nil, r.err

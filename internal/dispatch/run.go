@@ -8,8 +8,7 @@ import (
 
 const (
 	// forwardGrace is the minimum time allowed for forwarding, unless the caller set a deadline.
-	// Without it, one slow local key could use up the whole timeout, and the request's keys in
-	// healthy Sets would fail too.
+	// Without it, one slow local key could use up the timeout and fail the forwarded keys too.
 	forwardGrace = time.Second
 )
 
@@ -34,9 +33,8 @@ func (r *Request) TryRun() (done bool) {
 	return true
 }
 
-// Step runs op as one step of a request that consists of several operations. Such a request is
-// authorized and counted in the metrics only once, under the operation that it began with. Step
-// returns r.Err(), and does nothing after a failure.
+// Step runs op as one part of a multi-operation request, and returns r.Err(). It does nothing after
+// a failure. Authorization and metrics use only the operation that was passed to Begin.
 func (r *Request) Step(op *Operation) error {
 	if op.rule.Role > r.op.rule.Role {
 		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))
@@ -82,7 +80,7 @@ func (r *Request) runLocal(op *Operation) {
 	}
 }
 
-// unserved reports whether nothing was done for the item, and another node may be able to do it.
+// unserved reports whether the item is unanswered or had a routing error, and so may be forwarded.
 func (it *Item) unserved() bool { return !it.done || it.Err != nil && misrouted(codeOf(it.Err)) }
 
 func (r *Request) forward(op *Operation) {

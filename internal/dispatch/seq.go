@@ -94,8 +94,8 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-// current serves a read request. If some keys must wait and the early callback is not nil, the
-// callback first receives a reply for the keys that are ready.
+// current serves a read request. If some keys must wait, the optional callback first receives a
+// partial reply with the other keys.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
@@ -208,8 +208,8 @@ func (s *Seq) CheckKeys(ctx context.Context, space string, uids []uint64, names 
 	return s.p.Serve(Route, CallerOf(ctx, s.protocol), func(r *Request) error { return r.decodeKeys(space, uids, names) })
 }
 
-// runBatch is Run, except that over gRPC the failure of a request's only key fails the call, so
-// that the client's standard error handling and retries apply.
+// runBatch calls Run. For a single-key gRPC request, it turns the key's error into the call's
+// error, so that standard gRPC error handling and retries apply.
 func (r *Request) runBatch() error {
 	err := r.Run()
 	if err == nil && r.caller.Protocol == GRPC && len(r.Items) == 1 && r.Items[0].Err != nil {

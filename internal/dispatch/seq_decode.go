@@ -113,8 +113,8 @@ func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
 	return nil
 }
 
-// retryIfSpaceIsNew makes an unknown-space error retryable if the space may be so new that the
-// caller learned of it before this node did.
+// retryIfSpaceIsNew makes an "unknown space" error retryable if this node may not have learned of a
+// newly created space yet.
 func (s *Seq) retryIfSpaceIsNew(r *Request, err error, callerMap uint64) error {
 	if r.unknownSpace == "" || callerMap == 0 {
 		return err

@@ -68,8 +68,8 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 	return err
 }
 
-// watchRemote watches all keys through the remote backend, even those that this node owns, because
-// that backend keeps watching a key when its owner changes.
+// watchRemote watches keys through the remote backend, which follows a key when its owner changes.
+// It is therefore used for local keys too.
 func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)

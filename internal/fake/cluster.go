@@ -26,7 +26,7 @@ type Cluster struct {
 	changed chan struct{}
 
 	Name, ID string
-	// Set is this Set's name in Map. Others holds the known routes of other Sets.
+	// Set names the Set that the fake nodes form. Others holds the routes of other Sets.
 	Set    string
 	Map    sets.Map
 	Others []*router.SetRoutes
@@ -42,12 +42,12 @@ type Cluster struct {
 	Gaps        map[string][]*seqpb.Gap
 	byRequestID map[string]allocation
 
-	// Quiet omits route updates from replies.
+	// Quiet, if true, omits route updates from replies.
 	Quiet bool
-	// Forgetful makes each node deduplicate only the request IDs that it served itself.
+	// Forgetful, if true, stops nodes from sharing request IDs for deduplication.
 	Forgetful bool
-	// Fails, if set, overrides a node's outcome for a key. f is the default failure, or nil if the
-	// node serves the key. With CODE_UNKNOWN_RESULT, the numbers are still allocated.
+	// Fails, if set, overrides a node's result for a key. f is the default failure, or nil. If it
+	// returns CODE_UNKNOWN_RESULT, the numbers are still allocated.
 	Fails func(n *Node, key string, f *seqpb.Failure) *seqpb.Failure
 }
 
@@ -124,7 +124,7 @@ func (c *Cluster) table() *router.Table {
 	router.SortNodes(r.Nodes)
 	t, err := router.New(c.Name, c.ID, terms.DefaultSpaces(), c.Map, append([]*router.SetRoutes{r}, c.Others...)...)
 	if err != nil {
-		panic(err) // the test has set up invalid routes
+		panic(err)
 	}
 	return t
 }

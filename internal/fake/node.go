@@ -16,10 +16,9 @@ var _ seqpb.Seq = (*Node)(nil)
 // countMax is the largest count per key in a request. It matches the AllocSvr's default.
 const countMax = 1_000_000
 
-// windowSince is the reported start of the deduplication cache, in Unix milliseconds.
+// windowSince is the Unix time in milliseconds since which the node claims to remember request IDs.
 const windowSince = 1000
 
-// refuses returns the failure for a key that this node cannot serve, or nil.
 func (n *Node) refuses(k key) (f *seqpb.Failure) {
 	c := n.c
 	if s := c.Sections[k.id.Section(uint32(len(c.Sections)))]; s.Owner == 0 || s.Owner != n.Session {
@@ -36,7 +35,7 @@ func (n *Node) refuses(k key) (f *seqpb.Failure) {
 	return f
 }
 
-// refusesRead is like refuses, for reads, which never fail with CODE_UNKNOWN_RESULT.
+// refusesRead returns the failure for a read, or nil. Reads never fail with CODE_UNKNOWN_RESULT.
 func (n *Node) refusesRead(k key) *seqpb.Failure {
 	if f := n.refuses(k); f != nil && f.Code != seqpb.Code_CODE_UNKNOWN_RESULT {
 		return f

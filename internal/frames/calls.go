@@ -29,8 +29,8 @@ type Call struct {
 	stop context.CancelCauseFunc
 }
 
-// Cancel ends the call as its deadline would, and notifies the server. The callback receives the
-// outcome soon afterwards.
+// Cancel ends the call with context.DeadlineExceeded, and notifies the server. The callback runs
+// soon afterwards.
 func (k *Call) Cancel() { k.end(context.DeadlineExceeded) }
 
 func (k *Call) end(why error) {
@@ -42,23 +42,20 @@ func (k *Call) end(why error) {
 }
 
 // StartAlloc sends a request without blocking. The callback receives the outcome exactly once, on
-// another goroutine, possibly before StartAlloc returns. That goroutine may be the connection's
-// reader, so the callback must not block or close the connection. Only the server enforces the
-// deadline; to enforce it locally, cancel the call.
+// another goroutine, possibly before StartAlloc returns. The callback must not block or close the
+// connection, because it may run on the connection's reader. Only the server enforces the deadline.
 //
 // If q is incremental, the callback may first receive partial replies, which have the More field
-// set. If the call is canceled, the callback for a partial reply may run concurrently with the
-// final one.
+// set. After a call to Cancel, two callbacks may run concurrently.
 func (c *Client) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) *Call {
 	return startHot(c, Alloc, deadline, q, q.Incremental, told)
 }
 
-// StartCurrent is StartAlloc for Current.
+// StartCurrent is like StartAlloc, but sends a Current request.
 func (c *Client) StartCurrent(deadline time.Time, q *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) *Call {
 	return startHot(c, Current, deadline, q, q.Incremental, told)
 }
 
-// hotReply is the reply to Alloc or Current.
 type hotReply[R any] interface {
 	*R
 	message
@@ -161,8 +158,8 @@ func (c *Client) call(ctx context.Context, kind Kind, q, rep message) error {
 	}
 }
 
-// Advance calls Seq.Advance. As for all calls of a Client, a *status.Failure or *status.NotSent
-// means that the call was not executed, and other errors leave that unknown.
+// Advance calls Seq.Advance. A *status.Failure or *status.NotSent error means that the call was not
+// executed. After any other error, the outcome is unknown.
 func (c *Client) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
 	rep := &seqpb.AdvanceReply{}
 	err := c.call(ctx, Advance, q, rep)

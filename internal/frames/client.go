@@ -34,7 +34,7 @@ type Client struct {
 
 // pendingDial is a dial in progress, shared by all calls that wait for it.
 type pendingDial struct {
-	done chan struct{} // closed once conn and err are set
+	done chan struct{}
 	conn *conn
 	err  error
 }
@@ -139,7 +139,7 @@ func (c *Client) connect(d *pendingDial) {
 	}
 }
 
-// greet performs the protocol handshake on a new connection, and closes the connection on failure.
+// greet performs the protocol handshake, and closes the connection on failure.
 func greet(c net.Conn) error {
 	err := c.SetDeadline(time.Now().Add(connectTimeout))
 	if err == nil {

@@ -10,16 +10,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// An address may be reused by a node of another cluster, whose numbers would be duplicates. A
-// client therefore names the cluster that it expects, and a server of any other cluster rejects its
-// calls. Requests for routes are exempt, because their replies name the cluster, and a client needs
-// them to follow a restore.
+// A node of another cluster may take over an address, and would then issue duplicate numbers. To
+// prevent that, a client sends the cluster ID that it expects, and a server with a different ID
+// rejects its calls. Route requests are exempt, because a client uses them to learn the new ID
+// after a restore.
 
-// revision is the protocol revision that this server reports in Pong. It determines which frames a
-// client may send, since a server closes the connection on an unknown frame kind.
+// revision is the protocol version that this server reports in a Pong frame. A client must send
+// only the frame kinds of that version, or the server closes the connection.
 const revision = revisionCluster
 
-// revisionCluster introduced the Cluster frame. Earlier servers report 0.
+// revisionCluster is the first protocol version with the Cluster frame. Older servers report 0.
 const revisionCluster = 1
 
 // Identity identifies a server, so that it can reject clients of other clusters.
@@ -32,21 +32,19 @@ type Identity interface {
 	SetVersion() uint64
 }
 
-// suspicionLasts is how long the server refuses to send its route table to a client that appears to
-// belong to another cluster. It exceeds the default lease, so by then the client's own cluster has
-// stopped routing to this address. As a side effect, older clients take this much longer to switch
-// to a restored cluster.
+// suspicionLasts is how long the server withholds its route table from an older client that seems
+// to belong to another cluster. It exceeds the default lease, which gives that cluster time to stop
+// routing to this address. It also delays an older client's switch to a restored cluster.
 const suspicionLasts = 4 * time.Second
 
-// provenance is what a server knows about the cluster of a connection's client.
-// Only the goroutine that reads the connection uses it.
+// provenance records which cluster a connection's client appears to belong to. Only the
+// connection's reading goroutine uses it.
 type provenance struct {
 	expected string
-	// plausible is set once an older client, which does not name its cluster, has used a route
-	// table that could belong to this cluster.
+	// plausible is set once a client that sends no cluster ID is assumed to belong to this cluster.
 	plausible bool
-	// suspectSince is when an older client, which does not name its cluster, first used a route
-	// table that cannot belong to this cluster.
+	// suspectSince is when a client that sends no cluster ID first seemed to belong to another
+	// cluster.
 	suspectSince time.Time
 }
 
@@ -55,11 +53,10 @@ var (
 	errForeignRoutes = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the caller's routes are newer than this node's, so they may belong to another cluster")
 )
 
-// checkCluster rejects a request that may be meant for another cluster. setVersion is the version
-// of the caller's route table, or 0 if the request has none.
-//
-// Older clients do not name their cluster. The server suspects such a client if, on a new
-// connection, its route table is newer than the server's own.
+// checkCluster rejects a request that may be meant for another cluster. Older clients send no
+// cluster ID, so the server compares route table versions instead. On a new connection, a version
+// newer than the server's suggests another cluster. setVersion is the client's version, or 0 if the
+// request has none.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	p := &c.provenance
 	switch {
@@ -88,12 +85,12 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	return nil
 }
 
-// ExpectCluster makes calls fail at a node of any other cluster than the one that id
-// returns, except calls for routes. id is called for each request, and may return "" for
-// any cluster. ExpectCluster must precede the first call.
+// ExpectCluster makes calls fail unless the node belongs to the expected cluster. Route requests
+// are exempt. The id callback supplies the cluster ID for each request, or "" for any cluster.
+// ExpectCluster must precede the first call.
 func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 
-// expectation enforces ExpectCluster on one connection. conn.mu guards it.
+// expectation is one connection's state for checking the cluster ID. conn.mu guards it.
 type expectation struct {
 	id func() string
 	// serverChecks is set if the server supports the Cluster frame. The sent field is the cluster
@@ -204,8 +201,8 @@ func (f *conn) expectClusterLocked(kind Kind) error {
 	return nil
 }
 
-// noteCluster records the cluster ID from a route table reply. A restore changes the ID, and the
-// client would otherwise keep rejecting an older server based on its previous ID.
+// noteCluster records the server's cluster ID from a route table reply. A restore changes the ID,
+// so the value from the handshake can become outdated.
 func (f *conn) noteCluster(reply message) {
 	if routes, ok := reply.(*seqpb.RouteTable); ok && routes.ClusterId != "" {
 		f.mu.Lock()

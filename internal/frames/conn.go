@@ -204,8 +204,8 @@ func (f *conn) sendControlLocked(kind Kind, number uint64) {
 	}
 }
 
-// writeLocked flushes out as far as possible without blocking, and leaves the rest to a goroutine.
-// If another goroutine is already writing, that one flushes instead.
+// writeLocked writes as much buffered output as it can without blocking, and starts a goroutine for
+// the rest. It does nothing if another goroutine is already writing.
 func (f *conn) writeLocked() {
 	if f.writing {
 		return
@@ -251,7 +251,7 @@ func (f *conn) writeBlocking(b []byte) error {
 	return err
 }
 
-// takeLocked swaps out the output buffer, and wakes the calls that wait for space.
+// takeLocked removes and returns the buffered output, and wakes calls that wait for buffer space.
 func (f *conn) takeLocked() []byte {
 	b := f.out
 	f.out, f.spare = f.spare[:0], nil
@@ -366,8 +366,7 @@ func (f *conn) readFrom(r *Reader) error {
 	}
 }
 
-// continuation returns the handler for a frame that does not end the call. It returns nil for a
-// final frame.
+// continuation returns the handler for a stream message or partial reply, and nil for other frames.
 func (k *Call) continuation(h Head) func([]byte) error {
 	switch {
 	case k == nil || h.Kind != Reply:

@@ -25,7 +25,6 @@ func headerOnly(k Kind, number uint64, size uint32) []byte {
 	return b
 }
 
-// overFrames reports whether the client has a usable connection.
 func (c *Client) overFrames() bool { return c.usableConn() != nil }
 
 func TestAllocAndCurrentWorkOverFrames(t *testing.T) {
@@ -446,7 +445,7 @@ func TestCallOnOpenConnectionMakesFewHeapAllocations(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if n > 4 { // the reply accounts for two allocations
+	if n > 4 { // two of the heap allocations are for the reply
 		t.Errorf("%v allocations for a call", n)
 	}
 }

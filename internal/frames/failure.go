@@ -63,7 +63,7 @@ func FailureOf(err error) (s *Failure, known bool) {
 	case errors.As(err, &s):
 		return s, true
 	case errors.As(err, &coded):
-		// codedFailure adds the code as a prefix, so remove it from the message.
+		// Strip the code prefix from the message, because codedFailure adds it again.
 		return codedFailure(coded.SeqCode(), strings.TrimPrefix(err.Error(), status.CodeText(coded.SeqCode())+": ")), true
 	case errors.Is(err, terms.ErrBadKey):
 		return codedFailure(seqpb.Code_CODE_INVALID_ARGUMENT, err.Error()), true

@@ -32,8 +32,8 @@ func parseMessage(b []byte, m message) error {
 // The field numbers below must match proto/seq.proto.
 
 // allocEnd and currentEnd are the field numbers of map_version in AllocRequest and CurrentRequest.
-// In both messages, set_version and timeout_ms are the next two fields. All other common fields
-// have identical numbers, so one codec handles both messages.
+// set_version and timeout_ms follow it in both. The messages number their other shared fields
+// alike, so they share one codec.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.

@@ -140,7 +140,7 @@ func (r *Reader) large(h Head) (Head, []byte, error) {
 	return h, body, nil
 }
 
-// fill makes space for want bytes in the buffer, and reads at least one byte.
+// fill makes room in the buffer for the wanted number of bytes, and reads at least one byte.
 func (r *Reader) fill(want int, inFrame bool) error {
 	if r.r == r.w {
 		r.r, r.w = 0, 0

@@ -13,13 +13,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// InlineSeq is a Seq service whose Alloc and Current handlers announce when they are about to
-// block. A call that does not block runs on the connection's reading goroutine, with no goroutine
-// switch.
+// InlineSeq is a Seq service whose Alloc and Current handlers run on the connection's reading
+// goroutine, which avoids a goroutine switch.
 //
-// The handler fills rep, which is empty but may have reusable capacity, and may use req and rep
-// only until it returns. It must call the wait function before any slow work, including a large
-// batch. That function returns the context to block on, which is the same each time.
+// Before it blocks or processes a large batch, a handler must call the wait function, which moves
+// reading to another goroutine. Every call to that function returns the same context to block on.
+// The handler fills rep, which starts empty, and must not keep req or rep after it returns.
 type InlineSeq interface {
 	AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
 	CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
@@ -39,9 +38,10 @@ type ServiceOptions struct {
 	MaxMessageBytes int
 	// Slow is the timeout for a peer to finish sending a frame, and to read replies.
 	Slow time.Duration
-	// Guard authenticates callers; if it is nil, there are no logins. The Seq authorizes each call.
+	// Guard authenticates callers; nil disables logins. Authorization is left to the Seq service.
 	Guard *access.Guard
-	// Identity is nil to serve the clients of any cluster.
+	// Identity lets the server reject clients of other clusters. If it is nil, all clients are
+	// served.
 	Identity Identity
 	// Reserve reserves memory for a large message, and Release frees the reservation. If Reserve is
 	// nil, there is no memory limit.
@@ -68,7 +68,7 @@ type waitingSeq struct{ seqpb.Seq }
 func (s waitingSeq) AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error {
 	r, err := s.Alloc(access.WithLogin(wait(), l), req)
 	if err == nil {
-		first := append(rep.First, r.First...) // keep rep's own backing array, which is reused
+		first := append(rep.First, r.First...)
 		*rep = *r
 		rep.First = first
 	}
@@ -89,7 +89,7 @@ const (
 	// flushBytes is the amount of buffered replies that is flushed even while more requests are
 	// pending.
 	flushBytes = 64 << 10
-	// keptMessageKeys is the largest message capacity, in keys, that a pooled call retains.
+	// keptMessageKeys limits the capacity, in keys, of a message buffer that is kept for reuse.
 	keptMessageKeys = 4096
 	// waitingMax is the per-connection limit on blocked Alloc and Current calls. The same limit
 	// applies separately to all other calls in flight.
@@ -128,8 +128,8 @@ type ServerConn struct {
 	writeDeadline time.Time
 	failed        bool // set after a write error; later output is discarded
 	running       int  // calls that have begun and whose final reply is not buffered yet
-	// draining is set once no new call may begin. idle is closed when, in addition, no call is
-	// running.
+	// draining is set when shutdown starts. The idle channel is closed once the remaining calls
+	// finish.
 	draining bool
 	idle     chan struct{}
 	ended    bool // set once the End frame is written
@@ -138,9 +138,9 @@ type ServerConn struct {
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
 	others  int
-	routes  int // number of open route streams, which also count toward c.others
-	// parked counts the incremental calls that are waiting without a goroutine. writingLater is set
-	// while the writeLater goroutine, which writes their replies, is running.
+	routes  int // number of open route streams; also included in c.others
+	// parked counts the partly answered calls, which wait without a goroutine. writingLater is set
+	// while the goroutine that writes their remaining replies is running.
 	parked       int
 	writingLater bool
 }
@@ -254,7 +254,7 @@ func (c *ServerConn) flushLocked() {
 		}
 		if _, err := c.c.Write(c.out); err != nil {
 			c.failed = true
-			c.c.Close() // this also stops the reader
+			c.c.Close()
 		}
 	}
 	if c.out = c.out[:0]; cap(c.out) > 2*flushBytes {
@@ -324,7 +324,7 @@ func (c *ServerConn) begin(number uint64) bool {
 		c.running++
 		return true
 	}
-	if !c.ended { // after End, the client treats all unanswered calls as unprocessed
+	if !c.ended { // no frame is needed after the End frame, which covers all calls
 		c.out = Append(c.out, Unprocessed, number)
 	}
 	return false
@@ -366,12 +366,12 @@ type hotCall struct {
 	currentReq seqpb.CurrentRequest
 	currentRep seqpb.CurrentReply
 
-	// The waits field is the context on which a blocking call waits. It is nil until the call has
-	// handed reading over to another goroutine.
+	// The waits field is the context for a blocking call. It is nil until the call first blocks.
 	waits  context.Context
 	cancel context.CancelFunc
 	wait   func() context.Context // caches k.detach, because creating a method value allocates
-	// The rest function is set if the call has answered only some of its keys; see IncrementalSeq.
+	// The rest function delivers the remaining replies of a partly answered call; see
+	// IncrementalSeq.
 	rest func(send func(*seqpb.AllocReply)) (cancel func())
 }
 
@@ -394,7 +394,7 @@ func (k *hotCall) recycle() {
 	}
 }
 
-// run parses and executes a request. It has finished with body by the time the call can block.
+// run parses and executes a request. It stops using the body slice before the call can block.
 func (k *hotCall) run(h Head, body []byte) {
 	c := k.conn
 	k.number, k.kind, k.leftMS = h.Number, h.Kind, h.Arg

@@ -10,19 +10,19 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// moreFollows is the argument of a Reply frame that is not the last one of an incremental request.
+// moreFollows is the frame argument that marks a partial reply: more replies will follow.
 const moreFollows = 1
 
-// IncrementalSeq answers each key of a request when it is ready. The arguments are those of InlineSeq.
+// IncrementalSeq is like InlineSeq, but sends partial replies as a request's keys become ready.
 type IncrementalSeq interface {
 	// AllocIncremental fills rep for the keys that can be served from memory. If other keys remain,
-	// it returns a non-blocking function that must be called exactly once, with a send callback.
-	// That callback receives the remaining replies on another goroutine; the last reply has More
-	// unset. Calling cancel makes the last reply arrive promptly.
+	// it returns a non-blocking function, which the caller must call exactly once with a send
+	// callback. The callback receives the remaining replies on another goroutine. The More field is
+	// false in the last reply. Calling the cancel function makes that reply arrive promptly.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
-	// CurrentIncremental first passes a reply for the keys in memory to the early callback. It then
-	// waits for the other keys, and answers them in rep.
+	// CurrentIncremental first passes the values of in-memory keys to the callback, as a partial
+	// reply. It then waits for the other keys, and returns their values in rep.
 	CurrentIncremental(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context, early func(*seqpb.CurrentReply)) error
 }
 
@@ -75,7 +75,7 @@ func (c *ServerConn) writeLater() {
 		cancel := false
 		select {
 		case <-c.later.ready:
-			runtime.Gosched() // let other replies from the same commit join this write
+			runtime.Gosched() // yield, so that other replies can be sent in the same write
 		case <-over:
 			over, cancel = nil, true
 		}

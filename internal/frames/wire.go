@@ -24,8 +24,7 @@ func appendString[S string | []byte](b []byte, field int, s S) []byte {
 	return append(b, s...)
 }
 
-// appendPacked appends a packed repeated field. It computes the length first, which costs no more
-// than moving the encoded numbers afterwards.
+// appendPacked appends a packed repeated field.
 func appendPacked[N uint32 | uint64](b []byte, field int, vs []N) []byte {
 	if len(vs) == 0 {
 		return b
@@ -84,8 +83,8 @@ func (f *fields) next() bool {
 	return true
 }
 
-// packed decodes a packed field into the empty slice vs, allocating at most once. A field that
-// occurs twice is left to the generated codec.
+// packed decodes a packed repeated field into vs, allocating at most once. It returns false if the
+// field occurs twice, so that the generated codec handles the message.
 func packed[N uint32 | uint64](vs []N, b []byte) ([]N, bool) {
 	if len(vs) > 0 {
 		return vs, false

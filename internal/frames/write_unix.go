@@ -26,7 +26,6 @@ func (w *nonblockingWriter) init(c net.Conn) {
 	}
 }
 
-// write writes without blocking, and returns the unwritten remainder of b.
 func (w *nonblockingWriter) write(b []byte) (rest []byte, err error) {
 	if w.raw == nil {
 		return b, nil

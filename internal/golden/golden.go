@@ -24,7 +24,7 @@ type File struct {
 	unchecked map[string][]byte
 }
 
-// Open reads testdata/NAME.golden. The test fails if it leaves a line unchecked.
+// Open reads testdata/NAME.golden. The test fails unless it calls Check for every line.
 func Open(t testing.TB, name string) *File {
 	t.Helper()
 	f := &File{t: t, path: filepath.Join("testdata", name+".golden"), unchecked: map[string][]byte{}}

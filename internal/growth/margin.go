@@ -3,8 +3,8 @@ package growth
 import "time"
 
 const (
-	// BaseMargin is the fixed part of a restore margin. It covers bursts that the measured rate
-	// does not predict.
+	// BaseMargin is the fixed part of the restore margin, the amount added to every counter when a
+	// backup is restored. It covers bursts that the measured rate does not predict.
 	BaseMargin = 2_000_000
 	// Headroom is the safety factor applied to the measured peak rate. Rates below MinPeak are
 	// treated as MinPeak.
@@ -12,8 +12,8 @@ const (
 	MinPeak  = 1000
 )
 
-// AssumedRate returns how fast, in numbers per second, the default restore margin assumes that any
-// key can grow.
+// AssumedRate returns the worst-case growth of a key, in numbers per second, given the measured
+// peak rate. The default restore margin is based on it.
 func AssumedRate(peak uint64) uint64 { return Headroom * max(peak, MinPeak) }
 
 // Margin is the default restore margin for data of the given age and peak rate.
@@ -21,6 +21,6 @@ func Margin(peak uint64, age time.Duration) uint64 {
 	return uint64(min(BaseMargin+float64(AssumedRate(peak))*float64(max(age, 0)/time.Second), 1<<61))
 }
 
-// Outgrown reports whether counter growth has used up half of a restore margin, so that a new
+// Outgrown reports whether counters have grown by over half of the restore margin, so that a new
 // backup is due.
 func Outgrown(grown, margin uint64) bool { return grown > margin/2 || grown >= Unbounded }

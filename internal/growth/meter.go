@@ -14,18 +14,18 @@ const (
 	// windowKeys keys.
 	window     = 10 * time.Second
 	windowKeys = 1 << 16
-	// peakHalfLife is the half-life of the recorded peak rate. A one-time burst is eventually
-	// forgotten, but a weekly peak decays by less than the Headroom factor before it recurs.
+	// peakHalfLife is the half-life of the recorded peak rate. It is short enough to forget a
+	// one-time burst, and long enough that the Headroom factor still covers a weekly peak.
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded caps how much one window adds to Reading.Total. If two readings differ by this much
-	// or more, the real growth may be larger.
+	// Unbounded caps the growth that one time window adds to Reading.Total. A difference this large
+	// between two readings therefore means that the real growth is unknown.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total only increases. The difference between the totals from two calls to Meter.Cut is an
-	// upper bound on any counter's growth in between.
+	// Total never decreases. Between two calls to Meter.Cut, it grows at least as much as any
+	// counter.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
@@ -48,8 +48,8 @@ type Meter struct {
 	most    grown
 }
 
-// grown is a key's growth in the current window. The all field counts every increase since the last
-// call to Cut, and the allocated field counts only allocations.
+// grown is a key's growth in the current time window. One field counts all increases since the last
+// call to Cut, and the other only allocations.
 type grown struct{ all, allocated uint64 }
 
 // Add records an increase of a key's upper bound. If jump is true, as for an explicit advance, the

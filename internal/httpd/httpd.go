@@ -105,8 +105,8 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 
 type guestKey struct{}
 
-// markAuthorized records that a request passed authorization, so that its connection counts as
-// active for eviction.
+// markAuthorized marks an authorized request's connection as active, so that it is evicted later
+// than idle ones.
 func markAuthorized(ctx context.Context) {
 	if g, _ := ctx.Value(guestKey{}).(*connlimit.Guest); g != nil {
 		g.Active()
@@ -138,9 +138,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// The pauses rule adds the runtime's histograms of stop-the-world pauses and scheduler latency to
-// the default metrics. The "stopping" part of a pause is the wait for all goroutines to stop, and
-// grows with machine load; the rest is the runtime's own work.
+// This rule exports the Go runtime's histograms of stop-the-world pauses and scheduler latency. The
+// "stopping" histograms measure the wait for all goroutines to stop, which grows with machine load.
 var pauses = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/(pauses/.*|latencies):seconds$`)}
 
 // Handler returns the server's HTTP handler.

@@ -11,19 +11,18 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// hintsMax limits how many redirects a call follows. The longest expected chain has three: to the
-// Set that holds the directory, to that Set's leader, and to a newly elected leader.
+// hintsMax limits the redirects that a call follows. A call may need three: to the Set that holds
+// the cluster directory, to that Set's leader, and to a newly elected leader.
 const hintsMax = 3
 
-// Conns caches one connection per address, to stores or to nodes that forward calls to them, until
-// Close.
+// Conns caches one connection per store or forwarding node, until it is closed.
 type Conns[C io.Closer] struct {
 	dial func(addr string) (C, error)
 
 	mu     sync.Mutex
 	closed bool
 	conns  map[string]C
-	// leads marks the likely leaders: the addresses that gave a final answer to their last call.
+	// leads marks probable leaders: addresses whose last call needed no redirect or retry.
 	leads map[string]bool
 }
 
@@ -39,7 +38,7 @@ func (s *Conns[C]) Close() {
 	s.conns, s.closed = nil, true
 	s.mu.Unlock()
 	for _, c := range conns {
-		_ = c.Close() // no caller could act on the error
+		_ = c.Close()
 	}
 }
 

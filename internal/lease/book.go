@@ -6,8 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Session identifies an AllocSvr's session and its incarnation, which increases each time the
-// process restarts.
+// Session identifies an AllocSvr's session. Incarnation increases each time the process restarts.
 type Session struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
@@ -26,7 +25,7 @@ type Book struct {
 
 type deadline struct {
 	incarnation terms.Incarnation
-	// The deadline never decreases within an incarnation.
+	// The deadline never decreases unless the AllocSvr restarts.
 	at time.Duration
 }
 
@@ -44,8 +43,9 @@ func (b *Book) Lead(now time.Duration) {
 	clear(b.deadlines)
 }
 
-// Heard renews a lease for a registration, resume or heartbeat received at now. It returns false
-// for an incarnation older than the latest one seen, whose heartbeat must not be acknowledged.
+// Heard renews a session's lease when the leader receives a registration, resume request or
+// heartbeat. It returns false if the message is from before the sender's latest restart. The leader
+// must not acknowledge such a message.
 func (b *Book) Heard(id terms.SessionID, incarnation terms.Incarnation, now time.Duration) bool {
 	d, ok := b.deadlines[id]
 	if ok && incarnation < d.incarnation {
@@ -75,11 +75,9 @@ func (b *Book) initialDeadline() time.Duration {
 	return b.led + b.ttl + b.margin
 }
 
-// Expired returns the live sessions whose leases have expired. The caller must pass all live
-// sessions, and make the first call right after calling Lead.
-//
-// A session that appears for the first time is treated as if it had just sent a heartbeat. This
-// keeps a newly registered session from expiring immediately.
+// Expired returns the sessions whose leases have expired. The caller must pass all live sessions,
+// and must make the first call right after calling Lead. A session seen for the first time gets a
+// full lease, so that it does not expire immediately.
 func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {

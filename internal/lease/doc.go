@@ -1,15 +1,14 @@
-// Package lease computes the deadlines on both sides of a session's lease: Book for the leader and
-// Holder for the AllocSvr. It is pure logic. Callers pass in the time from a monotonic clock that
-// includes system suspend, and the two sides never compare clocks.
+// Package lease computes when a session's lease ends, for the leader (type Book) and for the
+// AllocSvr (type Holder). Callers pass in the time from a monotonic clock that includes system
+// suspend. The two sides never compare clocks.
 //
-// The holder's lease starts when it sent an acknowledged heartbeat, and is shortened by a margin.
-// The leader's starts when it received that heartbeat. The holder therefore always stops first,
-// provided that the clock rates differ by less than margin/ttl. A new leader gives every session
-// ttl + margin from the start of its leadership, which outlasts any lease that its predecessor
-// acknowledged.
+// The AllocSvr counts from when it sent an acknowledged heartbeat, and subtracts a margin. The
+// leader counts from when it received that heartbeat. The AllocSvr therefore stops serving first,
+// if the clock rates differ by less than margin/ttl. A new leader waits ttl + margin before it
+// expires any session, so that all earlier leases have ended.
 //
 // Leases guarantee the order of numbers. Uniqueness never depends on them.
 //
-// The package neither waits nor verifies leadership. The leader must verify it between receiving a
-// heartbeat and acknowledging it.
+// The package does not verify leadership. The leader must do that between receiving a heartbeat and
+// acknowledging it.
 package lease

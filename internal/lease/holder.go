@@ -36,16 +36,16 @@ func NewHolder(ttl, margin time.Duration) *Holder {
 	return h
 }
 
-// SetLength sets the length of future leases and caps the current lease at that length. Once a
-// later heartbeat reaches the leader, neither side relies on the old length.
+// SetLength sets the length of future leases, and shortens the current lease if it is longer. The
+// leader stops relying on the old length when it receives the next heartbeat.
 func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 	h.ttl, h.margin = ttl, margin
 	h.until.Store(min(h.until.Load(), int64(now+ttl-margin)))
 }
 
-// Sent records a heartbeat, and must be called before the heartbeat is sent. Heartbeat numbers must
-// increase over the Holder's lifetime, even across streams. A repeated or lower number is ignored,
-// because its acknowledgment could belong to an earlier heartbeat.
+// Sent records a heartbeat, and must be called before sending it. Heartbeat numbers must keep
+// increasing, even across streams. Any other number is ignored, because its acknowledgment could
+// belong to an earlier heartbeat.
 func (h *Holder) Sent(number uint64, now time.Duration) {
 	if number <= h.last {
 		return
@@ -78,7 +78,7 @@ func (h *Holder) Valid(now time.Duration) bool {
 // Deadline returns when the lease ends, or a time far in the past if there is no lease.
 func (h *Holder) Deadline() time.Duration { return time.Duration(h.until.Load()) }
 
-// Revoke ends the lease at once; heartbeats sent before it renew nothing.
+// Revoke ends the lease at once. Acknowledgments of earlier heartbeats are then ignored.
 func (h *Holder) Revoke() {
 	h.until.Store(math.MinInt64)
 	h.sent = h.sent[:0]

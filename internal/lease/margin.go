@@ -13,12 +13,10 @@ const (
 // Margin returns how much earlier a lease ends for its holder than for the leader.
 func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// RaftTimeoutMax returns the longest election timeout that is safe with a lease of ttl.
+// RaftTimeoutMax returns the longest Raft election timeout that is safe with a lease of ttl.
 //
-// The leader verifies its leadership before it acknowledges a heartbeat, but Raft may count
-// follower replies that were already in flight. Such a reply can be up to one election timeout old,
-// so a new leader may have been elected that long before the heartbeat arrived. The old leader's
-// lease ends ttl − margin after the heartbeat, and the new leader waits ttl + margin after its
-// election before it reassigns sections. That leaves two margins of slack, which the election
-// timeout must not exceed.
+// A deposed leader can still acknowledge heartbeats for up to one election timeout, because Raft's
+// leadership check may count old follower replies. A lease renewed that way lasts ttl − margin.
+// The new leader waits ttl + margin before it reassigns keys. The election timeout must fit in the
+// difference, which is two margins.
 func RaftTimeoutMax(ttl time.Duration) time.Duration { return 2 * Margin(ttl) }

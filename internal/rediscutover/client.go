@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Marks manages the migration markers of one cutover on the source Redis server.
+// Marks manages the markers in Redis that show which keys have been migrated to this cluster.
 type Marks struct {
 	c       *redis.Client
 	at      access.Cutover
@@ -28,7 +28,7 @@ type Marks struct {
 
 const clientName = "seqsvr-cutover"
 
-func init() { redis.SetLogger(&logging.VoidLogger{}) } // every call returns its own error, so logging is redundant
+func init() { redis.SetLogger(&logging.VoidLogger{}) } // silence go-redis; calls return their errors
 
 // Open returns a client for the cutover's Redis server, which connects on first use. It opens at
 // most conns connections. The patience parameter is the dial, read and write timeout.
@@ -71,8 +71,8 @@ func (m *Marks) Close() { m.c.Close() }
 // Matches reports whether a Redis key is part of the cutover.
 func (m *Marks) Matches(key string) bool { return m.at.Matches(key) }
 
-// Number is an allocation that this cluster has made for a key. The cluster's counter must already
-// have reached the value of the Last field.
+// Number is a number that this cluster has allocated for a key. The cluster's counter must already
+// be at least Number.Last.
 type Number struct {
 	Key  string
 	Last int64
@@ -101,7 +101,7 @@ func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error 
 	}
 	if err != nil || len(out) != len(numbers) {
 		e := m.failed(err, true)
-		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT // the numbers have been consumed
+		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT // the allocated numbers are lost
 		return e
 	}
 	for i := range numbers {
@@ -141,8 +141,8 @@ func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// The failed method converts a Redis error to an *Error. Its counts parameter is true if the call
-// may have consumed numbers.
+// The failed method converts a Redis error to an *Error. The bool parameter is true if the call may
+// have incremented a counter.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError

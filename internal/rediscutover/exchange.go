@@ -23,16 +23,17 @@ type Cluster interface {
 	Advance(context.Context, []*dispatch.Item) error
 }
 
-// Op is what Exchange does with a key.
+// Op is the operation that Marks.Exchange applies to a key.
 type Op string
 
 const (
 	// Read changes nothing in Redis.
 	Read Op = "read"
-	// Count increments the key by Arg if Redis is the side that allocates. Otherwise, the caller
-	// must allocate the numbers in this cluster and then call Confirm.
+	// Count increments the key by Key.Arg while Redis allocates the numbers. Once this cluster
+	// allocates them, the caller must allocate here and then call Marks.Confirm.
 	Count Op = "count"
-	// Raise advances the key to Arg. Seed does so only if the key exists on neither side.
+	// Raise advances the key's counter to Key.Arg. The Seed operation does the same, but only for a
+	// key that exists in neither Redis nor this cluster.
 	Raise Op = "raise"
 	Seed  Op = "seed"
 	// Follow moves the key to the side that currently allocates: Redis or this cluster.
@@ -45,10 +46,10 @@ type Key struct {
 	Op   Op
 	Arg  terms.Seq
 
-	// Before and After are the key's value before and after the operation: the higher of the two
-	// sides' counters.
+	// Before and After are the key's value before and after the operation. The value is the higher
+	// of the counters in Redis and in this cluster.
 	Before, After terms.Seq
-	// Existed and Exists report whether the key existed on either side before and after the
+	// Existed and Exists report whether Redis or this cluster had the key before and after the
 	// operation.
 	Existed, Exists bool
 	// Err is set if the key is not a valid counter.
@@ -62,10 +63,9 @@ type Turn int64
 // Here reports whether this cluster, rather than Redis, allocates during this phase of the cutover.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// fenceShift is the number of bits by which the cutover's phase number is shifted when it is stored
-// in the fence. The fence is a counter in this cluster that records the highest phase, so that
-// every node notices if Redis is rolled back. A restore adds a margin to all counters, and the
-// shift keeps that from changing the phase.
+// This cluster records the highest cutover phase in a counter, so that nodes notice if Redis is
+// rolled back. The phase is stored shifted left by fenceShift bits. A restore adds a margin to all
+// counters, and the shift keeps that from changing the phase.
 const fenceShift = 30
 
 // Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
@@ -101,8 +101,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// A phase in which this cluster allocates must be recorded before its first use. Other phases
-	// are recorded only by a call without keys.
+	// Record a new cutover phase before this cluster allocates in it. A phase in which Redis
+	// allocates is recorded only when no keys were passed.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}
@@ -113,8 +113,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	return turn, err
 }
 
-// readOurs returns the keys that are valid counter names, their counters in this cluster, and the
-// counter that records the highest cutover phase.
+// readOurs drops invalid keys, and reads this cluster's counters for the others. It also reads the
+// counter that stores the highest cutover phase.
 func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []*dispatch.Item, fence *dispatch.Item, err error) {
 	db, err := m.Database(ctx)
 	if err != nil {

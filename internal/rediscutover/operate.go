@@ -31,15 +31,15 @@ func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	return nil
 }
 
-// Recover resumes a cutover after Redis has lost writes. It starts a new phase, numbered above all
-// earlier ones, in which this cluster allocates.
+// Recover resumes a cutover after Redis has lost writes. It makes this cluster the allocator, under
+// a phase number higher than any used before.
 func (m *Marks) Recover(ctx context.Context) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
 		return err
 	}
-	// Nodes of version 0.2.0 may remember a higher phase number than the cluster has recorded, so
-	// also derive the new number from the clock.
+	// Nodes of version 0.2.0 may have seen a phase number that the cluster never recorded. Use the
+	// clock to get a number above it.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
@@ -68,11 +68,11 @@ func (m *Marks) Leave(ctx context.Context, node string) error {
 
 // State describes the progress of a cutover.
 type State struct {
-	// Here is set if this cluster allocates in the current turn.
+	// Here is set if this cluster, rather than Redis, currently allocates the numbers.
 	Here bool
 	// Starting is set until the cutover has finished starting; see ErrStarting.
 	Starting bool
-	// Unfinished is set until every key has switched to the side that currently allocates.
+	// Unfinished is set until all keys have moved to the current allocator (Redis or this cluster).
 	Unfinished bool
 	// Restarted is set if Redis' replication ID changed while this cluster was allocating, which
 	// means that Redis may have lost keys.
@@ -107,8 +107,8 @@ func (m *Marks) State(ctx context.Context) (State, error) {
 	return s, nil
 }
 
-// Turn switches allocation to this cluster if here is true, and to Redis otherwise. Each key
-// switches at its next use.
+// Turn selects the allocator: this cluster if the bool parameter is true, and Redis otherwise. Each
+// key moves to the new allocator at its next use.
 func (m *Marks) Turn(ctx context.Context, here bool) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -122,7 +122,7 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	return err
 }
 
-// Finish records that every key has switched to the side that currently allocates.
+// Finish records that all keys have moved to the current allocator (Redis or this cluster).
 func (m *Marks) Finish(ctx context.Context) error {
 	if err := m.c.HDel(ctx, access.CutoverKey(""), "unfinished").Err(); err != nil {
 		return m.failed(err, false)
@@ -133,7 +133,7 @@ func (m *Marks) Finish(ctx context.Context) error {
 // scanCount is the COUNT argument of each SCAN. Redis serves no other client during one SCAN call.
 const scanCount = 1000
 
-// scan calls the callback with each page of the cutover's keys. A key may appear more than once.
+// scan passes the cutover's keys to the callback, page by page. Keys may repeat.
 func (m *Marks) scan(ctx context.Context, each func(keys []string) error) error {
 	var scanErr error
 	err := redispin.Do(ctx, m.c, func(conn *redis.Conn) error {
@@ -169,8 +169,8 @@ func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []s
 	}
 }
 
-// ExchangeAll moves every matching key to the side that currently allocates, and passes each page
-// of keys to the report callback.
+// ExchangeAll moves every matching key to the current allocator, Redis or this cluster. It passes
+// each page of keys to the report callback.
 func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error {
 	return m.scan(ctx, func(names []string) error {
 		page := make([]Key, len(names))

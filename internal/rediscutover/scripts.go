@@ -21,8 +21,8 @@ local function find(key)
 end
 `
 
-// shared is the prelude of the scripts of a running cutover. They take the cutover's state key as
-// KEYS[1], and its ID as ARGV[1].
+// This Lua code begins every script that runs during a cutover. KEYS[1] is the cutover's state key,
+// and ARGV[1] is its ID.
 const shared = values + `
 local at = redis.call('HMGET', KEYS[1], 'id', 'turn', 'starting')
 if at[1] ~= ARGV[1] then return redis.error_reply('LOSTMARKS') end
@@ -117,8 +117,8 @@ end
 return out
 `)
 
-// turnScript switches the side that allocates. It takes the highest phase number that this cluster
-// has recorded, then 1 for this cluster or 0 for Redis.
+// turnScript switches allocation between Redis and this cluster. Its arguments are the highest
+// recorded cutover phase, then 1 for this cluster or 0 for Redis.
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
@@ -134,8 +134,8 @@ return 1
 var joinScript = redis.NewScript(shared + `return redis.call('HSETNX', KEYS[1], ARGV[2], 1)`)
 
 // beginScript creates a cutover's state from the cutover ID, the first phase number and the cluster
-// ID. It replaces any earlier cutover, unless that belongs to another cluster and still has
-// registered nodes, in which case it returns 0.
+// ID. It replaces any earlier state. If nodes of another cluster are still registered, it returns 0
+// instead.
 var beginScript = redis.NewScript(`
 if redis.call('HGET', KEYS[1], 'cluster') ~= ARGV[3] then
   for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do

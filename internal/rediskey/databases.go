@@ -19,7 +19,7 @@ type Databases map[int][]string
 // SettingHelp describes the setting.
 const SettingHelp = "spaces of Redis database numbers, each NUMBER=SPACE or NUMBER=UID_SPACE+NAME_SPACE; must be the same on all nodes"
 
-// ConfigName is the parameter for which the Redis port's CONFIG GET returns Databases.String.
+// ConfigName is the parameter name under which Redis CONFIG GET reports the database mapping.
 const ConfigName = "seqsvr-databases"
 
 // ParseDatabases reads entries such as "3=uid+conv" and "4=orders".
@@ -78,7 +78,6 @@ func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error
 	return db, nil
 }
 
-// add reports false if the database already has a space of that kind.
 func (db *Database) add(s *terms.Space) bool {
 	slot := &db.Names
 	if s.Kind == terms.KindUID {

@@ -29,7 +29,7 @@ func Start(t testing.TB, options ...string) *Server {
 	}
 	s := &Server{t: t}
 	t.Cleanup(s.Kill)
-	for range 5 { // another process may take the port first
+	for range 5 { // retry, because another process may take the port first
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)

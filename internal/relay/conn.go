@@ -11,7 +11,7 @@ import (
 // Conn is the client's end of a tunnel.
 type Conn struct {
 	net.Conn
-	// Via is the address that was dialled.
+	// Via is the address of the node that relays the connection.
 	Via string
 
 	in      *bufio.Reader

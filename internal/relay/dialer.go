@@ -99,7 +99,7 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	return c, nil
 }
 
-// race returns a direct connection, unless a tunnel is ready first.
+// race dials directly, and also tries a tunnel if that fails or is slow.
 func race(parent context.Context, addr string, open openTunnel) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
@@ -125,7 +125,7 @@ func race(parent context.Context, addr string, open openTunnel) (net.Conn, error
 	}
 	<-done
 	if err == nil && errors.Is(directErr, syscall.ECONNREFUSED) {
-		// The node may have started between the two attempts.
+		// Dial directly once more, because the node may have started since the first attempt.
 		direct, directErr = tcp.Dial("tcp", addr, headStart)
 	}
 	switch {

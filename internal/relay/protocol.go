@@ -18,14 +18,14 @@ import (
 const (
 	// Preface opens a relay connection on a client port.
 	Preface = "SEQRELAY"
-	// ClientMark precedes a relayed connection to an internal port without TLS, where the receiver
-	// has no other way to distinguish a client from a node.
+	// ClientMark is sent first on a relayed connection to an internal port without TLS. It tells
+	// the receiver that the peer is a client, not a node.
 	ClientMark = "SEQGUEST"
 	// AdminPort is the target that means the relaying node's own admin port.
 	AdminPort = "admin"
 )
 
-// A chunk starts with two bytes: its length, or one of the signals.
+// Each chunk of tunnel data has a two-byte header: the chunk's length, or a control signal.
 const (
 	headerBytes    = 2
 	maxChunk       = 16 << 10

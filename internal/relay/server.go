@@ -20,12 +20,12 @@ func Accept(client net.Conn, open func(Request) (net.Conn, error)) (target net.C
 	if err != nil {
 		r.Error, target = err.Error(), nil
 	}
-	_ = writeMessage(client, "", r) // Splice will detect a broken connection later.
+	_ = writeMessage(client, "", r) // a write error will surface in the Splice function
 	return target
 }
 
-// Splice copies in both directions until either side ends, and closes both. Once stopping
-// is closed, it tells the client to reconnect and gives it a moment to finish its calls.
+// Splice copies data between two connections until either ends, and then closes both. When the
+// stopping channel is closed, it tells the client to reconnect and briefly lets its calls finish.
 func Splice(client, target net.Conn, stopping <-chan struct{}) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -25,8 +25,7 @@ import (
 
 const connectTimeout = time.Second
 
-// link holds the connections to one address, which Kitex pools and opens on demand. The clients of
-// all services are built on it.
+// link is the Kitex connection pool for one address, shared by the clients of all services.
 type link struct {
 	addr    string
 	conns   conns
@@ -34,7 +33,7 @@ type link struct {
 	token   func() string
 	cluster ClusterPin
 
-	// base is canceled by Close, which ends every stream.
+	// base is the parent context of all streams. Closing the link cancels it.
 	base   context.Context
 	cancel context.CancelFunc
 	mu     sync.Mutex
@@ -63,8 +62,8 @@ type Dialer struct {
 	Relay *relay.Dialer
 }
 
-// connect returns a new link and a client for one service on it. If admin is true, the link
-// connects to the node's admin port, which it discovers through addr.
+// connect creates a connection pool and a client for one service. If admin is true, the pool asks
+// the node at addr for its admin port and connects there.
 func connect(d Dialer, addr string, admin bool, service *serviceinfo.ServiceInfo) (*link, kitex.Client, error) {
 	l, err := d.link(addr, admin)
 	if err != nil {
@@ -121,7 +120,7 @@ func (l *link) begin(method string) error {
 	return nil
 }
 
-// carrier sends a service's unary calls over a link. Streams use openStream.
+// carrier sends a service's unary calls over a shared connection pool.
 type carrier struct {
 	*link
 	kitexClient
@@ -161,8 +160,8 @@ func (c carrier) Call(ctx context.Context, method string, request, response any)
 	return classify(method, c.addr, err, ctx.Err())
 }
 
-// openStream opens a stream that ends when ctx ends, the link is closed, or the returned lifetime
-// is canceled.
+// openStream opens a stream that ends when ctx ends, the connection is closed, or the caller
+// cancels it.
 func openStream[S any](ctx context.Context, l *link, method string, open func(context.Context) (S, error)) (S, *lifetime, error) {
 	var none S
 	if err := l.begin(method); err != nil {
@@ -190,8 +189,8 @@ type lifetime struct {
 	recving sync.Mutex
 }
 
-// resetWhenDone propagates the context's cancellation to the server promptly. Kitex resets a
-// canceled stream only from within a receive, or else seconds later.
+// resetWhenDone keeps receiving from a stream after its context is canceled. That makes Kitex reset
+// the stream at once; otherwise the server would learn of it only seconds later.
 func (f *lifetime) resetWhenDone(recv func() error) {
 	context.AfterFunc(f.ctx, func() {
 		defer f.calls.Done()

@@ -20,8 +20,8 @@ func (c *StoreConn) CommitStream() commitstream.Stream {
 	})
 }
 
-// serveCommits returns the handler for commit streams to a leader. They accept the same callers as
-// the Store service, and each batch identifies its cluster and session.
+// serveCommits returns the handler for streams on which AllocSvrs send write batches to the leader.
+// It admits the same callers as the Store service. Each batch carries its cluster and session IDs.
 func (s *Server) serveCommits(leader commitstream.Executor, lim *limits) func(context.Context, *guestConn, *time.Timer, func()) {
 	return func(ctx context.Context, c *guestConn, slow *time.Timer, activate func()) {
 		if s.requireNode(ctx, "Store") != nil {

@@ -15,12 +15,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
-// yieldBytes is the read size at which a connection's goroutine yields the processor, because such
-// a read holds many requests. The runtime preempts a busy goroutine only every 10 ms, which would
-// delay heartbeats.
+// A connection's goroutine yields the CPU after a read of yieldBytes or more, which holds many
+// requests. Otherwise it could delay heartbeats until Go preempts it, up to 10 ms later.
 const yieldBytes = 2 << 10
 
-// strangersShare limits never-active connections to 1/strangersShare of the connection limit.
+// Connections that have never been active may use 1/strangersShare of the connection limit.
 const strangersShare = 16
 
 // guestConn is an accepted connection that is registered with the connection limiter. It lets the
@@ -55,7 +54,6 @@ func (c *guestConn) Read(b []byte) (int, error) {
 			return 0, werr
 		}
 		if n >= yieldBytes {
-			// The handler now has a lot of work, so let waiting heartbeats run first.
 			runtime.Gosched()
 		}
 	}
@@ -73,7 +71,7 @@ func (c *guestConn) CloseWrite() error {
 // NetConn returns the underlying connection.
 func (c *guestConn) NetConn() net.Conn { return c.Conn }
 
-// trackFrames counts incoming bytes as activity while the client has an authorized login.
+// trackFrames marks the connection as active whenever a logged-in client sends bytes.
 func (c *guestConn) trackFrames(fc *frames.ServerConn) {
 	c.watch = func([]byte) error {
 		if fc.LetIn() {
@@ -83,15 +81,15 @@ func (c *guestConn) trackFrames(fc *frames.ServerConn) {
 	}
 }
 
-// trackHTTP2 enables flood detection. Once a call has been authorized, each request and message
-// counts as activity.
+// trackHTTP2 enables flood detection. After the first authorized call, it also resets the
+// connection's idle time on each request and message.
 func (c *guestConn) trackHTTP2() {
 	s := &http2Scan{skip: prefaceRest, unended: map[uint32]struct{}{}, active: c.guest.Heard, resets: resetsAllowed.begin(), idle: idleAllowed.begin()}
 	c.watch = s.scan
 }
 
-// connCalls counts one connection's calls in flight, in three groups: route streams (routes),
-// health and reflection calls (open), and everything else (all).
+// connCalls counts one connection's calls in flight. Route streams, health and reflection calls,
+// and all other calls each have their own counter.
 type connCalls struct {
 	all, routes, open atomic.Int32
 	// refused counts the calls rejected since the last authorized one.
@@ -117,8 +115,8 @@ func withCalls(ctx context.Context, g *connlimit.Guest) context.Context {
 	return context.WithValue(ctx, callsKey{}, &connCalls{guest: g})
 }
 
-// markAuthorized records that a call was authorized, so that its connection counts as active for
-// eviction.
+// markAuthorized marks an authorized call's connection as active, so that it is evicted later than
+// idle ones.
 func markAuthorized(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil {
 		c.guest.Active()
@@ -133,8 +131,8 @@ func markRejected(ctx context.Context) {
 	}
 }
 
-// delaySuspect delays a connection from a suspect host. It returns false if the connection ends
-// meanwhile.
+// delaySuspect delays a connection from a host that recently flooded the server. It returns false
+// if the connection ends meanwhile.
 func (t *transport) delaySuspect(c *guestConn) bool {
 	if !c.guest.Suspect() {
 		return true
@@ -149,10 +147,8 @@ func (t *transport) delaySuspect(c *guestConn) bool {
 	}
 }
 
-// beginCallOf registers a call on its connection, and fails if the connection has too many in
-// flight. Kitex advertises that limit to clients, but does not enforce it.
-//
-// A call that has already been canceled is not started, because it would cost as much as any other.
+// beginCallOf registers a call on its connection. It enforces the limit on concurrent calls, which
+// Kitex only advertises. It also rejects a call that is already canceled, to avoid wasted work.
 func beginCallOf(ctx context.Context, method string) (end func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

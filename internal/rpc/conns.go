@@ -14,9 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/relay"
 )
 
-// conns tracks the open connections of a link, so that the link can close them itself. Kitex closes
-// a connection only once it believes that no stream is left on it, which may never happen after a
-// stream is canceled.
+// conns tracks a client's open connections in order to close them directly. Kitex can leave a
+// connection open forever after a stream on it is canceled.
 type conns struct {
 	tls *tls.Config
 	// admin is set if the connections must go to the node's admin port.
@@ -80,7 +79,7 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	if c, err = s.relay.DialAdmin(address, at, timeout); err == nil {
 		name := at
 		if _, relayed := c.(*relay.Conn); relayed {
-			name = address // Verify the dialed address, because a load balancer may have chosen another node.
+			name = address // Check the certificate against the original address, because a load balancer may have chosen another node.
 		}
 		c, err = s.secure(c, name, timeout)
 	}
@@ -90,10 +89,9 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	return c, nil
 }
 
-// whereIsAdmin is the request for a node's admin address. An AllocSvr serves its admin and
-// node-to-node APIs on a separate port, and a caller that knows only the client port sends these
-// bytes there. The reply is a length byte followed by HOST:PORT, or :PORT for the same host. An
-// empty reply means that this port is the admin port, and the connection continues.
+// whereIsAdmin is the message that asks a node's client port for the address of its admin port. The
+// reply is a length byte followed by HOST:PORT, or :PORT for the same host. An empty reply means
+// that this port also serves the admin API, and the connection stays open.
 const whereIsAdmin = "SEQADMIN"
 
 // askAdmin requests the admin address of the node at addr. An empty result means that c is already
@@ -138,11 +136,9 @@ func (s *conns) close() {
 	}
 }
 
-// conn is a client connection that removes itself from conns when it is closed.
-//
-// After the HTTP/2 client preface, it delays all writes until the server has sent something. A
-// running server does so immediately, whereas a stopping server closes or resets the connection.
-// Calls to a stopping server therefore fail as not sent, instead of having an unknown outcome.
+// conn is a client connection that unregisters itself when closed. After the HTTP/2 client preface,
+// it holds back writes until the server has sent something. A stopping server closes the connection
+// instead. Calls to it then fail as not sent, rather than with an unknown outcome.
 type conn struct {
 	net.Conn
 	of *conns

@@ -21,8 +21,8 @@ const (
 
 // These are the per-connection rate limits for frames that cause work but carry no request.
 var (
-	// A client resets many calls at once when their deadlines pass. Each call earns one token and
-	// each reset costs two, so a client may reset every second call indefinitely.
+	// A client resets many calls at once when their deadlines pass. Each call adds one token to the
+	// bucket and each reset takes two, so resetting half of all calls is always allowed.
 	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
 	// Under load, gRPC clients send a ping per round trip. SETTINGS is normally sent once, and
 	// costs more because it is acknowledged and applied to every stream.
@@ -80,8 +80,8 @@ const (
 	flagEndStream  = 1
 	flagEndHeaders = 4
 
-	// unendedMax limits the requests that a client has neither ended nor reset. Well-behaved
-	// clients end or reset every request, even one that was answered early.
+	// unendedMax limits the HTTP/2 streams that a client has neither closed nor reset. A
+	// well-behaved client closes or resets every stream.
 	unendedMax = 8 * maxStreamsPerConn
 )
 
@@ -90,13 +90,12 @@ type http2Scan struct {
 	// head holds the bytes of the next frame header that have arrived so far.
 	head []byte
 	// skip is the number of bytes before the next frame header.
-	skip int
-	// block is the size so far of the current header block.
+	skip  int
 	block int
 
 	resets, idle tokenBucket
-	// unended holds the streams that may still send data. It is tracked because Kitex buffers even
-	// data that follows the end of a stream.
+	// unended holds the streams on which the client may still send data. Without this check, Kitex
+	// would buffer data sent after the end of a stream.
 	unended map[uint32]struct{}
 	// active is called for each request and message from the client.
 	active func()

@@ -19,8 +19,8 @@ import (
 
 func TestFloodsAreCutOff(t *testing.T) {
 	testenv.Slow(t)
-	// Disable the refill, because on a busy machine the flood may be slower than the permitted
-	// rate.
+	// Disable the token bucket's refill. On a busy machine, the test might otherwise send too
+	// slowly to exceed the rate limit.
 	resets, idle, pause := resetsAllowed, idleAllowed, suspectPause
 	resetsAllowed.perSecond, idleAllowed.perSecond, suspectPause = 0, 0, 0
 	t.Cleanup(func() { resetsAllowed, idleAllowed, suspectPause = resets, idle, pause })

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 )
 
-// FromClient reports whether a handler's call comes directly from a client. It is false for
-// authenticated nodes and for forwarded calls, so forwarding only such calls cannot loop.
+// FromClient reports whether a call comes directly from a client, rather than from a node or
+// through forwarding. Handlers forward only such calls, which prevents forwarding loops.
 func FromClient(ctx context.Context) bool {
 	md, _ := metadata.FromIncomingContext(ctx)
 	c := access.From(ctx)

@@ -23,10 +23,10 @@ import (
 const (
 	// DefaultMaxMessageBytes bounds one message, also after decompression.
 	DefaultMaxMessageBytes = 4 << 20
-	// budgetMessages limits the memory of all messages being received at once, as a multiple of the
-	// message size limit.
+	// All messages being received at once may together use budgetMessages times the message size
+	// limit.
 	budgetMessages = 64
-	// smallMessageBytes is the size up to which a message is not counted against the budget.
+	// Messages of up to smallMessageBytes do not count toward the shared memory limit.
 	smallMessageBytes = 64 << 10
 	// These limits apply per connection. Each stream has its own window of unread bytes.
 	maxStreamsPerConn   = 1024

@@ -105,8 +105,8 @@ func (r *reflection) serve(ctx context.Context, stopping context.Context, stream
 	}
 }
 
-// These are protobuf field numbers. The ask prefix is for ServerReflectionRequest, and the tell
-// prefix is for ServerReflectionResponse.
+// These are protobuf field numbers. Names that start with "ask" belong to ServerReflectionRequest,
+// and names that start with "tell" to ServerReflectionResponse.
 const (
 	askFileByName   = 3
 	askFileOfSymbol = 4

@@ -11,7 +11,7 @@ import (
 // OpenRelay authorizes a relay request and connects to its target.
 type OpenRelay func(access.Caller, relay.Request) (net.Conn, error)
 
-// relayedKey marks the context of a connection that began with relay.ClientMark.
+// relayedKey is the context key that marks a client connection relayed through another node.
 type relayedKey struct{}
 
 func (t *transport) serveRelay(c *guestConn, caller access.Caller, slow *time.Timer, activate func()) {

@@ -94,7 +94,7 @@ type Server struct {
 	identity     frames.Identity
 
 	exit chan error
-	ran  chan struct{} // closed when Run has returned
+	ran  chan struct{}
 
 	// streams is canceled at the start of Stop, because streams never end on their own.
 	streams     context.Context
@@ -283,7 +283,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			}
 			matchCompression(ri)
 			ctx, allowed, err := admit(ctx, guard, ri)
-			// A wrong cluster takes precedence over a login error, which would only mislead the
+			// Report a wrong cluster in preference to a login error, which would mislead the
 			// caller.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				markRejected(ctx)

@@ -118,12 +118,12 @@ func (s *SessionStream) CloseSend() error {
 	return s.s.Close()
 }
 
-// WarmSession initializes the protobuf codec for the message types that an AllocSvr needs for its
-// session and its first call, in that order. The codec copies a 1.5 MB table on the first use of
-// each type, so the AllocSvr runs this concurrently with the rest of its startup.
+// WarmSession initializes the protobuf codec for the session and allocation messages. The first use
+// of each message type copies a 1.5 MB table, so an AllocSvr calls this in the background during
+// startup.
 func WarmSession() {
 	for _, m := range []interface{ Unmarshal([]byte) error }{&seqpb.SessionUp{}, &seqpb.SessionDown{}, &seqpb.AllocRequest{}, &seqpb.AllocReply{}} {
-		_ = m.Unmarshal(nil) // an empty message is always valid
+		_ = m.Unmarshal(nil)
 	}
 }
 

@@ -66,7 +66,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.err }
 
-// SeqCode makes an Error forwardable: a handler may return it as its own.
+// SeqCode returns the error's code, so that a handler can pass the error on to its own caller.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
 // unprocessed lists the messages with which Kitex's HTTP/2 client reports that a stream never
@@ -79,9 +79,9 @@ var unprocessed = []string{
 	reset + " with error code: REFUSED_STREAM",
 }
 
-// The reset constant is the prefix of Kitex's message for a reset stream. Kitex's status for such a
-// stream can look like a rejection by the server, but the outcome is unknown: a stream can be reset
-// by a proxy, or after the call was executed.
+// Kitex's error message for a reset stream starts with this text. Such an error looks like a
+// rejection by the server, but the outcome is unknown. A proxy may have reset the stream, or the
+// call may already have run.
 const reset = "stream terminated by RST_STREAM"
 
 // classify converts a Kitex error to an *Error. ctxErr is the error of the call's context at the
@@ -99,8 +99,8 @@ func classify(method, addr string, err, ctxErr error) error {
 		ctxErr = context.DeadlineExceeded // Kitex's own timer fired just before the context's
 	}
 	if ctxErr != nil {
-		// The outcome is unknown even after a dial error, because Kitex's dial worker outlives the
-		// call and may still send it.
+		// The outcome is unknown even if the dial has not succeeded. Kitex keeps dialing in the
+		// background, and may still send the request.
 		e.Text, e.err = ctxErr.Error(), errors.Join(ctxErr, err)
 		return e
 	}

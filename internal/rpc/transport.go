@@ -38,7 +38,8 @@ type transport struct {
 	admin  string
 	relay  OpenRelay
 	frames *frames.Service
-	// commits serves a commit stream; it is nil unless this is a store.
+	// commits serves a stream of write batches from an AllocSvr. It is nil unless this node is a
+	// store.
 	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
@@ -58,8 +59,7 @@ type transport struct {
 	activating             sync.WaitGroup
 	count                  atomic.Int64
 	framesConns, grpcConns atomic.Int64
-	// drains counts the running drains of frames connections. A drain starts either in stop, or in
-	// serveFrames if the server is already stopping.
+	// drains counts the frames protocol connections that are shutting down gracefully.
 	drains sync.WaitGroup
 }
 
@@ -70,7 +70,7 @@ func newTransport(maxConns int, handshakeTimeout time.Duration, log *zap.Logger)
 	}
 }
 
-// NewTransHandler builds Kitex's handler of gRPC.
+// NewTransHandler creates Kitex's gRPC handler.
 func (t *transport) NewTransHandler(opt *remote.ServerOption) (h remote.ServerTransHandler, err error) {
 	t.grpc, err = nphttp2.NewSvrTransHandlerFactory().NewTransHandler(opt)
 	return t.grpc, err

@@ -116,8 +116,8 @@ func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		// With Config.Certificates, the client would withhold a certificate that the server's CAs
-		// did not sign.
+		// Use a callback, because Config.Certificates omits certificates from CAs unknown to the
+		// server.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return c
