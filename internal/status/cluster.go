@@ -2,7 +2,7 @@ package status
 
 import "github.com/seqsvr/seqsvr/proto/gen/seqpb"
 
-// CheckCluster rejects a call that is meant for a different cluster than the node's own. An empty
+// CheckCluster returns an error if the caller expects a cluster ID other than this node's. An empty
 // ID matches any cluster. The error is retryable, because another address may reach the right
 // cluster.
 func CheckCluster(own, expected string) error {

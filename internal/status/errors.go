@@ -25,7 +25,7 @@ func CheckTexts(field string, all ...string) error {
 	return nil
 }
 
-// NotSent wraps a transport error when the request certainly reached no handler: the dial failed,
+// NotSent wraps a transport error for a request that was certainly not executed: the dial failed,
 // or the peer reported that it did not accept the request.
 type NotSent struct{ Err error }
 

@@ -20,8 +20,8 @@ type Failure struct {
 	Set string
 	// Epoch is the section's epoch in that Set, if known.
 	Epoch terms.Epoch
-	// Reserving is set with CODE_BUSY if a range is being reserved for the key. The caller may
-	// retry without backoff.
+	// Reserving is true if the key is busy (CODE_BUSY) because its owner is reserving more numbers.
+	// The caller may retry without backoff.
 	Reserving bool
 }
 
@@ -30,7 +30,7 @@ func (f *Failure) Error() string { return CodeText(f.Code) + ": " + f.Message }
 // SeqCode returns the failure's code, for CodeOf.
 func (f *Failure) SeqCode() seqpb.Code { return f.Code }
 
-// Refusef makes a Failure without an owner.
+// Refusef returns a Failure with the given code and a formatted message.
 func Refusef(code seqpb.Code, format string, args ...any) *Failure {
 	return &Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }

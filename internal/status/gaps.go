@@ -5,8 +5,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// gapsMax limits the gaps in a message. It exceeds the number that the stores keep (state.GapsMax),
-// so that the stores' limit can grow.
+// gapsMax limits the number of gaps in a message. It is higher than the stores' own limit
+// (state.GapsMax), so that a later version can raise that limit.
 const gapsMax = 1024
 
 // Gap is a recorded range of numbers, From to To inclusive, that may never have been issued.
@@ -47,7 +47,7 @@ func KeysOfGaps(q *seqpb.GapsRequest) (uids []uint64, names []string) {
 	return []uint64{q.Uid}, nil
 }
 
-// ParseGapsOf is ParseGaps for each of n keys.
+// ParseGapsOf groups the gaps of n keys by key, and converts each group with ParseGaps.
 func ParseGapsOf(n int, pb []*seqpb.Gap) ([][]Gap, error) {
 	of := make([][]*seqpb.Gap, n)
 	for _, g := range pb {

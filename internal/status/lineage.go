@@ -7,13 +7,12 @@ import (
 	"time"
 )
 
-// The bootstrap ID of a recovered Set has the form SEQUENCE-RANDOM~ORIGIN, where ORIGIN is the
-// Set's original bootstrap ID. A store that missed the recovery can thus detect it from any peer's
-// ID. SEQUENCE is a timestamp, so that even two recoveries from the same backup are ordered.
+// Disaster recovery gives a Set a new bootstrap ID, TIMESTAMP-RANDOM~ORIGINAL_ID. A store that was
+// offline during the recovery recognizes the original ID inside a peer's ID, and so learns of the
+// recovery. The timestamp orders recoveries, even two from the same backup.
 const lineageSeparator = "~"
 
-// Successor returns the new bootstrap ID for a recovered Set, given the Set's previous bootstrap
-// ID.
+// Successor returns the bootstrap ID that replaces the given one after a disaster recovery.
 func Successor(previous string, now time.Time) string {
 	var sequence int64
 	if Recovered(previous) {
@@ -24,10 +23,11 @@ func Successor(previous string, now time.Time) string {
 
 func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:] }
 
-// Recovered reports whether a bootstrap ID comes from Successor.
+// Recovered reports whether a bootstrap ID was assigned by a disaster recovery.
 func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 
-// Supersedes reports whether id is from a later recovery of the Set that had the ID old.
+// Supersedes reports whether two bootstrap IDs belong to the same Set, and a disaster recovery
+// assigned the first one later than the second.
 func Supersedes(id, old string) bool {
 	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }

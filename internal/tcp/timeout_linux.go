@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// tcpUserTimeout is missing from package syscall, and the SDK does not depend on x/sys.
+// Package syscall lacks this constant. Defining it here avoids a dependency on x/sys.
 const tcpUserTimeout = 0x12
 
 // setUserTimeout ignores a failure: some sandboxes lack the option, and connections work without it.

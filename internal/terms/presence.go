@@ -5,10 +5,10 @@ package terms
 type Presence uint8
 
 const (
-	// presentAtZero marks a key that was seeded with 0.
+	// presentAtZero marks a key that exists because a client explicitly set it to 0.
 	presentAtZero Presence = iota + 1
-	// absentAboveZero marks a key that does not exist although its counter is above 0, because a
-	// restore raised the starting value of all unknown keys.
+	// absentAboveZero marks a key that was never used but has a counter above 0. This happens
+	// because a restore from backup advances all counters, including unused ones.
 	absentAboveZero
 )
 
@@ -26,8 +26,8 @@ func PresenceOf(exists bool, counter Seq) Presence {
 // Exists reports whether the key with this counter exists.
 func (p Presence) Exists(counter Seq) bool { return p == presentAtZero || p == 0 && counter > 0 }
 
-// Record stores the presence of key i in a reply's list for n keys. The list stays nil as long as
-// every presence is zero.
+// Record stores p at index i of the list, which has one entry for each of a reply's n keys. The
+// list is allocated only when the first nonzero value is stored.
 func (p Presence) Record(list *[]uint32, i, n int) {
 	if p == 0 {
 		return
@@ -38,7 +38,7 @@ func (p Presence) Record(list *[]uint32, i, n int) {
 	(*list)[i] = uint32(p)
 }
 
-// PresenceAt reads what Record wrote.
+// PresenceAt returns the Presence at index i of a reply's list, or zero if the list is too short.
 func PresenceAt(list []uint32, i int) Presence {
 	if i >= len(list) {
 		return 0

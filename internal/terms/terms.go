@@ -18,18 +18,19 @@ type (
 	Seq uint64
 	// Epoch is a section's fencing token: it grows by one with each assignment. 0 means never assigned.
 	Epoch uint64
-	// SessionID identifies an AllocSvr's registration, across all its incarnations. 0 means none.
+	// SessionID identifies an AllocSvr's registration, which survives process restarts. 0 means
+	// none.
 	SessionID uint64
-	// Incarnation counts the processes that have held a session: 1 at registration, plus one with each resume.
+	// Incarnation starts at 1, and increases each time a restarted AllocSvr resumes its session.
 	Incarnation uint32
-	// BatchSeq numbers the command batches of a session, growing within and across incarnations.
+	// BatchSeq numbers an AllocSvr's batches to the stores. A process restart does not reset it.
 	BatchSeq uint64
 	// SpaceID identifies a namespace of keys.
 	SpaceID uint16
 	// Position is where a key lies in its space: the uid itself up to DenseUIDMax, and otherwise a
 	// hash of the key.
 	Position uint64
-	// Section is the unit of placement inside a Set.
+	// Section identifies a group of keys that are assigned together to one AllocSvr.
 	Section uint32
 )
 
@@ -52,9 +53,9 @@ func SectionOf(p Position, sections uint32) Section {
 	return Section((uint64(p) >> BlockShift) % uint64(sections))
 }
 
-// Key identifies one counter. For a dense uid, Hi is the uid and Lo is 0. For a sparse uid, Hi is
-// its hash and Lo is nonzero. For a name, Hi and Lo are the first 128 bits of SHA-256(space ‖ 0
-// ‖ name). Hi is the key's Position in all cases.
+// Key identifies one counter. For a uid up to DenseUIDMax, Hi is the uid and Lo is 0. For a larger
+// uid, Hi is its hash and Lo is nonzero. For a name, Hi and Lo are the first 128 bits of
+// SHA-256(space ‖ 0 ‖ name). Hi is the key's Position in all cases.
 type Key struct {
 	Space  SpaceID
 	Hi, Lo uint64
@@ -76,7 +77,7 @@ func (k Key) String() string {
 	return fmt.Sprintf("%d/%016x%016x", k.Space, k.Hi, k.Lo)
 }
 
-// Compare orders keys by space, position, then the rest of the fingerprint.
+// Compare orders keys by Space, then Hi, then Lo.
 func (k Key) Compare(o Key) int {
 	switch {
 	case k.Space != o.Space:
@@ -136,11 +137,10 @@ type Space struct {
 	Kind Kind
 	// MaxUID is the largest uid; meaningful for KindUID only.
 	MaxUID uint64
-	// Unhashed makes even uids above DenseUIDMax use the uid itself as their position, instead of a
-	// hash. It is set for spaces created in store format 1, whose keys were placed that way.
+	// Unhashed disables the hashing of large uids, so that every uid is its own position. It is set
+	// for spaces created in store format 1, which did not hash uids.
 	Unhashed bool `since:"2"`
-	// Exact is true if each allocation is committed before it is answered, instead of being served
-	// from a reserved range.
+	// Exact is true if the stores commit each allocation, instead of reserving ranges in advance.
 	Exact bool `since:"4"`
 	// SwitchedMS is when Exact was last changed, in Unix ms; 0 for never. It only grows.
 	SwitchedMS int64 `since:"4"`
@@ -177,7 +177,7 @@ func ParseSpace(text string) (s Space, err error) {
 	return s, nil
 }
 
-// Declared returns the space with only the fields that a configuration or command declares.
+// Declared returns a copy of the space with only the fields that a user specifies to create it.
 func (s Space) Declared() Space {
 	s.Unhashed = false
 	return s.Layout()
@@ -222,12 +222,12 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
-	// Force the hash above DenseUIDMax, and make it differ from the uid so that Key.Lo is nonzero.
+	// Keep the hash above DenseUIDMax. It must also differ from the uid, or Key.Lo would be 0.
 	hi := mix(uid)&^1 | ^uid&1 | (DenseUIDMax + 1)
 	return Key{Space: s.ID, Hi: hi, Lo: hi ^ uid}, nil
 }
 
-// mix is the SplitMix64 finalizer, in which each input bit flips about half of the output bits.
+// mix is the SplitMix64 hash finalizer.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
@@ -246,7 +246,7 @@ func (s Space) Has(k Key) bool {
 // NameKey returns the key for a name. It rejects names that are empty, too long or not UTF-8.
 func (s Space) NameKey(name string) (Key, error) { return nameKey(s, name) }
 
-// NameKeyOf is NameKey for a byte slice, which it does not retain.
+// NameKeyOf is like NameKey, but takes a byte slice. It does not retain the slice.
 func (s Space) NameKeyOf(name []byte) (Key, error) { return nameKey(s, name) }
 
 func nameKey[T string | []byte](s Space, name T) (Key, error) {

@@ -43,7 +43,7 @@ type Send struct {
 	At time.Duration
 	// Message is the message's index, counted from 0 in order of first send.
 	Message int
-	// Conversation is an index into Conversations, Sender a member of it.
+	// Conversation indexes Trace.Conversations. Sender is a member of that conversation.
 	Conversation, Sender int
 	// Retry is set if the message was sent before, and its client did not get the reply in time.
 	Retry bool
