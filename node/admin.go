@@ -23,7 +23,7 @@ const (
 	adminTimeout = 30 * time.Second
 	// restartTimeout must exceed the time that the leader waits for a restarting node.
 	restartTimeout = 3 * time.Minute
-	// adminRetry is the pause before the stores are tried again. It is shorter than an election.
+	// adminRetry is the pause between attempts to reach the leader. It is shorter than an election.
 	adminRetry = 100 * time.Millisecond
 	// statusTimeout bounds each attempt of an idempotent call, so that an unresponsive store does
 	// not use up the caller's deadline.
@@ -47,7 +47,6 @@ func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs [
 	return f
 }
 
-// unaryCalls implements every unary RPC of Admin and SetAdmin with one Call method.
 type unaryCalls struct {
 	*admin.Calls
 	*setAdminCalls
@@ -59,7 +58,7 @@ func unaryCallsOf(c kitex.Client) unaryCalls {
 	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c)}
 }
 
-// args and result are the generated wrappers of a request and a reply.
+// These interfaces match the generated wrapper types of an RPC's request and reply.
 type (
 	args   interface{ GetFirstArgument() any }
 	result interface {
@@ -76,7 +75,7 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 		if setAdminMethods[method] != nil {
 			service = c.SetAdmin
 		}
-		// An abandoned attempt may still receive its reply, so each attempt gets its own result
+		// A timed-out attempt may still write its reply later, so attempts must not share a result
 		// value.
 		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
 		if err := service.Call(ctx, method, request, r); err != nil {
@@ -87,8 +86,8 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 	}
 }
 
-// callStore sends a call to the stores' leader, waiting for an election if necessary. It returns
-// nil for a permanent rejection, because the caller receives that in the reply.
+// callStore sends a call to the stores' leader, waiting for an election if necessary. If the leader
+// rejects the call, the rejection is part of the reply and the returned error is nil.
 func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, attempt adminrpc.Attempt) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -113,7 +112,7 @@ func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, at
 	return err
 }
 
-// Call is the transport for the generated stubs of both services.
+// Call forwards any unary admin RPC to the leader.
 func (f *adminForwarder) Call(ctx context.Context, method string, request, response any) error {
 	return f.callStore(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
@@ -126,8 +125,8 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
-// Restart forwards the request to the leader. If this node is the one to restart, it redirects the
-// caller instead, because it would stop before it could relay the reply.
+// Restart forwards the request to the leader. A request to restart this node is redirected instead,
+// because this node would stop before it could relay the reply.
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {
 	if q.Node == f.node {
 		return &seqpb.RestartReply{Refusal: &seqpb.Refusal{
@@ -162,7 +161,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 		begun = true
 		return send(m)
 	})
-	// The stream outlives this attempt, so open it with the caller's context.
+	// Open the stream with the caller's context, because the per-attempt context ends too early.
 	err := f.callStore(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {

@@ -34,8 +34,8 @@ type AllocConfig struct {
 	// serves administration and other nodes; if it is nil, a free port on the same host is used.
 	// StartAlloc takes ownership of all listeners, even if it fails.
 	RPC, Admin, Redis, HTTP net.Listener
-	// AdminAddr is the advertised address of Admin. If it is empty, callers use the host of the RPC
-	// address.
+	// AdminAddr is the advertised address of the admin listener. If it is empty, callers use the
+	// host of the RPC address.
 	AdminAddr string
 	// AdminOnRPC makes the client port also serve the Admin and SetAdmin services, with the same
 	// access rules. If it is nil, this is enabled only when all listeners are on loopback.
@@ -178,8 +178,6 @@ func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	return dispatch.New(p)
 }
 
-// openAdmin opens the administration listener and sets its advertised address, if the configuration
-// leaves them unset.
 func (c *AllocConfig) openAdmin() (err error) {
 	if c.Admin == nil {
 		host, _, _ := net.SplitHostPort(c.RPC.Addr().String())
@@ -194,7 +192,6 @@ func (c *AllocConfig) openAdmin() (err error) {
 	return nil
 }
 
-// spaces returns the cluster's spaces, or nil before the routes are known.
 func (a *Alloc) spaces() []terms.Space {
 	if t := a.Routes().Load(); t != nil {
 		return t.Spaces
@@ -202,7 +199,6 @@ func (a *Alloc) spaces() []terms.Space {
 	return nil
 }
 
-// redisNodes returns the nodes that currently serve Redis clients.
 func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	if t := a.Routes().Load(); t != nil {
 		for _, set := range t.Sets {
@@ -216,8 +212,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas returns the minimum number of followers that store each commit, over all Sets. It
-// rounds down, because the route table may list a store that does not vote yet.
+// durableReplicas returns how many followers are guaranteed to store each commit, in the Set with
+// the fewest stores. It rounds down, because a listed store may not be a voter yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -259,8 +255,8 @@ func (a *Alloc) Stop(ctx context.Context) error {
 	return err
 }
 
-// yieldTimeout bounds how long Yield waits for clients to receive their last replies. Calls that
-// are waiting for a store get half of it.
+// yieldTimeout is how long a node that is being replaced by a new process waits for clients to
+// receive their last replies.
 const yieldTimeout = 250 * time.Millisecond
 
 // Yield stops this AllocSvr so that a new process can take over its shared memory. It answers the

@@ -29,17 +29,17 @@ type Combined struct {
 	alloc       *Alloc
 	admission   *admission
 	storeFailed atomic.Bool
-	// member is set once the store has caught up as a voter. It is never cleared, so that an
-	// election does not make all nodes report to a load balancer that they are not ready.
+	// This flag is set once the store has caught up as a voter. It is never cleared. Otherwise a
+	// leader election would fail the load balancer's readiness check on all nodes at once.
 	member atomic.Bool
 	failed chan error
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-// StartCombined starts both tiers without waiting for them to become ready. A new store joins the
-// Set of alloc.Stores if that Set exists and has no member with its name. StartCombined takes
-// ownership of the listeners, even if it fails.
+// StartCombined starts a StoreSvr and an AllocSvr without waiting for them to become ready. If
+// alloc.Stores points to an existing Set, a new store joins it, provided that its name is not
+// taken. StartCombined takes ownership of the listeners, even if it fails.
 func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error) {
 	n := &Combined{failed: make(chan error, 1)}
 	if store.Logger == nil {
@@ -138,7 +138,7 @@ func (n *Combined) storeReady() error {
 // Ready returns nil when the node serves and its store has caught up.
 func (n *Combined) Ready() error { return errors.Join(n.storeReady(), n.alloc.Ready()) }
 
-// Failed delivers the first fatal error of either tier.
+// Failed delivers the first fatal error of the StoreSvr or the AllocSvr.
 func (n *Combined) Failed() <-chan error { return n.failed }
 
 // Stop releases the AllocSvr's sections and then stops the store.
@@ -160,10 +160,10 @@ func (n *Combined) Stop(ctx context.Context) error {
 	return err
 }
 
-// withoutExpiry drops the certificate metric, which the AllocSvr already exports.
+// withoutExpiry drops the certificate expiry metric, which the AllocSvr already exports.
 type withoutExpiry struct{ prometheus.Collector }
 
-// Describe sends nothing, which registers the collector as unchecked.
+// Describe sends no descriptors, so Prometheus skips its consistency checks for this collector.
 func (withoutExpiry) Describe(chan<- *prometheus.Desc) {}
 
 func (c withoutExpiry) Collect(out chan<- prometheus.Metric) {

@@ -20,17 +20,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// cutover is the Redis port's dispatch.Remote. During a cutover it sends each matching key to the
-// side that currently allocates: the old Redis server or this cluster. See
+// cutover routes Redis commands while counters are being migrated from an old Redis server. It
+// sends each affected key to the side that currently allocates: the old server or this cluster. See
 // docs/develop/decisions.md#redis-cutover.
 type cutover struct {
-	// Remote runs operations in this cluster.
 	dispatch.Remote
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
-	// The report callback receives the reason why keys under cutover are being rejected, or "" if
-	// they are served.
+	// This callback receives the reason why keys being migrated from Redis cannot be served, or ""
+	// if they can.
 	report func(failure string)
 
 	open context.Context
@@ -46,10 +45,10 @@ type cutover struct {
 const (
 	// oldServerConns limits the commands that a node has in flight to the old Redis server.
 	oldServerConns = 64
-	// oldServerTimeout is shorter than a command's own timeout (redis.Config.CallTimeout), so that
-	// the client receives the actual cause.
+	// oldServerTimeout is shorter than redis.Config.CallTimeout, so that the client sees the old
+	// Redis server's failure instead of a generic timeout.
 	oldServerTimeout = 4 * time.Second
-	// joinEvery is how often the node registers again, in case the old server has lost writes.
+	// joinEvery is how often the node re-registers in the old Redis server, which may lose writes.
 	joinEvery         = 500 * time.Millisecond
 	startingPause     = 20 * time.Millisecond
 	deregisterTimeout = 20 * time.Second
@@ -95,8 +94,8 @@ func (c *cutover) follow() {
 func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
-	// Read the state before registering. A cutover that is still starting counts as a problem only
-	// if this node had already registered in an earlier probe.
+	// Read the state first, so that it shows whether this node was already registered. On the
+	// node's first registration, it is normal that the cutover is still starting.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -114,7 +113,7 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
-	// Compare by value: any change to the user list yields a new pointer to an equal cutover.
+	// Compare by value, because an update of the user list also copies the cutover settings.
 	if at != c.at && (at == nil || c.at == nil || *at != *c.at) {
 		if c.marks != nil {
 			m, calls, ended := c.marks, c.calls, at == nil
@@ -162,8 +161,8 @@ func (c *cutover) close() {
 	}
 }
 
-// Alloc allocates each matching key on the old server, or allocates it in this cluster and has the
-// old server confirm the result.
+// Alloc allocates numbers for keys that are being migrated from Redis on whichever side is active.
+// The old Redis server must confirm any number that this cluster allocates for them.
 func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -173,8 +172,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// allocOld makes one allocation attempt for keys under cutover. It returns the items that must be
-// retried because allocation switched back to the old Redis server in the meantime.
+// allocOld makes one allocation attempt for keys that are being migrated from Redis. If the
+// migration is rolled back during the attempt, it returns the items that must be retried.
 func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
 	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
@@ -201,7 +200,7 @@ func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*
 	return again
 }
 
-// Current returns the higher of both sides' counters.
+// Current returns the higher of the counters in the old Redis server and in this cluster.
 func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -209,7 +208,7 @@ func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// Advance increases the counter on the side that currently allocates.
+// Advance increases the counter in the old Redis server or in this cluster, whichever is active.
 func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -222,7 +221,6 @@ func (c *cutover) Advance(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// exchange calls rediscutover.Exchange, and stores each result or error in its item.
 func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op func(*dispatch.Item) (rediscutover.Op, terms.Seq)) rediscutover.Turn {
 	if len(items) == 0 {
 		return 0
@@ -245,7 +243,7 @@ func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item
 
 type remoteOp func(context.Context, []*dispatch.Item) error
 
-// split returns the items that are under cutover, and runs op on the others.
+// split returns the items whose keys are being migrated from Redis, and runs op on the others.
 func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
 	if m == nil {
 		runAll(ctx, items, op)

@@ -26,28 +26,27 @@ const (
 	surveyTimeout = 300 * time.Millisecond
 )
 
-// ErrRefused is wrapped by the error of a node that may not be a member of its Set.
-// Restarting it does not help until an operator has acted.
+// ErrRefused is wrapped by the error of a node that is not allowed to be a member of its Set.
+// Restarting the node does not help until an operator has fixed the cause.
 var ErrRefused = errors.New("this node is refused")
 
 func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// admission verifies that a node running both a store and an AllocSvr belongs to its Set. It keeps
-// the AllocSvr from registering until the leader's member list shows that the store is a member or
-// may join.
+// admission verifies that a combined node (a store and an AllocSvr) belongs to its Set. The
+// AllocSvr may register only after the leader has confirmed that the store is a member or can join.
 type admission struct {
-	cfg    *StoreConfig
-	store  *Store
-	dialer rpc.Dialer
-	// contacts are the store addresses from the configuration.
+	cfg      *StoreConfig
+	store    *Store
+	dialer   rpc.Dialer
 	contacts []string
-	// surveyed is closed once all contacts have been asked.
+	// This channel is closed after the first membership query to all configured stores has
+	// finished.
 	surveyed chan struct{}
 	refused  *notify.Failure
-	// admitted is never cleared, so that a node that is later removed from the Set can still reach
-	// the stores to hand over its sections.
+	// This flag is set when the membership check passes. It is never cleared, because a node that
+	// is later removed from the Set must still reach the stores to hand over its sections.
 	admitted atomic.Bool
 	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
 	mustJoin atomic.Bool
@@ -116,9 +115,9 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	return reply
 }
 
-// checkReply records and returns an error if a store's reply shows that this node may not be a
-// member. The local store's state (the own parameter) must have been read before the request was
-// sent, because the store may join the Set and receive its data in the meantime.
+// checkReply records and returns an error if a store's reply shows that this node must not be a
+// member. The caller must read the local store's state before it sends the request. State read
+// later could be newer than the reply, because the store may join the Set in between.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
@@ -142,8 +141,8 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 	return err
 }
 
-// checkMemberList refuses this node if it conflicts with the leader's member list, and otherwise
-// sets mustJoin.
+// checkMemberList returns an error if this node conflicts with the leader's member list. Otherwise
+// it records whether the node still has to join.
 func (a *admission) checkMemberList(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
 	cfg := a.cfg
 	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
@@ -180,8 +179,8 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
-// gate wraps the AllocSvr's store connections so that they check admission. A nil admission
-// performs no check.
+// gate wraps a dial function so that its connections verify this node's membership before they open
+// a session. If the receiver is nil, nothing is verified.
 func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
@@ -200,9 +199,9 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session opens a session stream after checking with the store that this node may be a member. A
-// follower cannot confirm membership, but that is safe: it only redirects the node to the leader,
-// where the check is repeated.
+// Session verifies this node's membership with the store, and then opens a session stream. A
+// follower cannot verify membership. That is safe, because a follower redirects the node to the
+// leader, where the check runs again.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {

@@ -56,7 +56,6 @@ func (c withHealth) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// moves returns the running migrations. Only the directory's leader knows them.
 func (c withHealth) moves(ctx context.Context) (running []answers.Move) {
 	rep, _ := c.admin.SetMoves(ctx, &seqpb.SetMovesRequest{})
 	for _, pb := range rep.GetMoves() {

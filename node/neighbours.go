@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// Neighbours are the AllocSvrs of one process. The Redis port of each can serve keys that another
-// has in memory, without a network call. The key's owner still issues the numbers, under its own
-// lease and epoch.
+// Neighbours lists the AllocSvrs that run in one process. Their Redis ports pass requests for
+// in-memory keys to the key's owner by a function call instead of over the network. The owner still
+// checks its own lease and epoch.
 type Neighbours struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]dispatch.Local]
@@ -37,7 +37,7 @@ func (n *Neighbours) remove(s dispatch.Local) {
 	n.list.Store(&list)
 }
 
-// withNeighbours also tries the other AllocSvrs of the process for non-blocking requests.
+// withNeighbours lets the other AllocSvrs in this process serve non-blocking requests too.
 type withNeighbours struct {
 	dispatch.Local
 	neighbours *Neighbours
@@ -55,7 +55,7 @@ func (l withNeighbours) run(op func(dispatch.Local, *dispatch.Request) error, r 
 			break
 		}
 		if other != l.Local {
-			_ = op(other, r) // a failure leaves the items pending
+			_ = op(other, r)
 		}
 	}
 	return nil

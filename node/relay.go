@@ -18,12 +18,11 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// relayDialTimeout is shorter than the clients' own timeout, so that they receive the cause of a
-// failure.
+// relayDialTimeout is shorter than the client's timeout, so that the client sees the dial error.
 const relayDialTimeout = 700 * time.Millisecond
 
-// relayGate decides which tunnels a client port opens: only to nodes of this cluster,
-// and only for callers who may read its routes. The target checks each call itself.
+// relayGate authorizes tunnels through a client port. The target must be a node of this cluster,
+// and the caller needs read permission. The target still authorizes each tunneled call.
 type relayGate struct {
 	cfg    *AllocConfig
 	guard  *access.Guard
@@ -62,8 +61,8 @@ func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error)
 	return c, err
 }
 
-// allowsAdmin reports whether the caller may tunnel to an internal port. Anonymous callers may do
-// so only if the client port already serves the admin API, so that they cannot bypass a firewall.
+// allowsAdmin reports whether the caller may tunnel to an internal port. A tunnel bypasses
+// firewalls, so anonymous callers are allowed only if the client port serves the admin API anyway.
 func (g relayGate) allowsAdmin(login *access.Login) bool {
 	user := login.Caller().User
 	return g.cfg.servesAdminOnRPC() || g.cfg.AdminOnRPC == nil && user != "" && user != access.Anonymous
@@ -99,8 +98,8 @@ func allocPort(nodes []router.Node, target string) portKind {
 	return unknownPort
 }
 
-// askStores asks the stores of other Sets whether the target is one of their AllocSvrs, which this
-// node's route table does not list.
+// askStores asks the stores of other Sets whether the target address is one of their AllocSvrs.
+// This node's route table does not list those AllocSvrs.
 func (g relayGate) askStores(target string) (kind portKind) {
 	ctx, cancel := context.WithTimeout(context.Background(), relayDialTimeout)
 	defer cancel()

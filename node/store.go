@@ -68,7 +68,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as := dialerOf(cfg.Certs)
 	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
-	toSets := as // Copied before the cluster ID is set: the Sets service checks that itself, with a clearer error.
+	toSets := as // This copy of the dialer sends no cluster ID. The Sets service has its own, clearer check.
 	as.Cluster = identity
 	cfg.Probe = prober{as}.probe
 	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
@@ -116,8 +116,8 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	return s, nil
 }
 
-// storeIdentity supplies the store's cluster ID. It lets dialers be created before the store has
-// started and the ID is known.
+// storeIdentity looks up the cluster ID lazily, so that dialers can be created before the store has
+// started.
 type storeIdentity struct{ node atomic.Pointer[storesvr.Node] }
 
 func (i *storeIdentity) ClusterID() string {
@@ -131,8 +131,8 @@ func (i *storeIdentity) ClusterID() string {
 // same process.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion returns the highest possible version, so that no request is rejected for having a
-// newer route table. That is safe because a store issues no numbers.
+// SetVersion claims the newest possible route table version, so that the store never rejects a
+// caller for having newer routes. This is safe because a store issues no numbers.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.

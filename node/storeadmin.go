@@ -14,9 +14,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 )
 
-// storeAdmin implements a StoreSvr's Admin and SetAdmin services. A follower refuses a call and
-// names the leader, but clients of release 0.1.0 do not follow that redirect, so storeAdmin follows
-// it for the RPCs of that release.
+// storeAdmin implements a StoreSvr's Admin and SetAdmin services. Clients of version 0.1.0 do not
+// follow redirects to the leader. A follower therefore forwards the RPCs that exist in that
+// version.
 type storeAdmin struct {
 	unaryCalls
 	Service  *admin.Service
@@ -26,11 +26,11 @@ type storeAdmin struct {
 	stopping atomic.Bool
 }
 
-// followedMethods are the unary RPCs whose redirects a store follows.
+// followedMethods are the unary RPCs that a follower forwards to the leader.
 var followedMethods = []string{"Undrain", "Rebalance", "AddStore", "RemoveStore", "SetList", "SetCreate", "SetRetire", "SetMove", "SetMoves", "SetAbort"}
 
-// follow repeats a redirected call at the leader. If the leader cannot be reached or
-// denies access, follow returns nil and the caller gets the redirect.
+// follow forwards a call to the leader that a redirect names. If the leader is unreachable or
+// denies access, the result is nil, and the client receives the original redirect.
 func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, attempt adminrpc.Attempt) error {
 	if r.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_LEADER || r.GetLeader() == "" || !rpc.FromClient(ctx) {
 		return nil
@@ -49,7 +49,7 @@ func (s *storeAdmin) Call(ctx context.Context, method string, request, response 
 		return err
 	}
 	if q, ok := request.(args).GetFirstArgument().(*seqpb.RemoveStoreRequest); ok && q.Id == s.id {
-		return nil // A removed store may stop before it can relay the reply.
+		return nil // Do not forward this store's own removal: it may stop before replying.
 	}
 	return s.follow(ctx, response.(result).GetResult().(adminrpc.Reply).GetRefusal(), remoteCall(method, request, response))
 }
@@ -70,7 +70,7 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 	return stream.Send(out.refused)
 }
 
-// drainRelay forwards progress messages but holds back a refusal, which may be a redirect.
+// drainRelay passes on progress messages but withholds an error, which may be a leader redirect.
 type drainRelay struct {
 	seqpb.Admin_DrainServer
 	refused *seqpb.DrainProgress

@@ -40,7 +40,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return s, nil
 }
 
-// Without a commit stream the AllocSvr silently falls back to one batch at a time.
+// If this interface were not implemented, the AllocSvr would silently stop pipelining its batches.
 var _ commitstream.Dialer = gatedConn{}
 
 // CommitStream implements commitstream.Dialer.

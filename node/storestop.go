@@ -17,8 +17,8 @@ const (
 	releasePoll     = 20 * time.Millisecond
 )
 
-// Shutdown is like Stop, for a machine that may stay down. If the Set would lose its quorum, all
-// AllocSvrs first return their unused numbers to the stores, which is impossible without a quorum.
+// Shutdown is like Stop, for a machine that may stay down. If stopping this store would break the
+// quorum, all AllocSvrs first return their unused numbers while the stores can still record them.
 func (s *Store) Shutdown(ctx context.Context) error {
 	release := ctx
 	if deadline, ok := ctx.Deadline(); ok {
@@ -30,8 +30,8 @@ func (s *Store) Shutdown(ctx context.Context) error {
 }
 
 // releaseIfNeeded makes all AllocSvrs give up their sections if the Set would lose its quorum
-// without this store. It marks the store as stopping before it polls the others, so that stores
-// that stop together cannot each count on the other to remain.
+// without this store. The store marks itself as stopping before it polls the others. Otherwise two
+// stores that stop together could each assume that the other keeps running.
 func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	s.admin.stopping.Store(true)
 	if !s.neededForQuorum(ctx) {
@@ -41,7 +41,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		// An older leader does not set the Releasing field, so its reply counts as done.
+		// A leader on an older version never sets reply.Releasing, so the wait ends at once.
 		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
 			return nil
 		}
@@ -99,7 +99,7 @@ func (s *Store) neededForQuorum(ctx context.Context) bool {
 	return running >= majority
 }
 
-// askVoter returns nil unless the store answers and its vote counts.
+// askVoter returns a store's status, or nil if the store is unreachable or is not a voter.
 func (s *Store) askVoter(ctx context.Context, store state.StoreNode) *seqpb.StatusReply {
 	conn, err := s.admin.conns.To(store.RPCAddr)
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// This test measures a complete node over real sockets, with metrics enabled and a user who has a
-// scope and a rate limit.
+// This test measures a complete node over real sockets, with metrics, access control and rate
+// limiting enabled.
 func TestRequestsForInMemoryKeysMakeNoHeapAllocations(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", LeaseTTL: 10 * time.Second})
@@ -58,7 +58,7 @@ func TestRequestsForInMemoryKeysMakeNoHeapAllocations(t *testing.T) {
 			return b
 		}
 		conn := dial(t, c.Endpoints().RPC, frames.Preface+string(frame(frames.Login, 0, []byte("uids"))), len(frames.Hello))
-		body, _ := (&seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1, 2}}).Marshal(nil) // also a valid AllocRequest
+		body, _ := (&seqpb.CurrentRequest{Space: "uid", Uids: []uint64{1, 2}}).Marshal(nil)
 		requests := append(frame(frames.Alloc, 1, body), frame(frames.Current, 2, body)...)
 		replies := frames.Reader{Src: conn, Max: 1 << 20}
 		measure(t, "uids", 3, func() {

@@ -17,14 +17,14 @@ type Allocated struct {
 	Prev          int64  `json:"prev"`
 	Discontinuity bool   `json:"discontinuity"`
 	Replayed      bool   `json:"replayed"`
-	// Hole is the gap directly before the first allocated number. It is set only if Discontinuity
-	// is true.
+	// Hole is the range of skipped numbers directly before the first allocated number. It is set
+	// only if Discontinuity is true.
 	Hole *Hole `json:"hole,omitempty"`
 	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole is a gap, with inclusive bounds.
+// Hole is a gap: a range of skipped numbers, with inclusive bounds.
 type Hole struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -57,10 +57,10 @@ type Difference struct {
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles counts the missing numbers that lie in gaps, or is -1 if the stores could not be
-	// queried.
+	// InHoles is how many of the unseen numbers lie in recorded gaps. It is -1 if the stores could
+	// not be queried.
 	InHoles int64 `json:"in_holes"`
-	// Ahead is the amount by which the reader's last number exceeds the key's current value.
+	// Ahead is how far the last number that the reader saw exceeds the key's current value.
 	Ahead int64 `json:"ahead,omitempty"`
 	// Unused is true if the cluster has no record of the key being used, and Current is above 0
 	// only because a restore advanced all counters.
@@ -116,8 +116,8 @@ type Drained struct {
 	Node  string `json:"node"`
 	Moved uint32 `json:"moved"`
 	MS    uint64 `json:"ms"`
-	// Lost counts the sections that were reassigned before their owner had released its unused
-	// ranges.
+	// Lost counts the sections that changed owner before the old owner had returned its unused
+	// numbers.
 	Lost uint64 `json:"lost"`
 }
 

@@ -40,7 +40,7 @@ type Set struct {
 	// Closed is the reason why the Set serves nothing until it is restored or reopened. It is empty
 	// for an open Set.
 	Closed string `json:"closed,omitempty"`
-	// Differ describes a divergence between the stores' counters, or is empty if they agree.
+	// Differ describes how the stores' copies of the counters differ. It is empty if they agree.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
 	Backup *Backup `json:"backup,omitempty"`
@@ -83,7 +83,7 @@ type Alloc struct {
 	RedisAddr string  `json:"redis_addr,omitempty"`
 	HTTPAddr  string  `json:"http_addr,omitempty"`
 	Version   string  `json:"version,omitempty"`
-	// Steps lists the size of range reservations for each space.
+	// Steps lists, for each space, how many numbers the node reserves at a time.
 	Steps []Steps `json:"steps"`
 	// StoreMS is the latency of the AllocSvr's store requests, or 0 if it has made none.
 	StoreMS float64 `json:"store_ms"`

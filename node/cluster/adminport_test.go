@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/node"
 )
 
-// wildcardListener reports a wildcard address without opening a port to other machines.
+// wildcardListener pretends to listen on all interfaces, but is reachable only from this machine.
 type wildcardListener struct{ net.Listener }
 
 func (l wildcardListener) Addr() net.Addr {

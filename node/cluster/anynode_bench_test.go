@@ -24,7 +24,7 @@ func BenchmarkAnyNode(b *testing.B) {
 	defer conn.Close()
 	reqs, q := make([]client.Request, keys), &seqpb.AllocRequest{}
 	for i := range reqs {
-		uid := uint64(i) * 10 << 8 // one section per key, spread over all nodes
+		uid := uint64(i) * 10 << 8
 		reqs[i] = client.Request{Key: client.UID(uid), N: 1}
 		q.Uids = append(q.Uids, uid)
 	}

@@ -21,11 +21,9 @@ import (
 
 // application is a Redis client that sends INCR in a loop to its current address.
 type application struct {
-	addr atomic.Pointer[string]
-	// failover addresses
+	addr   atomic.Pointer[string]
 	others []string
-	// count of numbers received
-	given atomic.Int64
+	given  atomic.Int64
 	// These fields count all finished calls, the calls that the old server rejected because it had
 	// stopped allocating, and the calls with other errors. Calls with other errors may have
 	// consumed a number.
@@ -127,7 +125,7 @@ func TestCutoverAndRollbackUnderLoad(t *testing.T) {
 	// Use a long lease, so that a killed node restarts before its keys are reassigned, which would
 	// leave a gap.
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})
-	// Each command must appear in the cutover guide.
+	// Each seqctl command that this test runs must appear in the cutover guide.
 	page, err := os.ReadFile("../../docs/use/cutover.md")
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +173,7 @@ func TestCutoverAndRollbackUnderLoad(t *testing.T) {
 	failed = withApplications(t, apps, func() {
 		ctx := t.Context()
 		seqctl("here --yes")
-		if err := p.Allocs[1].Restart(ctx); err != nil { // kills with SIGKILL
+		if err := p.Allocs[1].Restart(ctx); err != nil {
 			t.Fatal(err)
 		}
 		awaitProgress(apps)

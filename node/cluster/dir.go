@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// An info holds the lock on a cluster's directory and the metadata saved in that directory.
+// This type holds a cluster directory's file lock and saved metadata.
 type info struct {
 	dir  string
 	lock *os.File

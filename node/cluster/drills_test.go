@@ -19,12 +19,11 @@ import (
 
 // drill runs the commands of a procedure in docs/operate/recovery.md against real processes.
 type drill struct {
-	t *testing.T
-	p *Processes
-	// working directory of the commands
+	t    *testing.T
+	p    *Processes
 	work string
-	// If set, stores start with found_closed, so a new Set serves nothing until it is restored or
-	// reopened.
+	// If true, stores start with the found_closed setting: a new Set serves nothing until it is
+	// restored or reopened.
 	closed bool
 	// This map implements the procedure's manual steps, keyed by their text.
 	steps map[string]func()
@@ -52,7 +51,6 @@ var (
 	pageTitle = regexp.MustCompile("(?m)^##+ (.*)$")
 )
 
-// These are the titles of the recovery procedures that have a test.
 var drilled = []string{
 	"Replace a store's disk", "Back up and restore", "Rebuild from a backup", "Rebuild from one store", "Stores were started from stale data",
 	"A Set is lost", "Rebuild a cluster of several Sets", "Replicas have diverged",
@@ -269,7 +267,8 @@ func TestRecoveryProcedureForStaleReplicas(t *testing.T) {
 	d.issue(70, 100)
 }
 
-// awaitClosed waits until the Set has detected the stale replicas and stopped serving.
+// awaitClosed waits until the Set has noticed that its stores have outdated data, and stops
+// serving.
 func (d *drill) awaitClosed() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)

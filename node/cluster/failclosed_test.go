@@ -46,7 +46,6 @@ func answerOf(err error) answer {
 	return noAnswer
 }
 
-// A probe makes one call on a new connection.
 type probe func(ctx context.Context, at Endpoints, token string) answer
 
 var oneUID = &seqpb.AllocRequest{Uids: []uint64{42}}
@@ -153,7 +152,7 @@ func probeRelay(ctx context.Context, at Endpoints, token string) answer {
 	defer c.Close()
 	c.LogIn(d.Token)
 	_, err = allocOverFrames(ctx, c, oneUID)
-	switch text := fmt.Sprint(err); { // A relay's refusal has no status code, so match its text.
+	switch text := fmt.Sprint(err); { // An error from opening a tunnel has no status code, so match its text.
 	case strings.Contains(text, "has not received the user list"):
 		return retryable
 	case strings.Contains(text, "needs a login"), strings.Contains(text, "match no user"):
@@ -172,9 +171,8 @@ var (
 
 type logins struct{ revoked, valid string }
 
-// expect runs every probe with no token, a revoked token and a valid token. The valid parameter
-// lists the acceptable answers for the valid token, and the invalid parameter those for the other
-// two cases.
+// expect calls every protocol with no token, a revoked token and a valid token. The last parameter
+// lists the acceptable answers for the valid token. The one before it covers the other two cases.
 func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, invalid, valid []answer) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -31,13 +31,13 @@ type faults struct {
 	cluster *Cluster
 	http    *httpd.Server
 	addr    string
-	ctx     context.Context // canceled when the cluster stops
+	ctx     context.Context
 	end     context.CancelFunc
 	busy    sync.WaitGroup
 
 	mu   sync.Mutex
 	up   []*member[*node.Alloc]
-	open bool // true while fault injection is allowed
+	open bool
 }
 
 func (c *Cluster) serveFaults(addr string) error {
@@ -73,8 +73,8 @@ func (f *faults) markRunning(m *member[*node.Alloc]) {
 	f.up = append(f.up, m)
 }
 
-// take removes an AllocSvr from the running list and returns it, so that no other request can kill
-// it concurrently.
+// take removes an AllocSvr from the list of running nodes, so that two requests cannot both kill
+// it.
 func (f *faults) take(id string) (*member[*node.Alloc], error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,8 +104,8 @@ func (f *faults) Kill(id string) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// Unplug implements httpapi.Faults. The node's session is not closed and its arena is deleted, so
-// its Set must wait for the lease to expire.
+// Unplug simulates a power loss. It deletes the node's shared memory and leaves its session open,
+// so the Set must wait for the node's lease to expire.
 func (f *faults) Unplug(id string) (time.Duration, error) {
 	m, err := f.take(id)
 	if err != nil {

@@ -31,8 +31,8 @@ func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 	return uid
 }
 
-// A node dies. While its lease is still valid, a node of another cluster with the same name takes
-// over its address.
+// A node dies. Before its lease expires, a node with the same name but from another cluster starts
+// on its address.
 func TestForeignNodeAtMemberAddressServesNoRequests(t *testing.T) {
 	testenv.Slow(t)
 	o := Options{Stores: 1, Allocs: 2, Sections: 16, LeaseTTL: time.Minute, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"}

@@ -33,15 +33,15 @@ type Options struct {
 	// ArenaPath returns the path of an AllocSvr's arena. By default, arenas are in Dir.
 	ArenaPath func(node string) string
 	// Sets is the number of Sets; Stores and Allocs are the numbers of nodes per Set. The defaults
-	// are 1, 3 and 2. The first start in a directory fixes the numbers of Sets and stores. The
-	// first Set keeps the directory of Sets and initially owns all keys.
+	// are 1, 3 and 2. The numbers of Sets and stores cannot change once Dir has been used. The
+	// first Set initially owns all keys.
 	Sets, Stores, Allocs int
 	// Listen, Redis and HTTP are the addresses of the first AllocSvr. The other AllocSvrs use free
 	// ports on the same hosts. Listen defaults to 127.0.0.1:0. An empty Redis or HTTP address
 	// disables that protocol.
 	Listen, Redis, HTTP string
-	// Faults lets the console kill AllocSvrs. Each AllocSvr then gets a free HTTP port, and the
-	// HTTP address is served as long as any AllocSvr is running.
+	// Faults lets the console kill AllocSvrs. The console stays reachable at the HTTP address as
+	// long as any AllocSvr is running.
 	Faults bool
 
 	LeaseTTL, RaftTimeout time.Duration
@@ -51,7 +51,7 @@ type Options struct {
 	Steps, NameSteps sections.Steps
 	// StopLinger is passed to each AllocSvr's allocsvr.Config.
 	StopLinger time.Duration
-	// Store and Alloc may change a node's configuration before it starts.
+	// Store and Alloc are optional hooks that edit a node's configuration before it starts.
 	Store  func(*node.StoreConfig)
 	Alloc  func(*node.AllocConfig)
 	Logger *zap.Logger
@@ -59,15 +59,13 @@ type Options struct {
 
 // Cluster is a cluster that runs in this process. Its methods are not safe for concurrent use.
 type Cluster struct {
-	opts   Options
-	info   *info
-	book   *raftBook
-	stores []*member[*node.Store]
-	allocs []*member[*node.Alloc]
-	// This links the AllocSvrs, so that each can serve the others' in-memory keys without a network
-	// call.
+	opts       Options
+	info       *info
+	book       *raftBook
+	stores     []*member[*node.Store]
+	allocs     []*member[*node.Alloc]
 	neighbours *node.Neighbours
-	faults     *faults // nil unless fault injection is enabled
+	faults     *faults
 }
 
 // member is a node that can be stopped and started again on the same address.
@@ -75,9 +73,8 @@ type member[N interface {
 	Stop(context.Context) error
 	Kill()
 }] struct {
-	id, set string
-	rpcAddr string
-	// These addresses are set only for an AllocSvr that has the protocol enabled.
+	id, set             string
+	rpcAddr             string
 	redisAddr, httpAddr string
 	node                N
 	running             bool
@@ -209,9 +206,9 @@ func (o *Options) storeName(set string, n int) string {
 	return fmt.Sprintf("%s-%d", set, n+1)
 }
 
-// storeName returns the name of a Set's n-th store. The stores of a single Set are named n1, n2 and
-// so on, to distinguish them from the Set s1. A directory that already has stores named s1, s2 and
-// so on keeps those names, because a renamed store would be a new member.
+// storeName returns the name of a Set's n-th store. With one Set, new stores are named n1, n2 and
+// so on, because s1 is the Set's name. Existing stores named s1, s2 and so on keep their names,
+// because Raft would treat a renamed store as a new member.
 func (c *Cluster) storeName(set string, n int) string {
 	old := c.opts.Sets > 1
 	for i := range c.opts.Stores {
@@ -413,10 +410,9 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 
 const readyPoll = 5 * time.Millisecond
 
-// checkVersions returns an error until all Sets of a multi-Set cluster run the current cluster
-// version, because older versions record the numbers below a seeded counter as a gap. A single Set
-// upgrades before it serves, and needs no check. The check is also skipped while a node is stopped,
-// because the upgrade waits for that node.
+// checkVersions returns an error until all Sets run the latest cluster version. Older versions
+// report a gap below a counter's initial value. A single Set needs no check, because it upgrades
+// before it serves. The check is skipped while a node is stopped, because that blocks the upgrade.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil

@@ -90,7 +90,7 @@ func TestExistingDirectoryKeepsLegacyStoreNames(t *testing.T) {
 	for _, name := range []string{"n1", "s1"} {
 		dir := t.TempDir()
 		if name == "s1" {
-			if err := os.Mkdir(filepath.Join(dir, "s3"), 0o755); err != nil { // one directory with a legacy store name is enough
+			if err := os.Mkdir(filepath.Join(dir, "s3"), 0o755); err != nil {
 				t.Fatal(err)
 			}
 		}

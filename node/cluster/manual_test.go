@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The console blocks of these pages run in this order on one cluster. The security page is last
-// because it turns authentication on.
+// The shell examples on these pages run in this order against one cluster. The security page is
+// last because it turns authentication on.
 var manualPages = []string{
 	"README.md", "docs/start/quickstart.md", "docs/use/ids.md", "docs/reference/http.md",
 	"docs/operate/maintenance.md", "docs/operate/scaling.md", "docs/operate/security.md",

@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-// If processes shared a block, one could take the port of another's stopped node.
+// With a shared range, one test process could take the port of another's stopped node.
 func TestNoTwoProcessesTakePortsFromOneBlock(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {

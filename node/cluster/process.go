@@ -37,7 +37,6 @@ type Process struct {
 	execution *execution
 }
 
-// An execution is one run of the node's binary.
 type execution struct {
 	cmd   *exec.Cmd
 	ready chan struct{}

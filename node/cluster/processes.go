@@ -29,7 +29,7 @@ type ProcessOptions struct {
 	// clusters reject each other.
 	Name string
 	// Sets is the number of Sets; Stores and Allocs are the numbers of nodes per Set. The defaults
-	// are 1, 3 and 2. The first Set keeps the directory of Sets and initially owns all keys.
+	// are 1, 3 and 2. The first Set initially owns all keys.
 	Sets, Stores, Allocs int
 	// Redis enables the Redis port of each AllocSvr.
 	Redis bool

@@ -38,7 +38,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	cl := dial(t, c)
 	owners := map[string]bool{}
 	for i := range 40 {
-		uid := uint64(i*25) << 8 // one section per key, spread over both nodes
+		uid := uint64(i*25) << 8 // spreads the keys over both nodes
 		route, err := cl.Route(ctx, client.UID(uid))
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	const keys = 100
 	q := &seqpb.AllocRequest{}
 	for i := range uint64(keys) {
-		uid := i * 7 << 8 // one section per key, spread over all nodes
+		uid := i * 7 << 8 // spreads the keys over all nodes
 		q.Uids, q.Counts = append(q.Uids, uid), append(q.Counts, uint32(i+1))
 		q.RequestIds = append(q.RequestIds, []byte{byte(i), 15: 1})
 	}

@@ -208,7 +208,7 @@ func TestRenewedCertificateWithoutNodeAddressIsRefusedAndReported(t *testing.T) 
 	c := startSecure(t, ca)
 	nodes := []string{c.allocs[0].id, c.stores[0].id}
 	for _, id := range nodes {
-		ca.OwnAt(id, "localhost") // overwrites the node's certificate files
+		ca.OwnAt(id, "localhost")
 	}
 	for _, id := range nodes {
 		if p := awaitProblem(t, c, health.CertificateRefused, id); !strings.Contains(p.What, "does not name 127.0.0.1") {

@@ -114,8 +114,8 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// requests has bodies for RPCs that would have side effects if sent empty. CloseSet gets an
-// oversized field, so that the server rejects it.
+// The test sends empty requests, except for the RPCs listed here, where that would have side
+// effects. CloseSet gets an oversized field, so that the server rejects it.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
@@ -140,8 +140,8 @@ func call(ctx context.Context, transport http.RoundTripper, addr, name, token st
 	}
 	defer rep.Body.Close()
 	if rep.Header.Get("Grpc-Status") == "" {
-		// The status arrives in the trailers if there is no message, so read until a message starts
-		// or the body ends.
+		// gRPC may send the status in HTTP trailers, which are available only after reading the
+		// body.
 		if _, err := rep.Body.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {
 			return false, err
 		}
@@ -201,7 +201,7 @@ func (l login) tryCommands(t *testing.T, addr string) {
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
-			rule = access.RaiseRule // the counter already exists, so the rule for advancing applies, not the one for seeding
+			rule = access.RaiseRule // overwriting an existing counter needs permission to advance it
 		}
 		var reply string
 		for args := range 4 {

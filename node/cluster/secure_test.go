@@ -225,7 +225,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 	}
 	for name, secure := range map[string]*tls.Config{"ann": ann, "eve": eve} {
 		r := redisClient(at.Redis, secure)
-		for _, key := range []string{"42", "25600", "51200"} { // includes keys that the other node owns
+		for _, key := range []string{"42", "25600", "51200"} {
 			if err := r.Incr(ctx, key).Err(); (err == nil) != (name == "ann") {
 				t.Errorf("redis, %s: %v", name, err)
 			}

@@ -23,7 +23,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// This helper adds and removes users through an AllocSvr, as seqctl does.
 type users struct {
 	t     *testing.T
 	conn  *rpc.AdminConn
@@ -114,7 +113,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 	eventually(t, "the nodes of every Set know the users", func() bool {
 		for _, m := range c.allocs {
-			if m.node.Guard().Users().Version != 4 { // three users added, one removed
+			if m.node.Guard().Users().Version != 4 { // one version per change: three users added, one removed
 				return false
 			}
 		}
@@ -169,8 +168,8 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 		if rep, err := conn.Restart(access.WithToken(ctx, im), q); err == nil || !strings.Contains(err.Error(), "operate") {
 			t.Errorf("by a user who allocates: %v, %v", rep, err)
 		}
-		// This refusal comes from the target node, which proves that it accepted the forwarded
-		// call.
+		// Only the node to be restarted produces this error, which proves that the forwarded call
+		// reached it.
 		if rep, err := conn.Restart(access.WithToken(ctx, boss), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "shares its process") {
 			t.Errorf("of a node that is no process: %v, %v", rep, err)
 		}
@@ -182,7 +181,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 		} {
 			o.Addr, o.DB, o.MaxRetries = at.Redis, 1, -1
 			r := goredis.NewClient(&o)
-			for i := range 20 { // includes keys that the other node owns
+			for i := range 20 {
 				if err := r.Incr(ctx, fmt.Sprintf("im:%d", i)).Err(); err != nil {
 					t.Errorf("%s: im:%d: %v", name, i, err)
 				}
@@ -339,10 +338,10 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	if rep, err := admin.Restart(ctx, &seqpb.RestartRequest{Node: "a9"}); err != nil || rep.Refusal == nil {
 		t.Fatalf("%v, %v: a node that is not there was restarted", rep, err)
 	}
-	c.allocs[1].running = false // an AllocSvr of the second Set
+	c.allocs[1].running = false
 	c.allocs[1].node.Kill()
 
-	// The "add user" event names no user, because none existed before it.
+	// The "add user" event has no acting user, because it created the first one.
 	want := []seqpb.Event{
 		{Kind: "leader elected", Set: "s1"}, {Kind: "add user", Set: "s1"}, {Kind: "remove store", Set: "s1", User: "boss", Failed: true},
 		{Kind: "restart", Set: "s1", User: "boss", Failed: true}, {Kind: "node lost", Set: "s2"},

@@ -46,7 +46,7 @@ type AllocSvr struct {
 	redisDatabases []string
 	// SpaceSettings is the parsed form of Spaces.
 	SpaceSettings map[string]allocsvr.SpaceConfig
-	// AdminOnRPC is the setting admin_on_rpc; nil for auto.
+	// AdminOnRPC is the parsed admin_on_rpc setting. It is nil if the setting is "auto".
 	AdminOnRPC *bool
 	adminOnRPC string
 }

@@ -29,8 +29,7 @@ type Combined struct {
 	redisAdvertise            string
 	peers                     []string
 	arenaDir, tlsDir          string
-	// storeFlags holds the StoreSvr's settings, including its copies of those shared with the
-	// AllocSvr.
+	// storeFlags holds the StoreSvr's flags, including those that the AllocSvr also declares.
 	storeFlags *pflag.FlagSet
 }
 
@@ -42,7 +41,7 @@ func isDerived(flag string) bool {
 	return slices.Contains(derivedKeys, flag) || strings.HasSuffix(flag, "-listen") || strings.HasSuffix(flag, "-advertise")
 }
 
-// Declare registers the node's own settings and the tuning settings of both tiers as flags.
+// Declare registers the settings of the node, its StoreSvr and its AllocSvr as flags.
 func (c *Combined) Declare(fs *pflag.FlagSet) {
 	allocFlags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	c.storeFlags = pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -87,7 +86,7 @@ func (c *Combined) Locate(k *Keys) error {
 	return errors.Join(c.resolveAddresses(k)...)
 }
 
-// Check validates the keys and completes Store and Alloc.
+// Check validates the settings and fills in the Store and Alloc fields.
 func (c *Combined) Check(k *Keys) error {
 	if err := c.Locate(k); err != nil {
 		return err
@@ -102,7 +101,7 @@ func (c *Combined) Check(k *Keys) error {
 	if err := checkNotDev(s.Data); err != nil {
 		problems = append(problems, k.Problem("data", "%v", err))
 	}
-	// Report a problem only once if both tiers have the setting.
+	// The StoreSvr and the AllocSvr share some settings, so remove duplicate errors.
 	for _, tier := range []error{a.Check(c.allocKeys(k)), s.Check(storeKeys(k)), errors.Join(c.checkInitialAdmin(k))} {
 		var joined interface{ Unwrap() []error }
 		if !errors.As(tier, &joined) {
@@ -146,8 +145,8 @@ func (c *Combined) allocKeys(k *Keys) *Keys {
 
 func storeKeys(k *Keys) *Keys { return k.renamed(map[string]string{"rpc-listen": "store-listen"}) }
 
-// arenaPath includes a hash of the data directory's path, so that unrelated nodes with default
-// names can share a machine.
+// arenaPath returns the path of the shared-memory file. The path includes a hash of the data
+// directory's path, so that two nodes with the same name on one machine get different files.
 func (c *Combined) arenaPath() string {
 	sum := sha256.Sum256([]byte(c.Store.Data))
 	path := region.DefaultPath(c.Alloc.Cluster, fmt.Sprintf("%s-%x", c.Alloc.Node, sum[:4]), "arena")

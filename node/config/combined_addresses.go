@@ -42,8 +42,8 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	if problems = c.resolveHosts(k, host); problems != nil {
 		return problems
 	}
-	// The tiers must know each other's ports before they start, so port 0 is resolved
-	// here. Holding the listeners until the end keeps the chosen ports distinct.
+	// Pick free ports for port 0 now, because both servers need each other's ports to start. Keep
+	// the listeners open until the end, so that no port is picked twice.
 	var reserved []net.Listener
 	defer func() {
 		for _, ln := range reserved {

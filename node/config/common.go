@@ -54,8 +54,8 @@ func (l *Log) Logger() (*zap.Logger, error) {
 type endpoint struct {
 	flag              string // flag prefix: "rpc" declares --rpc-listen and --rpc-advertise
 	listen, advertise *string
-	def, what         string // default and help text of the listen flag
-	optional          bool   // an empty listen address disables the port
+	def, what         string
+	optional          bool // an empty listen address disables the port
 	fixedPort         bool
 }
 

@@ -44,7 +44,7 @@ func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 // Secret marks a setting whose value is never printed and is not accepted on the command line.
 func Secret(fs *pflag.FlagSet, name string) {
 	if err := fs.SetAnnotation(name, secretAnnotation, []string{"true"}); err != nil {
-		panic(err) // programming error: the flag was not declared
+		panic(err)
 	}
 }
 
@@ -61,8 +61,8 @@ func EnvName(flag string) string {
 
 func (k *Keys) given(flag string) bool { return k.source[flag] != "" }
 
-// Load sets each key that has no flag from the environment or, failing that, from the file. file
-// may be "".
+// Load fills in the settings that were not given as flags, from the environment or else from the
+// configuration file. The file name may be empty.
 func (k *Keys) Load(file string, lookupEnv func(string) (string, bool)) error {
 	var problems []error
 	k.fs.VisitAll(func(f *pflag.Flag) {
@@ -98,7 +98,7 @@ func (k *Keys) loadFile(file string) []error {
 	dec := yaml.NewDecoder(bytes.NewReader(b))
 	if err := dec.Decode(&doc); err != nil {
 		if errors.Is(err, io.EOF) {
-			return nil // an empty file sets nothing
+			return nil
 		}
 		return []error{fmt.Errorf("%s: %w%s", file, err, pasteHint(b))}
 	}
@@ -147,8 +147,8 @@ func (k *Keys) loadFile(file string) []error {
 	return problems
 }
 
-// pasteHint describes an artifact of copying from a web page, such as a Markdown fence, which the
-// YAML parser's error does not mention.
+// pasteHint returns a hint to append to a YAML error if the file contains leftovers from copying a
+// web page, such as a Markdown fence.
 func pasteHint(text []byte) string {
 	for i, line := range strings.Split(string(text), "\n") {
 		switch line, _, _ = strings.Cut(line, "#"); {

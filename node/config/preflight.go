@@ -95,7 +95,7 @@ func checkWritable(k *Keys, flag, dir string) error {
 	case err == nil:
 		return errors.Join(f.Close(), os.Remove(f.Name()))
 	case existing != dir && errors.Is(err, fs.ErrPermission):
-		// A package or service manager usually creates the directory.
+		// Only warn, because the package installer or systemd usually creates the directory.
 		k.warn(flag, "%s does not exist and this user cannot create it: create it before the first start", dir)
 		return nil
 	}
@@ -159,7 +159,7 @@ func checkPorts(k *Keys, endpoints []endpoint) error {
 	return errors.Join(checkDistinct(k, listeners)...)
 }
 
-// checkNotDev refuses the directory of seqsvr dev, where a new store would start all counters again at 1.
+// checkNotDev rejects a `seqsvr dev` directory, because a store there would restart counters at 1.
 func checkNotDev(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "cluster.json")); dir != "" && err == nil {
 		return fmt.Errorf("%s belongs to seqsvr dev: choose another directory, and move the counters with seqctl backup and restore", dir)

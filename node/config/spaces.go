@@ -71,7 +71,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	steps, requests = c.Steps, c.Requests // declaring the flags has overwritten both values with the defaults
+	steps, requests = c.Steps, c.Requests // restore the node's values, which the flag declarations reset
 	changed := map[string]bool{}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
@@ -95,8 +95,8 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	}
 	adapts := changed["step_min"] || changed["step_max"] || changed["step_target"]
 	if steps.Policy == policyAuto {
-		// Infer the step policy from the step settings that the space overrides. Without overrides,
-		// the node's settings apply.
+		// Setting "step" implies a fixed reservation size. Setting step_min, step_max or
+		// step_target implies an adaptive one.
 		switch {
 		case changed["step"]:
 			steps.Policy = policyFixed

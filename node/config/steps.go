@@ -22,9 +22,9 @@ type Steps struct {
 }
 
 const (
-	// policyAuto reserves ranges of a fixed size for uids, and of a size that follows the
-	// allocation rate for names. Most names are rarely used conversations, so small ranges keep
-	// their gaps small after a machine loss.
+	// policyAuto reserves a fixed number of values at a time for uid keys, and adapts that number
+	// to the allocation rate for name keys. Most names are rarely used, so they reserve little and
+	// skip few numbers after a machine loss.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"
@@ -41,7 +41,7 @@ func (s *Steps) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&s.Target, "step-target", sections.DefaultTarget, "adaptive: how long one reservation should last")
 }
 
-// Check returns an error, built by problem, for each invalid setting.
+// Check returns an error for each invalid setting. It builds the errors with the given function.
 func (s *Steps) Check(problem ProblemOf) (problems []error) {
 	add := func(bad bool, key, format string, a ...any) {
 		if bad {
@@ -56,7 +56,7 @@ func (s *Steps) Check(problem ProblemOf) (problems []error) {
 	return problems
 }
 
-// Rules returns the effective step policies for uids and for names.
+// Rules returns the effective reservation size policies for uid keys and for name keys.
 func (s *Steps) Rules() (uids, names sections.Steps) {
 	fixed := sections.Fixed(terms.Seq(s.Step))
 	adaptive := sections.Steps{Adaptive: true, Min: terms.Seq(s.Min), Max: terms.Seq(s.Max), Target: s.Target}

@@ -144,8 +144,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	return errors.Join(problems...)
 }
 
-// checkLimits validates the limits of storesvr.Config. If raft_timeout is not set, it first reduces
-// the default to the maximum that lease_ttl allows.
+// checkLimits checks that the numeric settings are in range. If raft_timeout is not set, its
+// default is first capped at the largest value that lease_ttl allows.
 func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 	if k.given("raft-timeout") {
 		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)

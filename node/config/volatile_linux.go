@@ -8,6 +8,6 @@ func inMemory(path string) bool {
 	if unix.Statfs(path, &fs) != nil {
 		return false
 	}
-	magic := uint32(fs.Type) // The field's type depends on the architecture.
+	magic := uint32(fs.Type)
 	return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC
 }

@@ -46,7 +46,7 @@ const (
 	CutoverFailing      Kind = "cutover_failing"
 )
 
-// expiryCritical is the remaining validity below which a certificate is a critical problem.
+// A certificate that expires within expiryCritical is reported as a critical problem.
 const expiryCritical = 24 * time.Hour
 
 type inspection struct {
@@ -219,8 +219,8 @@ func (s *inspection) checkFiles() {
 	}
 }
 
-// checkBackupCoverage reports a problem if a store considers its backup outdated and no store has
-// an up-to-date one.
+// checkBackupCoverage reports a problem if a store has an outdated backup and no store has a
+// current one.
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {

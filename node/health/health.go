@@ -16,7 +16,7 @@ import (
 const (
 	// SilentAfter is how long a store may go without contact before it counts as unreachable.
 	SilentAfter = 2 * time.Second
-	// LagMax is how many entries a store may be behind under load.
+	// LagMax is how many Raft log entries a healthy store may be behind the leader.
 	LagMax = 10_000
 )
 
@@ -50,8 +50,8 @@ func (p Problem) String() string { return fmt.Sprintf("%s. %s (%s)", p.What, p.W
 // Set is a Set's status as reported by its leader or, if it has none, by another store.
 type Set struct {
 	*seqpb.SetStatus
-	// Silent marks the stores, by ID, that the caller could not reach. If it is nil, the leader's
-	// report is used.
+	// Silent is true for the ID of each store that the caller could not reach. If the map is nil,
+	// reachability is taken from the leader's status.
 	Silent map[string]bool
 }
 

@@ -28,9 +28,9 @@ func (s *Set) allocNames() (names []string) {
 	return names
 }
 
-// startCommand returns the command that starts a missing process. program is the binary to use if
-// the tiers run separately. A node that stopped gracefully is not listed as an AllocSvr, so the
-// deployment style is inferred from the other nodes.
+// startCommand returns the shell command that starts a stopped node. The program parameter names
+// the binary for deployments that run StoreSvrs and AllocSvrs separately. The kind of deployment is
+// inferred from the other nodes, because the status omits a stopped AllocSvr.
 func (s *Set) startCommand(program string) string {
 	allocs := s.allocNames()
 	storesNamed := slices.ContainsFunc(s.Stores, func(n *seqpb.StoreStatus) bool { return n.Id != n.Addr })
@@ -45,7 +45,7 @@ func (s *Set) startCommand(program string) string {
 
 func startTier(program string) string { return fmt.Sprintf("%s --config %[1]s.yaml", program) }
 
-// restartCommand returns the command that restarts an AllocSvr. seqsvr run cannot restart in place.
+// restartCommand returns the shell command that restarts an AllocSvr or a combined node.
 func (s *Set) restartCommand(node string) string {
 	if s.combined(node) {
 		return restartNode + " # on " + node + ", or restart its container"

@@ -19,15 +19,15 @@ import (
 // drainTimeout bounds how long a request waits for a drain. The drain continues after the timeout.
 const drainTimeout = 45 * time.Second
 
-// adminRetry is the pause before the stores of a Set without a leader are tried again.
+// adminRetry is the pause between attempts to reach a Set's leader.
 const adminRetry = 100 * time.Millisecond
 
 type nodeRequest struct {
 	Node string `json:"node"`
 }
 
-// admin makes a call at the leader of the named Set, or of this node's Set if set is empty. A call
-// about an AllocSvr that this node's Set does not know is repeated at that AllocSvr's Set.
+// admin sends a call to the leader of the named Set, by default this node's Set. A request to drain
+// an AllocSvr of another Set is retried at that Set's leader.
 func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Attempt) error {
 	f := adminrpc.New(a.cfg.Dialer)
 	defer f.Close()
@@ -170,7 +170,7 @@ func (a *API) rebalance(w http.ResponseWriter, r *http.Request) error {
 type abortRequest struct {
 	// ID is the migration's ID, as shown in the status.
 	ID string `json:"id"`
-	// TargetLost declares the target Set permanently lost.
+	// TargetLost confirms that the migration's destination Set is permanently lost.
 	TargetLost bool `json:"target_lost"`
 }
 

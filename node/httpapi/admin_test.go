@@ -34,7 +34,7 @@ func TestAdminActionsReachASetWithoutRanges(t *testing.T) {
 	post("rebalance", `{"set":"s1","dry_run":true}`, 200, "dry_run:true")
 	post("rebalance", `{"set":"s9"}`, 400, `there is no Set "s9"`)
 	post("drain", `{"node":"nobody"}`, 400, "there is no allocsvr")
-	// With s1 down, only s2 can answer.
+	// Stop the first Set, to prove that the second Set answers the request.
 	c.Store(0).Kill()
 	post("rebalance", `{"set":"s2","dry_run":true}`, 200, "dry_run:true")
 }

@@ -25,7 +25,7 @@ import (
 
 // Config configures an API.
 type Config struct {
-	// Pipeline serves the operations on keys. If it is nil, all of them go through Client.
+	// Pipeline serves the operations on keys. If it is nil, they all go through the SDK client.
 	Pipeline *dispatch.Pipeline
 	// Guard authorizes callers. If it is nil, everything is allowed.
 	Guard *access.Guard
@@ -61,8 +61,8 @@ type API struct {
 const (
 	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// bodyMax limits the size of a request body, and listMax that of a body with a list of keys. At
-	// most listsMax large bodies are read concurrently.
+	// bodyMax limits the size of an ordinary request body. listMax limits a body with a list of
+	// keys. At most listsMax large bodies are read concurrently.
 	bodyMax    = 4 << 10
 	listMax    = 256 << 10
 	listsMax   = 64

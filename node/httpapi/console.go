@@ -21,7 +21,7 @@ const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; sty
 func (a *API) serveConsole() {
 	files, err := fs.Sub(consoleFiles, "console")
 	if err != nil {
-		panic(err) // programming error: the embedded directory has another name
+		panic(err)
 	}
 	page, err := fs.ReadFile(files, "index.html")
 	if err != nil {

@@ -82,7 +82,7 @@ func TestNamedIDGeneratorsAreIndependentAndHonorMinimumValue(t *testing.T) {
 			t.Errorf("%s: %v, want %s", c.body, got, c.want)
 		}
 	}
-	// Use one more name than a node caches, so that the first generator is evicted and recreated.
+	// Use more names than a node caches, so that the first generator is evicted and recreated.
 	first := next("timeslot", `{"name":"0"}`)
 	for i := range 16 {
 		next("timeslot", fmt.Sprintf(`{"name":"%d"}`, i+1))

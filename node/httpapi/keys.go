@@ -48,8 +48,8 @@ type failedKey struct {
 	Error *problem `json:"error"`
 }
 
-// results is the response to a request for several keys, in request order. Failed counts the
-// entries that are errors.
+// This type is the response to a request for several keys. The results are in request order, and
+// the Failed field counts the errors among them.
 type results struct {
 	Results []any `json:"results"`
 	Failed  int   `json:"failed"`

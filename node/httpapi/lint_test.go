@@ -30,7 +30,7 @@ func TestOpenAPIDocumentPassesLinter(t *testing.T) {
 	if out, err := run("npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "@redocly/cli@2.83.0"); err != nil {
 		t.Skipf("the linter is not here, and cannot be fetched: %v %s", err, out)
 	}
-	// The 4xx rule is skipped because the "default" response describes all failures.
+	// Skip the lint rule that requires a 4xx response: the "default" response covers all errors.
 	if out, err := run(filepath.Join(dir, "node_modules/.bin/redocly"), "lint", description, "--max-problems=20", "--skip-rule=operation-4xx-response"); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// An exchange pairs an HTTP request with its request in the dispatch pipeline.
 type exchange struct {
 	*dispatch.Request
 	w     http.ResponseWriter
@@ -24,9 +23,8 @@ type exchange struct {
 	quoted bool
 }
 
-// operation returns a route that runs the handler in the dispatch pipeline, under the access rule
-// for the path. The handler returns the response body, or nil if it has written the response
-// itself.
+// operation wraps a handler in the dispatch pipeline, which enforces the path's access rule. The
+// handler returns the response body, or nil if it has written the response itself.
 func (a *API) operation(method, path string, handle func(*exchange) (any, error)) route {
 	op := dispatch.OperationOf(access.HTTP, method+" "+path)
 	if op == nil {
@@ -67,7 +65,7 @@ func (x *exchange) checkQuery(body any) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)
 		isDefault := name == "space" && have == "" && want == terms.DefaultSpace
-		if want != "" && want != have && !isDefault && name != "key" && name != "keys" { // keys given only in the query are rejected elsewhere
+		if want != "" && want != have && !isDefault && name != "key" && name != "keys" {
 			return badRequest("%s is in the query string: a POST takes it in the JSON body", name)
 		}
 	}
@@ -78,7 +76,8 @@ func (x *exchange) checkQuery(body any) error {
 // match inside a string, where quotes are escaped.
 var sequenceField = regexp.MustCompile(`("(?:first|count|prev|from|to|before|current|last|missing|in_holes|ahead)":)(-?\d+)`)
 
-// encode returns v as one line of JSON. Quoted numbers survive JavaScript, which rounds above 2^53.
+// encode returns v as one line of JSON. It can write sequence numbers as strings, because
+// JavaScript rounds numbers above 2^53.
 func (x *exchange) encode(v any) []byte {
 	b, _ := json.Marshal(v) // cannot fail: responses hold only text and integers
 	if x.quoted {

@@ -29,8 +29,8 @@ func (o *overview) assessHealth(s *answers.Console) {
 	}
 }
 
-// served reports whether every section has an owner with a valid lease. Without a leader no lease
-// is renewed, so the Set counts as served until the last known lease expires.
+// served reports whether every section has an owner with a valid lease. Only a leader reports
+// leases. While there is no leader, the result is true until the last reported lease expires.
 func (o *overview) served(set *answers.ConsoleSet, now time.Time) bool {
 	if set.Said.Leader() == nil {
 		return now.Before(o.leases[set.Name])

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// idText is a request ID in JSON: a string, or an integer that stands for its digits.
+// idText is a request ID in JSON. The string "42" and the integer 42 are the same ID.
 type idText string
 
 var jsonInteger = regexp.MustCompile(`^-?\d+$`)

@@ -120,8 +120,8 @@ func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
 	return rep.Sets[0]
 }
 
-// leads reports whether a status lists the store at addr as the leader. Pass the address of the
-// store that sent the status, because its view of other stores may be stale.
+// leads reports whether the store at addr is the leader according to s. The status must come from
+// that same store, because a store's view of other stores may be stale.
 func leads(s *seqpb.SetStatus, addr string) bool {
 	for _, n := range s.Stores {
 		if n.Addr == addr {
@@ -133,8 +133,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf converts a Set's status. The map holds the addresses of the stores that answered, and is
-// nil if the status came from the leader.
+// setOf converts a Set's status. The map parameter holds the addresses of the stores that answered.
+// It is nil if the status came from the leader.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {
@@ -149,8 +149,8 @@ func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	return answers.ConsoleSetOf(said)
 }
 
-// moves returns the migrations in progress, or none if the directory Set does not answer. That
-// Set's own status reports the outage.
+// moves returns the migrations in progress. It returns none if the Set that tracks migrations is
+// unreachable, because the status reports that outage separately.
 func (a *API) moves(ctx context.Context) []answers.ConsoleMove {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()

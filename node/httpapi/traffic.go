@@ -28,7 +28,7 @@ type trafficCache struct {
 }
 
 func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
-	// The result is shared, so it must not depend on this caller staying connected.
+	// Other requests reuse this result, so keep collecting even if this caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), callTimeout)
 	defer cancel()
 	c, err := a.cfg.Client(ctx)

@@ -14,9 +14,9 @@ import (
 // watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
 const watchWriteTimeout = 10 * time.Second
 
-// watch streams server-sent events: one for each key whose counter has changed, and one of type
-// "problem" for a key that is temporarily unavailable. An idle stream sends a heartbeat every
-// second, as a comment or, on request, as an event, because EventSource hides comments.
+// watch streams a server-sent event whenever a key's counter changes. A temporarily unavailable key
+// produces a "problem" event. An idle stream sends a heartbeat comment every second. Clients can
+// request heartbeat events instead, because the browser's EventSource API hides comments.
 func (a *API) watch(x *exchange) (any, error) {
 	keys, err := x.queryKeys()
 	if err != nil {

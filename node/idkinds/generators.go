@@ -65,7 +65,6 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	if err != nil {
 		return nil, err
 	}
-	// Accept only existing spaces, which bounds the number of generators.
 	if sp, ok := c.Routes().Space(at.space); !ok || sp.Kind != terms.KindName {
 		return nil, fmt.Errorf("%w space %.40q: ID counters need an existing space of names", ids.ErrInvalid, at.space)
 	}
@@ -85,8 +84,8 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	return g, nil
 }
 
-// started returns the running generator with the given key, or nil if there is none, and records
-// the use.
+// started returns the running generator with the given key, or nil if there is none. It marks the
+// generator as recently used.
 func (s *Service) started(at generatorKey) (*Generator, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

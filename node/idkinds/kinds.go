@@ -19,7 +19,7 @@ import (
 // Kind describes how to generate and parse one kind of ID.
 type Kind struct {
 	Name string
-	// Local is true if the IDs need no cluster, in which case Start ignores its counter.
+	// Local is true if the IDs need no cluster. Start then ignores its Counter argument.
 	Local bool
 	// Start creates a generator. Generators with the same name never produce the same ID.
 	Start func(ctx context.Context, c ids.Counter, name string) (*Generator, error)
@@ -40,8 +40,8 @@ type Message struct {
 	above        int64
 }
 
-// Above returns a copy of m that requests IDs greater than the given minimum. Only segment IDs
-// support a minimum, and 0 means none.
+// Above returns a copy of m that requests IDs greater than the given minimum. 0 means no minimum.
+// Only the ID kind "segment" supports a minimum.
 func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	switch {
 	case floor > 0 && k.Name != "segment":

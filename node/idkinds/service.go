@@ -106,9 +106,9 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	return reply, nil
 }
 
-// mayStartAbove checks that the caller may request IDs above the given minimum. Generators use the
-// node's credentials, so the caller's role must be checked here. A caller without permission to
-// advance counters may only set the start of an unused counter.
+// mayStartAbove checks that the caller may request IDs above the given minimum, which advances a
+// counter. The cluster cannot check this, because generators call it with the node's credentials.
+// Without permission to advance counters, a caller may only initialize an unused counter.
 func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
 	if floor == 0 {
 		return nil
@@ -148,8 +148,8 @@ func (s *Service) Parse(_ context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, 
 	return id, nil
 }
 
-// withStatusCode converts err to a status error. An allocation with an unknown result is reported
-// as unavailable, because numbers lost that way were never returned as IDs.
+// withStatusCode converts err to a status error. An allocation with an unknown outcome is reported
+// as "unavailable". A retry is safe, because any numbers that it consumed never became IDs.
 func withStatusCode(err error) error {
 	code := seqpb.Code_CODE_UNAVAILABLE
 	var e *client.Error

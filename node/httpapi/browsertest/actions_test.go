@@ -6,7 +6,7 @@ func TestConsoleRebalancesSections(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "served")
 	p.click(`#sets [data-rebalance="s1"]`)
-	p.sees("#ask", "rebalance") // the dialog shows the equivalent seqctl command
+	p.sees("#ask", "rebalance")
 	p.click("#ask .main")
 	p.sees("#done", "sections")
 	p.sees("#events", ": rebalance")

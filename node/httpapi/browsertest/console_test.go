@@ -29,7 +29,6 @@ var (
 	cluster *dev
 )
 
-// dev is a running `seqsvr dev` process, with its console URL and its address for seqctl.
 type dev struct {
 	process         *exec.Cmd
 	address, server string
@@ -61,7 +60,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
 	if _, err := exec.LookPath("chromium"); err != nil {
-		return m.Run() // without Chromium, every test is skipped
+		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "seqsvr-browser-")
 	if err != nil {
@@ -225,7 +224,7 @@ func TestWriteREADMEPictures(t *testing.T) {
 			picture, err = cdp.CaptureScreenshot().WithFormat(cdp.CaptureScreenshotFormatWebp).WithQuality(80).Do(ctx)
 			return err
 		}))
-		p.sees("#phone1 header", "missing 4") // the notice is still visible, so the screenshot includes it
+		p.sees("#phone1 header", "missing 4")
 		if err := os.WriteFile("../../../docs/try-"+scheme+".webp", picture, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -236,10 +235,10 @@ func TestConsoleDrainsAndUndrainsNode(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees("#verdict", "Every key is served")
 	p.click(`[data-alloc="a2"] button`)
-	p.sees("#ask", "drain a2") // the dialog shows the equivalent seqctl command
+	p.sees("#ask", "drain a2")
 	p.click("#ask .main")
 	p.sees("#done", "no number lost")
-	p.sees("#answer", " ms") // the drain made a store request, so a latency is shown
+	p.sees("#answer", " ms")
 	p.sees(`[data-alloc="a2"]`, "drained")
 	p.click(`[data-alloc="a2"] button`)
 	p.click("#ask .main")
@@ -250,8 +249,8 @@ func TestConsoleDrainsAndUndrainsNode(t *testing.T) {
 	p.sees("#events", ": undrain a2")
 }
 
-// withLog returns a script that replaces the cluster's event log with the given events, each
-// [minutes ago, event, about].
+// withLog returns a script that replaces the event log shown in the console. Each given event is an
+// array: [minutes ago, event type, subject].
 func withLog(events string) string {
 	return `{
 		const ask = fetch, log = ` + events + `.map(([ago, event, about], i) => ({number: i + 1, time: new Date(Date.now() - ago * 6e4), event, about, set: "s1"}));

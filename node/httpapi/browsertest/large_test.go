@@ -10,8 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// large is a script that fakes the status of 1000 nodes in 100 Sets, with values that change every
-// second.
+// This script fakes the status of 1000 nodes in 100 Sets, with values that change every second.
 const large = `{
 	const ask = fetch;
 	let t = 0;

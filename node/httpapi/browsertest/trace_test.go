@@ -20,7 +20,7 @@ type step struct {
 	Took      float64 `json:"dur"`
 }
 
-// traced runs do under a browser trace, and returns the CPU cost of the page that do loads.
+// traced records a browser trace while the callback loads a page, and returns the page's CPU cost.
 func (p page) traced(do func()) (l renderCost) {
 	p.Helper()
 	var steps []step

@@ -34,7 +34,7 @@ const (
 	waitTimeout = 30 * time.Second
 )
 
-// place is the location of a key's owner, relative to the node that clients call.
+// This type says where a key's owner runs, relative to the node that clients call.
 type place string
 
 const (
@@ -45,7 +45,7 @@ const (
 
 var places = []place{local, otherNode, otherSet}
 
-// user is a caller. Its name is empty if it does not log in.
+// This type describes a test caller. The name is empty for a caller that does not log in.
 type user struct {
 	name          string
 	role          access.Role
@@ -161,7 +161,7 @@ func (f *fixture) addUser(t *testing.T, u user, rate uint32) {
 	f.awaitNodes(t, "user "+u.name, func(a *node.Alloc) bool { return a.Guard().Login(access.Caller{}, u.token()).User() == u.name })
 }
 
-// keys returns n unused keys with one owner, and that owner's address.
+// keys returns n unused keys that all have the same owner, and that owner's address.
 func (f *fixture) keys(t *testing.T, space string, want place, n int) (keys []string, owner string) {
 	t.Helper()
 	for len(keys) < n {

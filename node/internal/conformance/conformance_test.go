@@ -83,8 +83,8 @@ func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
 	}
 }
 
-// seed advances each key to its own value, counting up from the given one. This leaves a gap below
-// each value.
+// seed gives the keys consecutive counter values, starting at the given value. The skipped numbers
+// below each value are recorded as a gap.
 func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (values []uint64) {
 	t.Helper()
 	var targets []client.Target
@@ -111,7 +111,7 @@ func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values [
 		want = outcome{ok, values, max(1, op.costPerKey*uint64(len(c.keys)))}
 	}
 	if want.code != ok && op.name == "advance" && p.name == "redis" && c.user.role == access.Allocate && inScope {
-		want.cost = uint64(len(c.keys)) // SET is charged before the server finds that the key exists and denies it
+		want.cost = uint64(len(c.keys)) // a denied Redis SET still counts against the quota
 	}
 	f.expect(t, p, c, want)
 	for i, key := range c.keys {
@@ -121,7 +121,6 @@ func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values [
 	}
 }
 
-// each runs a subtest for every operation over every protocol that offers it.
 func each(t *testing.T, test func(*testing.T, protocol, operation)) {
 	for _, op := range operations {
 		for _, p := range protocols {
@@ -178,7 +177,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 func (f *fixture) testMixedBatch(t *testing.T) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		if p.name == "frames" {
-			return // clients of the frames protocol split batches by owner themselves
+			return // the binary protocol's clients send each owner its own batch
 		}
 		var keys []string
 		for _, at := range slices.Repeat(places, 2) {
@@ -189,8 +188,8 @@ func (f *fixture) testMixedBatch(t *testing.T) {
 	})
 }
 
-// testRequestIDsAndGaps sends the same allocation request, which follows a gap, over HTTP, gRPC and
-// the frames protocol.
+// testRequestIDsAndGaps repeats one allocation request over HTTP, gRPC and the binary protocol. The
+// allocated number comes right after a gap.
 func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
 	conn, err := rpc.Dialer{Token: admin.token}.Seq(f.Endpoints().RPC)
 	must(t, err)
@@ -288,7 +287,7 @@ func (f *fixture) testCutover(t *testing.T) {
 	}
 	for _, at := range places {
 		keys, owner := f.keys(t, "uid", at, 1)
-		keys[0] = "0" + keys[0] // another spelling of the same uid
+		keys[0] = "0" + keys[0] // a leading zero still means the same uid
 		each(t, func(t *testing.T, p protocol, op operation) {
 			want := outcome{code: invalid, cost: max(1, op.costPerKey)}
 			if op.name == "advance" {

@@ -27,15 +27,13 @@ type call struct {
 	user      user
 	op, space string
 	keys      []string
-	// how many numbers to allocate, or the value to advance to
-	arg uint64
-	// address of the keys' owner, which clients of the frames protocol call directly
-	owner string
+	arg       uint64
+	owner     string
 }
 
-// A protocol makes calls over one wire protocol. A call returns one number per key: the end of the
-// last gap for "gaps", the count of numbers above 0 for "diff", and otherwise the counter after the
-// call. Errors that do not come from the server count as unknown_result.
+// A protocol is a test client for one wire protocol. Each call returns one number per key, normally
+// the counter's value after the call. The "gaps" operation returns the end of the last gap instead,
+// and "diff" returns the count of numbers above 0. Client-side errors count as unknown_result.
 type protocol struct {
 	name string
 	do   func(context.Context, *fixture, call) ([]uint64, error)

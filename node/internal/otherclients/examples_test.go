@@ -34,8 +34,8 @@ func examples(t *testing.T) map[string][]string {
 	}
 }
 
-// example is a pair of processes of one example client, which allocate on and watch the same
-// conversation.
+// This type runs an example client twice: one process allocates on a key, and the other watches
+// that key.
 type example struct {
 	t                  *testing.T
 	name               string

@@ -20,8 +20,7 @@ type tally struct {
 	t      *testing.T
 	mu     sync.Mutex
 	issued map[string]string
-	// the keys that each client has incremented during the current wait
-	keys map[string]map[string]int
+	keys   map[string]map[string]int
 }
 
 const rooms = 6
@@ -41,7 +40,8 @@ func (y *tally) add(line string) {
 	y.keys[name][key]++
 }
 
-// await waits until each client has incremented every key twice more, since one reply may predate a fault.
+// await waits until each client has incremented every key two more times. One increment is not
+// enough, because its reply may have been sent before the node failed.
 func (y *tally) await(when string, names []string) {
 	y.t.Helper()
 	y.mu.Lock()

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// settleTime lets every node finish an interval before it is shown.
+// settleTime delays showing a sampling interval, so that all nodes have recorded their sample.
 const settleTime = 500 * time.Millisecond
 
 // Point is the traffic of all nodes in one interval.
@@ -21,7 +21,7 @@ type Point struct {
 	P99MS float64 `json:"p99_ms,omitempty"`
 }
 
-// Merge sums the samples of any number of nodes over the Window before now, oldest first.
+// Merge adds up all nodes' samples per interval. It returns the last Window, oldest point first.
 func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 	sums := map[int64]counts{}
 	for _, s := range samples {

@@ -34,7 +34,7 @@ type Recorder struct {
 	samples []*seqpb.TrafficSample
 }
 
-// Record samples the cumulative counters that snapshot returns until Close.
+// Record starts a Recorder that periodically samples the given function's cumulative counters.
 func Record(snapshot func() []dispatch.Series) *Recorder {
 	ctx, stop := context.WithCancel(context.Background())
 	r := &Recorder{stop: stop}
