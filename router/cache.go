@@ -21,8 +21,8 @@ func (e *CacheError) Error() string {
 
 func (e *CacheError) Unwrap() error { return e.Err }
 
-// Load reads a table saved by Save. A missing file is os.ErrNotExist; one that
-// is torn, corrupt, foreign or of another format is a *CacheError.
+// Load reads a table written by Save. It returns os.ErrNotExist if the file is missing, and a
+// *CacheError if the file is truncated, corrupt or in another format.
 func Load(path string) (*Table, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -17,7 +17,7 @@ const (
 	cacheFormat   = 2
 	cacheHeader   = len(cacheMagic) + 2 + 4
 	cacheChecksum = 4
-	// CacheBytesMax bounds a cache file, so that a foreign file is not read whole.
+	// CacheBytesMax limits a cache file's size, so that a large unrelated file is never loaded.
 	CacheBytesMax = 64 << 20
 )
 

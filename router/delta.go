@@ -10,8 +10,8 @@ type Delta struct {
 	Cluster    string
 	ClusterID  string
 	MapVersion uint64
-	// If Spaces is not empty, the Delta contains the whole Set map at MapVersion, and Sets lists
-	// every Set with its ranges. If Spaces is empty, the Delta leaves the map unchanged.
+	// Spaces is non-empty only if the Delta carries the complete map from key ranges to Sets. The
+	// Sets field then lists every Set with its ranges.
 	Spaces []terms.Space
 	Sets   []SetDelta
 }
@@ -22,17 +22,16 @@ type SetDelta struct {
 	// Ranges lists the ranges that the Set owns. It is present only if the Delta contains the Set
 	// map.
 	Ranges []sets.Range
-	// Version is the version of the Set's routes. It is 0 if the Delta does not include the Set's
-	// owners; all following fields except Stores are then zero.
+	// Version is the version of the Set's routes. 0 means that the Delta omits the Set's section
+	// owners. All following fields except Stores are then zero.
 	Version uint64
-	// Since is the version that the changes are relative to. If it is 0, the Changes field lists
-	// every section in order; otherwise it lists at least the sections that changed after that
-	// version.
+	// Since is the base version of the update. The Changes field includes every section that
+	// changed after it. If it is 0, that field lists all sections in order.
 	Since uint64
-	// SectionCount is the Set's total number of sections, regardless of how many Changes lists.
+	// SectionCount is the Set's total number of sections, including unchanged ones.
 	SectionCount uint32
 	Changes      []Change
-	// Nodes, Stores and Restores are always complete, never incremental.
+	// The Nodes, Stores and Restores fields hold complete values, not changes.
 	Nodes    []Node
 	Stores   []string
 	Restores Restores
@@ -66,20 +65,17 @@ func (t *Table) Whole() Delta {
 	return d
 }
 
-// Since returns the changes that a table with the known versions lacks. It returns false if there
-// are none.
+// Since returns the changes made after the given versions. It returns false if there are none.
 func (t *Table) Since(known Versions) (Delta, bool) {
 	return t.since(known.Map, func(s *SetRoutes) (uint64, bool) { return known.Sets[s.Name], true })
 }
 
-// SinceOf is like Since for a caller that reported the version of only one Set. The result covers
-// the Set map and that Set's owners, but not the owners of other Sets.
+// SinceOf returns the changes made after the given versions to the Set map and to one Set's routes.
+// It omits the routes of other Sets.
 func (t *Table) SinceOf(set string, mapVersion, setVersion uint64) (Delta, bool) {
 	return t.since(mapVersion, func(s *SetRoutes) (uint64, bool) { return setVersion, s.Name == set })
 }
 
-// This is the shared implementation of the Since and SinceOf methods. It omits the owners of each
-// Set for which the callback returns false.
 func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64, wanted bool)) (Delta, bool) {
 	d := Delta{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version}
 	withMap := mapVersion < t.Map.Version
@@ -104,7 +100,6 @@ func (t *Table) since(mapVersion uint64, known func(*SetRoutes) (version uint64,
 	return d, withMap || len(d.Sets) > 0
 }
 
-// since returns the Set's changes after the given version. For version 0 it returns all sections.
 func (r *SetRoutes) since(version uint64) SetDelta {
 	d := SetDelta{
 		Name: r.Name, Version: r.Version, SectionCount: uint32(len(r.Sections)),

@@ -6,7 +6,7 @@ import "fmt"
 //
 // Deprecated: Only Hub.Publish returns it.
 type BackwardsError struct {
-	// Set is empty if the Set map is older.
+	// Set names the Set whose routes are outdated. It is empty if the Set map itself is outdated.
 	Set       string
 	Held, Got uint64
 }

@@ -22,13 +22,13 @@ func (e *ForeignError) Error() string {
 		e.GotCluster, e.GotClusterID, e.Cluster, e.ClusterID)
 }
 
-// GapError reports that a route update builds on a newer version than the table has. The caller
-// should request the whole table.
+// GapError reports that a route update cannot be applied because the table has missed an earlier
+// update. The caller should request the whole table.
 type GapError struct {
 	// Set is empty if the missing update concerns the Set map.
 	Set  string
 	Held uint64
-	// Since is the version that the message builds on.
+	// Since is the base version that the rejected update requires.
 	Since uint64
 }
 
@@ -48,7 +48,7 @@ func (e *ConflictError) Error() string {
 	return "conflicting routes: " + e.Reason + ": fetch the whole table and replace the held one"
 }
 
-// NeedsWhole reports whether fetching the whole table resolves an error returned by Merge.
+// NeedsWhole reports whether an error from Merge can be fixed by fetching the whole table.
 func NeedsWhole(err error) bool {
 	var gap *GapError
 	return errors.As(err, &gap)

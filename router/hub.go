@@ -21,7 +21,7 @@ type Hub struct {
 
 type publication struct {
 	table *Table
-	// superseded is closed when another table is published or the hub is closed.
+	// This channel is closed when a newer table is published or the hub is closed.
 	superseded chan struct{}
 }
 
@@ -78,7 +78,7 @@ func (h *Hub) publish(t *Table) {
 	close(last.superseded)
 }
 
-// Wait returns the newest table as soon as it differs from seen. A typical watcher loop is:
+// Wait blocks until the hub holds a table other than the given one, and returns it. Typical use:
 //
 //	for t := hub.Load(); err == nil; t, err = hub.Wait(ctx, t) { … }
 func (h *Hub) Wait(ctx context.Context, seen *Table) (*Table, error) {

@@ -11,8 +11,8 @@ type Route struct {
 	Set     string
 	Section terms.Section
 	Epoch   terms.Epoch
-	// Owner is the zero Node while no session owns the section, or when the
-	// table does not know the Set's owners (Version 0).
+	// Owner is the zero Node if the section is unassigned, or if the table has no routes for the
+	// Set yet.
 	Owner Node
 	// Version is the version of the Set's routes in the table.
 	Version uint64

@@ -50,7 +50,6 @@ func (t *Table) Merge(d Delta) (*Table, error) {
 	return New(d.Cluster, d.ClusterID, spaces, m, parts...)
 }
 
-// mergeMap compares the table's Set map with the delta's, and returns the newer map and its spaces.
 func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	if len(d.Spaces) == 0 {
 		if d.MapVersion > t.Map.Version || !t.Known() {
@@ -87,7 +86,6 @@ func (t *Table) mergeMap(d Delta) (sets.Map, []terms.Space, error) {
 	return t.Map, t.Spaces, nil
 }
 
-// merge returns the receiver unchanged if the delta has nothing newer.
 func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	if d.Version <= r.Version {
 		return r, nil
@@ -122,8 +120,9 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// withStores returns the routes with the store addresses from d, which must come with the newest
-// Set map. Routes that already include owners keep their addresses, which came from the Set itself.
+// withStores updates a Set's store addresses from a delta that carries the newest Set map. It
+// changes nothing once the Set has sent its own routes, because the addresses in those take
+// precedence.
 func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r

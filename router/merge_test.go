@@ -96,7 +96,7 @@ func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
-		near, far := subscriber{&Table{}}, subscriber{&Table{}} // the second subscriber also receives deltas from the first
+		near, far := subscriber{&Table{}}, subscriber{&Table{}}
 		var sentNear, sentFar []Delta
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			switch rapid.SampledFrom([]string{"step", "step", "near", "far", "far from truth", "deliver near", "deliver far"}).Draw(t, "do") {
@@ -272,8 +272,8 @@ func TestDeltaFromMergedTableIncludesMergedChanges(t *testing.T) {
 	}
 }
 
-// A client that knows a Set only from the Set map takes the Set's store addresses from the map.
-// Addresses that came from the Set itself are not overwritten by the map.
+// A client takes a Set's store addresses from the Set map until it has received routes from that
+// Set. After that, the map does not overwrite them.
 func TestSetMapProvidesStoreAddressesOfUnknownSets(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{

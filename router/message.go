@@ -30,7 +30,7 @@ func (d Delta) Message() *seqpb.RouteTable {
 // the named Set. It returns nil if the caller is up to date.
 func (t *Table) Behind(set string, mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if s := t.Set(set); mapVersion >= t.Map.Version && (s == nil || setVersion >= s.Version) {
-		return nil // fast path that avoids scanning the sections
+		return nil
 	}
 	d, news := t.SinceOf(set, mapVersion, setVersion)
 	if !news {

@@ -30,29 +30,29 @@ type Section struct {
 	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is a version no older than the last change of Owner or Epoch, and no newer than the
-	// Set's Version. A reader at version v therefore needs only the sections with Changed > v. It
+	// Changed is the Set version at which Owner or Epoch last changed. It may overestimate, up to
+	// the Set's current version. A reader at version v needs only the sections with Changed > v. It
 	// is 0 only if the section was never assigned.
 	Changed uint64
 }
 
-// SetRoutes is one Set's part of a table.
+// SetRoutes holds the routes of one Set: its nodes and the owner of each section.
 type SetRoutes struct {
 	Name string
-	// Version is 0 when only the Set's ranges are known, not its owners.
+	// Version is 0 if the table knows the Set's key ranges but not yet its section owners.
 	Version uint64
 	// Sections is indexed by section number. It is empty only if Version is 0.
 	Sections []Section
 	// Nodes are sorted by session, and include every section's owner.
 	Nodes []Node
-	// Stores are the client addresses of the Set's StoreSvrs. If the Set's owners are unknown,
-	// these addresses come with the Set map, and the owners can be fetched from them.
+	// Stores are the client addresses of the Set's StoreSvrs. A client that has no routes for the
+	// Set yet can fetch them from these addresses.
 	Stores []string
-	// Restores is zero if the Set was never restored.
+	// Restores lists the Set's restores from backup. It is zero if there were none.
 	Restores Restores
 }
 
-// Restores describes a Set's recent restores.
+// Restores describes when a Set was recently restored from a backup.
 type Restores struct {
 	// TimesMS lists the times of the restores in Unix milliseconds, in ascending order.
 	TimesMS []int64
@@ -75,8 +75,8 @@ type Table struct {
 	entrySet []int
 }
 
-// New builds a table from the given parts and retains them. A Set that is in the map but has no
-// part is added with unknown owners.
+// New builds a route table, and retains its arguments. A Set that is in the map but has no
+// SetRoutes argument gets empty routes.
 func New(cluster, clusterID string, spaces []terms.Space, m sets.Map, parts ...*SetRoutes) (*Table, error) {
 	t := &Table{Cluster: cluster, ClusterID: clusterID, Spaces: spaces, Map: m}
 	if clusterID == "" {
@@ -175,7 +175,7 @@ func (r *SetRoutes) Node(s terms.SessionID) *Node {
 	return &r.Nodes[i]
 }
 
-// Set finds a Set's part by name; nil if the map does not have it.
+// Set returns the routes of the named Set, or nil if there is no such Set.
 func (t *Table) Set(name string) *SetRoutes {
 	i, ok := slices.BinarySearch(t.Map.Sets, name)
 	if !ok {
@@ -194,5 +194,5 @@ func (t *Table) Space(name string) (terms.Space, bool) {
 	return terms.Space{}, false
 }
 
-// Known reports whether the table has a Set map.
+// Known reports whether the table has been populated with a map from key ranges to Sets.
 func (t *Table) Known() bool { return t.Map.Version > 0 }
