@@ -15,8 +15,8 @@ const cliIntro = "# Command-line reference\n\n" +
 	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
 	"Global flags are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
 
-// cliPage builds the binaries into dir and collects their help: their command
-// trees are in main packages, which cannot be imported.
+// cliPage builds the binaries into dir and runs them to collect their help texts. Their commands
+// are defined in main packages, which cannot be imported.
 func cliPage(ctx context.Context, dir string) (string, error) {
 	binaries := []string{"seqctl", "seqsvr", "seqbench", "seqchaos"}
 	if err := cluster.BuildPrograms(ctx, dir, binaries...); err != nil {
@@ -35,7 +35,7 @@ func cliPage(ctx context.Context, dir string) (string, error) {
 func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []string) error {
 	title := strings.Join(command, " ")
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, command[0]), slices.Concat(command[1:], []string{"--help"})...)
-	cmd.Env = []string{} // SEQ_SERVER and others would change the defaults shown
+	cmd.Env = []string{} // variables such as SEQ_SERVER would change the printed defaults
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s --help: %w: %s", title, err, out)

@@ -56,7 +56,6 @@ func run(ctx context.Context, check bool) error {
 	)
 }
 
-// update writes a page or, in check mode, only compares it with the existing file.
 func update(path, text string, check bool) error {
 	text = notice + text
 	if !check {

@@ -29,7 +29,6 @@ func defaults() params {
 	return params{seed: 1, conversations: 2000, messages: 60_000, skew: 1.05, groups: 0.3, retried: 0.05, day: 24 * time.Hour}
 }
 
-// generate builds a trace. It is deterministic for given params.
 func generate(p params) *testdata.Trace {
 	rng := rand.New(rand.NewPCG(p.seed, 0))
 	t := &testdata.Trace{Seed: p.seed, Conversations: conversations(p, rng)}
@@ -117,7 +116,6 @@ func sortByTime(s []testdata.Send) {
 	slices.SortStableFunc(s, func(a, b testdata.Send) int { return cmp.Compare(a.At, b.At) })
 }
 
-// This function numbers the messages in time order.
 func number(t *testdata.Trace) {
 	sortByTime(t.Sends)
 	for i := range t.Sends {
