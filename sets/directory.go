@@ -13,8 +13,8 @@ import (
 // slice is modified in place, so a shallow copy (Clone) is a snapshot.
 type Directory struct {
 	Published
-	// Moves lists, in ascending order of ID, all running migrations and the newest EndedMax ended
-	// ones.
+	// Moves lists all running migrations and the most recently ended ones (at most EndedMax),
+	// sorted by ID.
 	Moves []Move
 	// LastMove is the most recently assigned MoveID.
 	LastMove MoveID
@@ -157,7 +157,7 @@ func (d *Directory) PlanMove(from, to string, ranges []Range, spaces []terms.Spa
 	return ranges, d.checkMoveLimits()
 }
 
-// checkRange verifies that r lies within its space, is owned by the Set named from, and overlaps no
+// checkRange verifies that r lies within its space, belongs to the source Set, and overlaps no
 // running migration.
 func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error {
 	if r.Lo > r.Last {
@@ -203,7 +203,7 @@ func (d *Directory) checkMoveLimits() error {
 	return nil
 }
 
-// EndedThrough returns the highest MoveID such that this migration and all earlier ones have ended.
+// EndedThrough returns the highest ID up to which all migrations have ended.
 func (d *Directory) EndedThrough() MoveID {
 	for i := range d.Moves {
 		if m := &d.Moves[i]; !m.Over() {
@@ -239,7 +239,7 @@ func (d *Directory) index(id MoveID) int {
 	return i
 }
 
-// put replaces one migration, and drops the oldest ended migrations in excess of EndedMax.
+// put stores an updated migration, and trims the history to the last EndedMax ended migrations.
 func (d *Directory) put(m Move) {
 	moves := slices.Clone(d.Moves)
 	moves[d.index(m.ID)] = m

@@ -5,7 +5,7 @@ import "math/bits"
 // frozenBuckets is the number of histogram buckets, which span 64 µs to 50 s.
 const frozenBuckets = 40
 
-// Frozen is a histogram of how long the chunks of a migration were frozen.
+// Frozen is a histogram of how long a migration paused allocation on each chunk of keys.
 type Frozen struct {
 	MaxUS uint32
 	// Counts has two buckets per doubling of the duration, starting at 64 µs. The last bucket also
@@ -13,16 +13,15 @@ type Frozen struct {
 	Counts [frozenBuckets]uint32
 }
 
-// observe records the freeze duration of one chunk, in microseconds.
 func (f *Frozen) observe(us uint32) {
 	f.MaxUS = max(f.MaxUS, us)
 	f.Counts[frozenBucket(us)]++
 }
 
-// MaxMS returns the longest freeze in milliseconds.
+// MaxMS returns the longest allocation pause in milliseconds.
 func (f *Frozen) MaxMS() float64 { return float64(f.MaxUS) / 1000 }
 
-// P99MS estimates the 99th percentile of the freeze durations in milliseconds. The estimate is at
+// P99MS estimates the 99th percentile of the allocation pauses in milliseconds. The estimate is at
 // least the true value and at most 1.5 times the true value.
 func (f *Frozen) P99MS() float64 {
 	total := uint64(0)

@@ -34,8 +34,7 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 	next.Entries = append(next.Entries, Entry{Range: r, Set: to})
 	next.sort()
 	next.merge()
-	// The result must cover the same positions as the old map, so this rejects a range that extends
-	// beyond its space.
+	// Validating against the old map's spaces rejects a range that extends beyond its space.
 	if err := next.Validate(m.spaces()); err != nil {
 		return Map{}, err
 	}

@@ -61,8 +61,8 @@ func (m *Map) sort() {
 	slices.SortFunc(m.Entries, func(a, b Entry) int { return a.compare(b.Range) })
 }
 
-// uncovered returns, as unassigned entries, the ranges of the spaces that the sorted entries do not
-// cover. Reporting overlaps and out-of-range entries is left to Validate.
+// uncovered returns an unassigned entry for each range that the given entries leave out. The
+// entries must be sorted. It does not check for overlapping or out-of-range entries.
 func uncovered(sorted []Entry, spaces []terms.Space) []Entry {
 	var out []Entry
 	for _, s := range spaces {

@@ -21,8 +21,7 @@ type MoveState uint8
 
 const (
 	MoveRunning MoveState = 1
-	// MoveAborting means that no further chunk is opened. The migration ends when the current chunk
-	// has ended.
+	// MoveAborting means that an abort was requested. The migration ends after its current chunk.
 	MoveAborting MoveState = 2
 	// MoveDone means that all ranges have been migrated.
 	MoveDone MoveState = 3
@@ -35,8 +34,7 @@ const (
 type PartState uint8
 
 const (
-	// PartNone means that no chunk is in progress. The previous chunk, if any, has ended on both
-	// Sets.
+	// PartNone means that no migration chunk is in progress on the source or the target Set.
 	PartNone PartState = 0
 	PartOpen PartState = 1
 	// PartCommitted means that the map assigns the chunk's range to the target Set. A commit cannot
@@ -47,18 +45,17 @@ const (
 	PartAborted PartState = 3
 )
 
-// Verdict is the directory's commit or abort decision for one chunk.
+// Verdict is the decision to commit or abort one migration chunk, as recorded in the directory.
 type Verdict uint8
 
 const (
-	// VerdictOpen means that the directory knows of no decision yet. The caller must wait.
+	// VerdictOpen means that the chunk is neither committed nor aborted yet. The caller must wait.
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver means that the chunk has ended and the directory no longer records whether it was
-	// committed. A Set that still waits for the decision can treat it as an abort: only an
-	// abandoned target Set can miss a decision, and a target is never abandoned with a committed
-	// chunk in progress.
+	// VerdictOver means that the migration chunk has ended and its outcome is no longer recorded. A
+	// Set that is still waiting for the outcome can assume an abort, because a committed chunk ends
+	// only after both Sets have acknowledged the commit.
 	VerdictOver Verdict = 3
 )
 
@@ -66,8 +63,8 @@ const (
 const (
 	// RunningMax is the maximum number of concurrent migrations.
 	RunningMax = 16
-	// SpanMax limits how far the newest MoveID may be ahead of the oldest running migration. It
-	// bounds what the Sets must remember about ended migrations.
+	// SpanMax limits the difference between the IDs of the newest migration and the oldest running
+	// one. This bounds the number of ended migrations that each Set must remember.
 	SpanMax = 64
 	// EndedMax is how many ended migrations the directory remembers.
 	EndedMax = 64
@@ -77,14 +74,14 @@ const (
 	ReasonBytesMax = 512
 )
 
-// Limits and defaults for migration chunks. More keys per chunk make each freeze longer, and fewer
-// keys increase the migration's overhead.
+// Limits and defaults for migration chunks. Larger chunks pause allocation for longer, and smaller
+// chunks add overhead.
 const (
 	PartKeysMin     = 1
 	PartKeysMax     = 1 << 17
 	PartKeysDefault = 4 << 10
-	// The source Set pauses allocation on a chunk while it migrates. It resumes automatically if
-	// the chunk has not been sealed (made final for transfer) within the freeze timeout.
+	// The freeze timeout limits how long a migration pauses allocation on a chunk of keys. If the
+	// source Set has not finalized the chunk for transfer by then, it resumes allocating.
 	FreezeTimeoutMin     = 50 * time.Millisecond
 	FreezeTimeoutDefault = 3 * time.Second
 )
@@ -93,7 +90,7 @@ const (
 type Move struct {
 	ID       MoveID
 	From, To string
-	// Ranges are the ranges to migrate, in normal form.
+	// Ranges are the ranges to migrate, sorted and merged.
 	Ranges []Range
 	State  MoveState
 	Reason string
@@ -102,16 +99,16 @@ type Move struct {
 	// are len(Ranges) and 0.
 	At   int
 	Next terms.Position
-	// Part is the number of the most recently opened chunk. While that chunk is in progress,
-	// PartRange begins at the first position that has not been migrated.
+	// Part is the number of the latest chunk. PartRange and PartState describe that chunk. A chunk
+	// in progress begins at the first position that has not been migrated.
 	Part      Part
 	PartRange Range
 	PartState PartState
-	// Parts, Keys and Checksum describe the committed chunks. Checksum is the sum of their digests.
+	// Parts counts the committed chunks, Keys counts their keys, and Checksum sums their checksums.
 	Parts    uint32
 	Keys     uint64
 	Checksum uint64
-	// Frozen records how long the chunks were frozen.
+	// Frozen records how long allocation was paused for each chunk.
 	Frozen Frozen
 	// StartedMS and EndedMS come from the leaders' clocks and are used only for display.
 	StartedMS, EndedMS int64
@@ -130,7 +127,7 @@ func (m *Move) Left() []Range {
 	return left
 }
 
-// Moved returns the ranges that have been migrated, in normal form.
+// Moved returns the ranges that have been migrated, sorted and merged.
 func (m *Move) Moved() []Range {
 	moved := append([]Range{}, m.Ranges[:m.At]...)
 	if m.At < len(m.Ranges) && m.Next > m.Ranges[m.At].Lo {

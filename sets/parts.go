@@ -9,8 +9,8 @@ package sets
 // else. EndPart may be called only after both Sets have acknowledged the decision, so at most one
 // chunk of a migration is in progress on any Set.
 
-// OpenPart opens the next chunk. The range r must begin where the last committed chunk ended, and p
-// must be one more than the number of the last chunk opened.
+// OpenPart starts the next chunk of a migration. The range r must begin where the last committed
+// chunk ended. The chunk number p must be the previous chunk's number plus one.
 func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	m, err := d.runningMove(id)
 	if err != nil {
@@ -35,9 +35,9 @@ func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	return nil
 }
 
-// CommitPart assigns the chunk's range to the target Set in the map. It is the only irreversible
-// step. The caller must have verified that the source has sealed the chunk and that the checksums
-// of both Sets match.
+// CommitPart irreversibly assigns a migration chunk's key range to the target Set. The caller must
+// first verify that the source Set has finalized the chunk, and that both Sets report the same
+// checksum.
 func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenUS uint32) error {
 	m, err := d.moveWithChunk(id, p)
 	if err != nil {
@@ -83,8 +83,8 @@ func (d *Directory) AbortPart(id MoveID, p Part, reason string) error {
 	return nil
 }
 
-// EndPart closes a committed or aborted chunk after both Sets have acknowledged the decision.
-// Closing the last chunk ends the migration.
+// EndPart finishes a migration chunk after the source and target Sets have acknowledged its commit
+// or abort. Finishing the last chunk ends the migration.
 func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 	if m, ok := d.Move(id); ok && m.Part == p && m.PartState == PartNone && p != 0 {
 		return nil
@@ -114,8 +114,8 @@ func (d *Directory) EndPart(id MoveID, p Part, nowMS int64) error {
 	return nil
 }
 
-// AbortMove ends a migration early. Committed chunks stay with the target Set, and an open chunk is
-// aborted.
+// AbortMove ends a migration early. Committed chunks stay with the target Set. An uncommitted chunk
+// is aborted.
 func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	m, err := d.runningMove(id)
 	if err != nil {
@@ -135,9 +135,9 @@ func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	return nil
 }
 
-// Verdict returns the commit or abort decision for a chunk. The directory remembers an abort only
-// until the next chunk is opened or the migration's record is dropped. After that, the result is
-// VerdictOver.
+// Verdict reports whether a migration chunk was committed or aborted. It returns VerdictOver once
+// the outcome is no longer recorded. An abort stays recorded until the next chunk starts or the
+// migration is dropped from the history.
 func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	m, listed := d.Move(id)
 	switch {

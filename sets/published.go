@@ -25,7 +25,7 @@ const (
 type SetInfo struct {
 	Name string
 	// Stores are the RPC addresses of the Set's StoreSvrs, as given by the operator. The list may
-	// be empty for the directory Set, because a reader of the directory has already reached that
+	// be empty for the Set that hosts the directory, because readers are already connected to that
 	// Set.
 	Stores []string
 }
@@ -34,13 +34,13 @@ type SetInfo struct {
 // Map.Version increases whenever any of its fields changes.
 type Published struct {
 	Map Map
-	// Home is the name of the directory Set. It is empty in the zero Published of a node that has
-	// not received a map.
+	// Home is the name of the Set that hosts the directory. It is empty until a map has been
+	// received.
 	Home string
 	// Sets is sorted by name and lists the same Sets as Map.Sets.
 	Sets []SetInfo
-	// Spaces lists all spaces of the cluster. It is nil until a space is added or is switched
-	// between exact and ordinary. New spaces are appended, and none is ever removed.
+	// Spaces lists all spaces of the cluster. It stays nil until an operator adds a space or turns
+	// a space's exact mode on or off. New spaces are appended, and none is ever removed.
 	Spaces []terms.Space
 }
 
@@ -85,8 +85,7 @@ func (p *Published) Validate() error {
 		if s.Name != p.Map.Sets[i] {
 			return refuse("set map: the map and the set list name different sets")
 		}
-		// The directory Set keeps the name it was bootstrapped with, even if checkName would reject
-		// that name.
+		// Accept any name for the cluster's first Set, because its name was fixed at bootstrap.
 		if err := checkName(s.Name); err != nil && s.Name != p.Home {
 			return err
 		}

@@ -19,7 +19,6 @@ func refuse(format string, args ...any) error { return &refusal{format, args} }
 
 func (e *refusal) Error() string { return e.text(nil) }
 
-// text formats the error, using space names instead of IDs in ranges and entries.
 func (e *refusal) text(spaces []terms.Space) string {
 	args := slices.Clone(e.args)
 	for i, a := range args {

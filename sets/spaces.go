@@ -28,8 +28,8 @@ func CheckSpaces(spaces []terms.Space) error {
 	return nil
 }
 
-// AddSpace adds a space to the cluster, given the list of existing spaces. The directory Set owns
-// the new space until it is migrated. The ID in s is ignored.
+// AddSpace adds a space to the cluster, given the list of existing spaces. The new space's keys
+// initially belong to the Set that hosts the directory. The ID in s is ignored.
 func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	if err := checkNameOf("space", s.Name); err != nil {
 		return err
@@ -59,8 +59,8 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	return d.publish(next)
 }
 
-// SetExact switches the named space between exact and ordinary. It does nothing if the space is
-// already of that kind.
+// SetExact turns exact mode on or off for the named space. It does nothing if the mode is
+// unchanged.
 func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.Space) error {
 	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
 	if i < 0 {
