@@ -73,14 +73,13 @@ type alloc struct {
 	routes    *seqpb.RouteTable
 	refusal   *seqpb.Refusal
 	goodbye   bool
-	lostKeys  []*seqpb.KeyRef // keys that a previous owner held
+	lostKeys  []*seqpb.KeyRef // keys that a crashed owner had reserved, as reported by the leader
 	acked     uint64
 	sent      uint64
-	// This maps each held key to its last issued number, which is sent to the store when the key is
-	// released.
+	// holds maps each reserved key to its last issued number.
 	holds          map[terms.Key]terms.Seq
 	quiet          bool // suppresses heartbeats
-	keep           bool // ignores revocations and freezes
+	keep           bool // ignores requests to give up sections or key ranges
 	releasedChunks map[[2]uint64]bool
 	done           chan struct{}
 }
@@ -121,14 +120,14 @@ func (g *group) owners(nodes ...string) (all []*alloc) {
 		}
 		return true
 	})
-	time.Sleep(5 * time.Second) // wait out a new leader's grace period
+	time.Sleep(5 * time.Second) // wait until a new leader starts to enforce lease expiry
 	return all
 }
 
 func (a *alloc) open(h *seqpb.Hello) {
 	n := a.lead()
 	if h.ResumeSession != 0 && h.Pass == nil {
-		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node) // a real AllocSvr keeps this session credential in shared memory
+		h.Pass = n.passOf(terms.SessionID(h.ResumeSession), h.Node)
 	}
 	a.pipe = dialSession(n)
 	a.pipe.up <- &seqpb.SessionUp{Hello: h}
@@ -241,7 +240,7 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// This method simulates issuing all numbers of k up to the given one.
+// This method pretends that the fake AllocSvr has issued key k's numbers up to the given one.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// catchUpTimeout limits how long a store waits to catch up with the leader before it writes a
-	// backup.
 	catchUpTimeout = 2 * time.Second
 	catchUpPoll    = 20 * time.Millisecond
 )

@@ -13,10 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// bootstrapCommands returns the first commands of a new Set. The first Set of a cluster creates the
-// directory and owns all ranges. Any other Set waits for the directory and copies the cluster's
-// settings from it. Such a Set owns nothing, unless it is bootstrapped closed to replace a lost
-// Set.
+// bootstrapCommands returns the first commands of a new Set. A cluster's first Set creates the
+// directory and owns all key ranges. A later Set copies the cluster's settings from the directory.
+// It starts without key ranges, unless it replaces a lost Set.
 func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.Command, error) {
 	cfg := &n.cfg
 	g := state.Genesis{Cluster: cfg.Cluster, ClusterID: cfg.ClusterID, Set: cfg.Set, Founding: uuid.NewString(), Key: uuid.NewString(), Sections: cfg.Sections, Spaces: cfg.Spaces}
@@ -47,8 +46,8 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 			return nil, err
 		}
 		if closed {
-			// This Set replaces a lost one, so it takes the ranges that the directory assigns to
-			// its name.
+			// This Set replaces a lost one of the same name, so it takes over that Set's key
+			// ranges.
 			g.Ranges = sets.Normal(p.Map.Owned(cfg.Set))
 		}
 		todo = append(todo, g)

@@ -9,8 +9,8 @@ import (
 )
 
 func TestSetBootstrapsClosedIfAnyStoreRequestsIt(t *testing.T) {
-	// Election timeouts are random, so repeat the bootstrap until a store without FoundClosed
-	// becomes the leader.
+	// Elections are random, so repeat until the leader is a store that lacks the FoundClosed
+	// option.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
 			n := g.leader()

@@ -36,8 +36,8 @@ func TestRestartedStoreCatchesUpQuickly(t *testing.T) {
 	})
 }
 
-// A partitioned leader keeps entries that no other store has. Installing a snapshot must delete
-// them, or the store would replicate them if it became the leader again.
+// A partitioned leader has uncommitted entries. Installing a snapshot must delete them. Otherwise
+// the store would replicate them if it became the leader again.
 func TestInstalledSnapshotDiscardsUncommittedEntries(t *testing.T) {
 	tune := func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 20 }
 	simulate(t, 3, tune, func(t *testing.T, g *group) {
@@ -101,7 +101,6 @@ func TestDeposedLeaderWithLongerLogCatchesUpFromSnapshot(t *testing.T) {
 	})
 }
 
-// This type records the last InstallSnapshot request and its data.
 type installs struct {
 	mu   sync.Mutex
 	req  *raft.InstallSnapshotRequest
@@ -169,8 +168,8 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		if after := now(); after != before {
 			t.Errorf("%+v became %+v", before, after)
 		}
-		// Raft's applied index can be briefly ahead of the state machine's, so accept either in the
-		// error.
+		// The error may name either Raft's applied index or the state machine's, which can lag
+		// briefly.
 		says := func(has uint64) bool {
 			return strings.Contains(err.Error(), (&guard.StaleSnapshotError{Snapshot: req.LastLogIndex, Has: has}).Error())
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Names whose hashes collide at one position migrate to another Set and back in a single chunk,
-// however small the chunk size is. Each name continues from its own counter.
+// Named keys with the same hash must migrate between Sets together, even if that exceeds the chunk
+// size. Each key must keep its own counter.
 func TestCollidingNamesMigrateTogetherAndKeepCounters(t *testing.T) {
 	tune := func(c *Config) { c.PartKeys = 2 }
 	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, tune, func(t *testing.T, w *multiSet) {

@@ -56,40 +56,38 @@ type Config struct {
 	// the data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll asserts that the Peers field lists every member that the Set has ever had, so the
-	// Set can be bootstrapped without delay. It is meant for clusters with fixed membership.
+	// PeersAreAll promises that the Set has never had members other than those in the Peers field.
+	// The Set can then be bootstrapped without delay. It is meant for fixed clusters.
 	PeersAreAll bool
-	// Directory lists the RPC addresses of the directory Set's StoreSvrs. It is empty on the
-	// directory Set itself. Any other Set's first leader fetches the cluster's name, ID and spaces
-	// from there, and the Set owns nothing until a range is migrated to it.
+	// Directory lists the store addresses of the directory Set, which maps key ranges to Sets. A
+	// new Set fetches the cluster's name, ID and spaces from there, and owns no keys until some are
+	// migrated to it. The field is empty on the directory Set itself.
 	Directory []string
-	// FreezeTimeout is how long a migration chunk may stay frozen without being sealed. After that
-	// the source Set serves the chunk again.
+	// FreezeTimeout is how long a migration may pause a chunk of keys while it waits for their
+	// owners to release them. After that the source Set serves the keys again.
 	FreezeTimeout time.Duration
 	// PartKeys is the approximate number of keys per migration chunk.
 	PartKeys int
-	// Sections and Spaces are the values with which the first leader bootstraps the Set.
+	// Sections is the number of sections of a new Set, and Spaces lists its key spaces.
 	Sections uint32
 	Spaces   []terms.Space
-	// LeaseTTL is the lease duration of a Set that this node bootstraps. Afterwards the replicated
-	// value applies.
+	// LeaseTTL is the initial lease duration. It is used only when this node bootstraps the Set.
 	LeaseTTL time.Duration
 	// RaftTimeout is how long a follower waits without hearing from the leader before it starts an
 	// election. It must not exceed lease.RaftTimeoutMax(LeaseTTL), and the default never does.
 	RaftTimeout time.Duration
-	// A snapshot is taken after SnapshotThreshold entries, which is checked about every
-	// SnapshotInterval. TrailingLogs entries are retained for followers that lag only slightly.
+	// SnapshotThreshold is the number of log entries between snapshots, checked about every
+	// SnapshotInterval. TrailingLogs is how many entries the log keeps after a snapshot.
 	//
-	// TrailingLogs should be at least the number of entries that can be in flight to a follower
-	// (two requests of raftnode.MaxAppendEntries). A follower whose responses were lost can be that
-	// far ahead of what the leader knows. If the follower has compacted those entries, the leader
-	// searches ever further back for a common entry that the follower no longer has, and the
-	// follower is stuck until the leader takes a snapshot.
+	// TrailingLogs should be at least twice raftnode.MaxAppendEntries, the most that can be in
+	// flight to a follower. If the follower's responses are lost, the leader resends those entries.
+	// A follower that has already compacted them cannot match them against its log, and is stuck
+	// until the leader takes a snapshot.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
 	Clock                           clock.Clock
 	Logger                          *zap.Logger
-	// Guard is kept up to date with the user list that this store has applied. It may be nil.
+	// Guard authenticates requests. The node keeps its user list up to date. It may be nil.
 	Guard *access.Guard
 	// DialAdmin connects to another store's Admin service. If it is nil, status reports only this
 	// node's own view.
@@ -103,8 +101,8 @@ type Config struct {
 	DialSets func(addr string) (moves.Conn, error)
 	// Placement tunes the balancing of sections. Zero fields take their defaults.
 	Placement placement.Limits
-	// FoundClosed bootstraps the Set closed: it serves nothing until a backup is restored or it is
-	// reopened.
+	// FoundClosed makes a new Set start out of service, until an operator restores a backup or
+	// reopens it.
 	FoundClosed bool
 	// InitialAdmin names an administrator that is created without a token at bootstrap. If it is
 	// empty, none is created.
@@ -117,7 +115,7 @@ type Config struct {
 	// StateFile limits how much state may be waiting to be flushed. Zero fields take their
 	// defaults.
 	StateFile disk.Options
-	// Bugs is for fault-injection tests.
+	// Bugs enables deliberate bugs, to check that the tests detect them.
 	Bugs state.Bugs
 	// atStep is a test hook. If set, it is called before each step of a migration that this node
 	// coordinates.

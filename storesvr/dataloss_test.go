@@ -222,7 +222,7 @@ func TestStaleReplicaCannotElectLeader(t *testing.T) {
 					time.Sleep(2 * time.Second)
 				}
 				g.kill(stale)
-				newWriter(t, first).extend(0, 10, 100) // the stale store misses these entries
+				newWriter(t, first).extend(0, 10, 100) // one follower is down and misses these entries
 				g.kill(old)
 				g.kill(first.cfg.ID)
 				if g.disks[old] = copied; c.wiped {

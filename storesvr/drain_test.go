@@ -64,7 +64,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 func TestRevocationIncludesNextOwner(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
-		a.setKeep(true) // keep the revocation pending
+		a.setKeep(true) // the owner ignores the request to give up sections
 		b := g.attach(hello("a2"))
 		revoked := func() *seqpb.Directive {
 			a.mu.Lock()

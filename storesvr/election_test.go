@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// lossyWire is a Raft transport that drops the AppendEntries requests for which loses returns true.
+// lossyWire is a Raft transport that drops the AppendEntries requests selected by a callback.
 type lossyWire struct {
 	*raft.InmemTransport
 	loses *atomic.Pointer[func(raft.ServerID, *raft.AppendEntriesRequest) bool]
@@ -33,9 +33,8 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A store loses its disk and then receives only the start of a long log. It has entries of the
-// leader's term, but lacks later ones that it had acknowledged. This store and a store that was
-// partitioned must not elect each other.
+// A store loses its disk and gets back only the start of the log. It thus lacks entries that it had
+// acknowledged. It must not elect a leader together with another store that also lacks them.
 func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
@@ -60,8 +59,8 @@ func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 					}
 					w.extend(uint64(i), uint64(i+1), 100)
 				}
-				// The stale store lacks the end of the log. Reconnect it so that the leader keeps
-				// its quorum, but drop all entries sent to it.
+				// Reconnect the lagging store so that the leader keeps its quorum, but drop all
+				// entries sent to it.
 				loss := func(to raft.ServerID, q *raft.AppendEntriesRequest) bool {
 					if to == raft.ServerID(stale) {
 						return len(q.Entries) > 0
@@ -112,8 +111,8 @@ func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 	})
 }
 
-// A store normally may vote only after it has caught up with a leader. The first leader has never
-// done so, but must still vote in the next election.
+// A new store may vote only after it has caught up with a leader. The first leader is exempt,
+// because it had no leader to catch up with.
 func TestTheFirstLeaderVotesForTheNextOne(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
@@ -150,7 +149,7 @@ func TestLeadershipTransferRetriesDeadConnections(t *testing.T) {
 		lead := g.leader()
 		time.Sleep(time.Second)
 		_, term := lead.Leading()
-		dead.Store(3) // the size of the connection pool per peer
+		dead.Store(3)
 		lead.transferLeadership(t.Context())
 		if now := lead.group.Raft().State(); now == raft.Leader || lead.group.Raft().CurrentTerm() == term {
 			t.Fatalf("it is %v still, in term %d", now, lead.group.Raft().CurrentTerm())

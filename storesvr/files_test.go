@@ -189,8 +189,8 @@ func (w *writer) extend(from, to uint64, step uint64) {
 	}
 }
 
-// sameState waits until n has caught up with the leader, then compares the meta state and the given
-// number of keys.
+// sameState waits until node n has caught up with the leader, then compares their metadata and
+// keys.
 func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	t.Helper()
 	// The leader may commit further entries at any time, such as a lease expiry, so compare both

@@ -13,26 +13,26 @@ import (
 
 const (
 	growthPoll = 250 * time.Millisecond
-	// growthUnrecorded is how far the measured counter growth may exceed the replicated value. The
-	// excess is forgotten if all stores restart.
+	// growthUnrecorded is how much the counters may grow before the leader saves the growth total
+	// in the Raft log. Unsaved growth is forgotten if all stores restart.
 	growthUnrecorded = growth.BaseMargin / 20
 )
 
-// recordGrowth runs on the leader and keeps Meta.Recovery up to date.
+// recordGrowth runs on the leader and periodically saves how much the counters have grown.
 func (n *Node) recordGrowth(ctx context.Context, _ *zap.Logger) {
 	for notify.Pause(ctx, growthPoll) {
 		n.flushGrowth(ctx)
 	}
 }
 
-// flushGrowth records the measured counter growth in the replicated state if an update is due. It
-// ignores failures, because every replica measures growth and the next leader records it.
+// flushGrowth saves the counter growth statistics in the Raft log if an update is due. Failures are
+// ignored, because the next leader has the same statistics and will save them.
 func (n *Node) flushGrowth(ctx context.Context) {
 	now := time.Now()
 	note, due := state.NoteRecovery{Growth: n.group.Growth(), NowMS: now.UnixMilli()}, false
 	_ = n.group.Read(func(st *state.State) {
-		// Record a higher peak rate promptly, because a backup made from a stopped store's
-		// directory has only the recorded peak.
+		// Save a higher peak allocation rate promptly. A backup of a stopped store can include only
+		// the saved value.
 		faster := note.Growth.PeakAt(now) > st.Recovery.Growth.PeakAt(now)*5/4
 		due = st.ClusterVersion() >= state.RecoveryVersion &&
 			(faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)

@@ -45,8 +45,7 @@ type group struct {
 	wires map[string]*wire
 	disks map[string]durable.Storage
 	// nodes that are partitioned from all others
-	cut map[string]bool
-	// allocs are the attached fake AllocSvrs. Their sessions are closed before the nodes stop.
+	cut    map[string]bool
 	allocs []*alloc
 }
 
@@ -62,7 +61,7 @@ func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.I
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, nodes, tune)
 		g.wrap = wrap
-		// Raft leaves goroutines behind that end with their timers.
+		// Give Raft's leftover goroutines time to exit.
 		defer time.Sleep(30 * time.Second)
 		defer g.stop()
 		g.startAll()
@@ -142,8 +141,6 @@ func (g *group) start(id string) *Node {
 	return n
 }
 
-// connect connects the transports of all nodes that are not partitioned, and disconnects the
-// others.
 func (g *group) connect() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

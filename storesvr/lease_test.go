@@ -46,7 +46,7 @@ func TestOwnerKeepsSectionsAcrossLeaderChanges(t *testing.T) {
 			old := g.leader()
 			g.kill(old.cfg.ID)
 			<-a.done
-			// The AllocSvr reconnects late, but within its lease and the new leader's grace period.
+			// The AllocSvr reconnects late, but before its lease expires.
 			time.Sleep(testTTL / 2)
 			h := hello("a1")
 			h.ResumeSession, h.ResumeIncarnation, h.ClusterId = a.welcome.Session, a.welcome.Incarnation, a.welcome.ClusterId
@@ -169,8 +169,8 @@ func TestChangingLeaseTTLKeepsSectionOwners(t *testing.T) {
 	})
 }
 
-// An AllocSvr that has not learned of the shorter lease may serve until its longer lease ends, so
-// no leader may reassign its sections before then.
+// After the lease duration is shortened, a partitioned AllocSvr may still serve under its old,
+// longer lease. Its sections must not be reassigned until that lease ends.
 func TestShorteningLeaseTTLHonorsOutstandingLeases(t *testing.T) {
 	const long = 10 * time.Second
 	for _, bug := range []bool{false, true} {

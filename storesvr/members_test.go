@@ -139,8 +139,8 @@ func TestInterruptedRemoveStoreCanBeRetried(t *testing.T) {
 		if err := lead.group.Raft().RemoveServer(raft.ServerID(id), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
-		// This is the state that a leader leaves if it fails halfway through a removal. A retry
-		// must finish the removal.
+		// The store is now half removed, as if the leader had crashed. A retry must finish the
+		// removal.
 		rep, err := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: id})
 		if err != nil || rep.Refusal != nil || len(rep.Members) != 2 {
 			t.Fatalf("%v %v", rep, err)
@@ -232,7 +232,7 @@ func TestAddedStoreCatchesUpAndVotes(t *testing.T) {
 	})
 }
 
-// The other stores still remember the generation token of the removed store that had the same name.
+// The peers must not mistake the new store for a stale copy of the removed one.
 func TestStoreReaddedUnderSameNameVotesImmediately(t *testing.T) {
 	testenv.Slow(t)
 	simulate(t, 3, nil, func(t *testing.T, g *group) {

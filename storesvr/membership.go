@@ -6,8 +6,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Membership reports whether this node is in the Raft configuration that it knows,
-// and whether its vote counts.
+// Membership reports whether this node is listed in its own copy of the Raft configuration, and
+// whether it may vote.
 func (n *Node) Membership() (listed, votes bool) {
 	for _, m := range n.group.Members() {
 		if m.ID == n.cfg.ID {
@@ -22,12 +22,11 @@ type Standing struct {
 	// BootstrapID is empty on a directory without data.
 	BootstrapID string
 	Term        uint64
-	// AlwaysAlone is true if the store has data, is its Set's only member, and has never seen
-	// another store.
+	// AlwaysAlone is true if the store has data and has always been its Set's only member.
 	AlwaysAlone bool
 }
 
-// Standing returns the store's current standing.
+// Standing returns what this store's data directory records about its membership.
 func (n *Node) Standing() Standing {
 	id := n.st.Identity.Identity()
 	return Standing{
@@ -36,8 +35,8 @@ func (n *Node) Standing() Standing {
 	}
 }
 
-// HasGeneration reports whether this store has a member's latest data. The argument is that
-// member's generation token, an ID that distinguishes its current data from older copies.
+// HasGeneration reports whether this store's data directory is the one that a member last ran with,
+// and not an older copy. The argument is the version token that peers last saw from that member.
 func (n *Node) HasGeneration(token string) bool { return n.group.HasGeneration(token) }
 
 // updateRaftAddress runs on the leader and updates its own Raft address in the configuration if it

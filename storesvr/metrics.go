@@ -15,7 +15,6 @@ import (
 // flusher is implemented by a Backend that writes changes to disk asynchronously.
 type flusher interface {
 	Dirty() int
-	// Flushes returns the number of flushes and their total duration.
 	Flushes() (n uint64, took time.Duration)
 }
 

@@ -19,21 +19,20 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// multiSet is a simulated cluster of several Sets. Set s1 keeps the directory.
+// multiSet is a simulated cluster of several Sets. Set s1 holds the map from key ranges to Sets.
 type multiSet struct {
 	t  *testing.T
 	mu sync.Mutex
 	of map[string]*group
 	// Sets that are partitioned from the other Sets
 	down map[string]bool
-	// partState, if set, can modify or drop the PartState replies between Sets.
+	// partState, if set, can modify or drop the migration status replies between Sets.
 	partState func(*seqpb.PartStateReply) error
 	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
 	// it off.
 	needsOwners bool
-	// atStep, if set, serves as every node's Config.atStep hook.
-	atStep func(step string)
-	tune   func(*Config)
+	atStep      func(step string)
+	tune        func(*Config)
 }
 
 func setNodeAddr(set, id string) string { return set + "-" + rpcAddr(id) }
@@ -127,7 +126,7 @@ type setConn struct {
 	from, addr string
 }
 
-// callSet calls the node that currently listens at r's address, unless either Set is down.
+// callSet calls a store of another Set, and fails if either Set is partitioned.
 func callSet[R any](r setConn, call func(*moves.Service) (*R, error)) (*R, error) {
 	r.w.mu.Lock()
 	down := r.w.down[r.from]
@@ -240,8 +239,8 @@ func (w *multiSet) ownedBy(k terms.Key, set string) {
 	}
 }
 
-// requireSplit checks that Set s2 owns the given number of leading test keys, and that Set s1 owns
-// the rest.
+// requireSplit checks that the first test keys have migrated to Set s2 and the rest are still in
+// s1.
 func (w *multiSet) requireSplit(moved, all uint64) {
 	w.t.Helper()
 	for i := range all {

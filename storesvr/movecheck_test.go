@@ -19,7 +19,7 @@ func TestMigrationRejectsOutdatedOrFullTarget(t *testing.T) {
 		if follower == leader {
 			follower = nodeID(1)
 		}
-		const room = 60 * 256 // the preflight check assumes 256 bytes per key
+		const room = 60 * 256 // the free-space check before a migration assumes 256 bytes per key
 		older, full := func(r *seqpb.PartStateReply) { r.Version-- }, func(r *seqpb.PartStateReply) { r.FreeBytes = room - 1 }
 		for name, tt := range map[string]struct {
 			store  string
@@ -51,7 +51,7 @@ func TestMigrationRejectsOutdatedOrFullTarget(t *testing.T) {
 		if rep := w.tryMove(true); rep.GetMove().GetKeysTotal() != 60 {
 			t.Errorf("what just fits: %v", rep)
 		}
-		// An unreachable store counts as down, which is acceptable as long as the Set has a quorum.
+		// One unreachable store is tolerated, because the target Set still has a quorum.
 		w.onPartState(func(r *seqpb.PartStateReply) error {
 			if r.Store == follower {
 				return errors.New("no way there")

@@ -128,8 +128,9 @@ func TestSealedChunkWaitsForDirectoryDecision(t *testing.T) {
 	})
 }
 
-// A sealed chunk cannot unfreeze on its own. If the target stays unreachable for longer than the
-// freeze timeout, the directory aborts the chunk, and the source resumes serving it.
+// Once a migration chunk is ready to commit, the source Set may not resume serving it unilaterally.
+// If the target stays unreachable, the coordinator must abort the chunk so that the source can
+// resume.
 func TestSealedChunkIsAbortedWhenTargetStaysUnreachable(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
@@ -227,13 +228,12 @@ func TestInvalidMigrationsAreRejectedWithReason(t *testing.T) {
 		if err != nil || len(list.Sets) != 3 || list.Sets[0].Health != "ok" || list.Sets[1].Health != "no allocsvr" || list.Sets[2].Health != "unreachable" {
 			t.Errorf("%v %v", list, err)
 		}
-		// A dry run only reports what would be migrated.
 		dry, err := n.admin.SetMove(t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{uids(0, 199)}, DryRun: true})
 		if err != nil || dry.Refusal != nil || dry.Move.KeysTotal != 20 || dry.Move.Parts != 2 {
 			t.Errorf("%v %v", dry, err)
 		}
-		// A second, overlapping migration is requested from s2, which redirects the caller to the
-		// directory Set.
+		// Request an overlapping migration from Set s2, which redirects the caller to the directory
+		// Set.
 		a.setKeep(true)
 		w.move("s1", "s2", uids(0, 199))
 		asked := 0

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A reopened Set may have lost the records of some keys. Such keys must start above the restore
-// margin in the target Set too, whether or not the migrated range contains any records.
+// After data loss, keys without a record start above a safety margin, because they may have been
+// used. That must remain true after their range migrates to another Set.
 func TestMigrationPreservesRestoreMarginForUnusedKeys(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()

@@ -29,11 +29,10 @@ const (
 
 // Node is a running StoreSvr.
 type Node struct {
-	cfg   Config
-	st    durable.Storage
-	log   *zap.Logger
-	group *raftnode.Group
-	// This signal fires when the replicated metadata, leadership or readiness may have changed.
+	cfg       Config
+	st        durable.Storage
+	log       *zap.Logger
+	group     *raftnode.Group
 	changed   *notify.Signal
 	leader    *leader.Leader
 	moves     *moves.Service
@@ -56,7 +55,7 @@ type Node struct {
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	sections, spaces := cfg.Sections, cfg.Spaces
 	if len(cfg.Directory) > 0 {
-		spaces = nil // the directory Set defines the spaces
+		spaces = nil // a later Set gets its key spaces from the directory Set
 	}
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -134,10 +133,10 @@ func (n *Node) Failed() <-chan error { return n.failed }
 // Leader returns the component that implements the node's Store and Seq services.
 func (n *Node) Leader() *leader.Leader { return n.leader }
 
-// Moves is the node's Sets service.
+// Moves returns the service that migrates key ranges between Sets.
 func (n *Node) Moves() *moves.Service { return n.moves }
 
-// Admin is the node's Admin and SetAdmin service.
+// Admin returns the service that handles operator requests.
 func (n *Node) Admin() *admin.Service { return n.admin }
 
 // Stop transfers leadership, shuts the components down in order, flushes the state and closes the
@@ -162,8 +161,8 @@ func (n *Node) Kill() {
 }
 
 // stop shuts the node down. A leader first transfers leadership, so that clients need not wait for
-// an election. If the transfer fails, the node must leave Raft before it waits for its streams,
-// because that wait can be longer than a lease.
+// an election. The node leaves Raft before it waits for its streams to end. Otherwise, after a
+// failed transfer, it would block an election for longer than a lease.
 func (n *Node) stop(ctx context.Context, orderly bool) error {
 	if orderly {
 		n.flushGrowth(ctx)

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// Lease renewals and linearizable reads depend on Verify, so it must count only voters.
+// Lease renewals and linearizable reads rely on the leadership check, so it must count only voters.
 func TestNonvoterDoesNotConfirmLeadership(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		lead := g.leader()

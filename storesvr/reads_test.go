@@ -39,7 +39,6 @@ func TestReadReturnsCommittedValuesWithoutReserving(t *testing.T) {
 	})
 }
 
-// observedKeys is a Backend that invokes a callback on every lookup.
 type observedKeys struct {
 	durable.Backend
 	got func()
@@ -59,8 +58,8 @@ func waitsToApply() bool {
 
 var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\(`)
 
-// Each lookup may read from disk, and no entry is applied and no lease is renewed while the read
-// lock is held.
+// The read lock blocks applying entries and renewing leases, and each lookup under it may read from
+// disk.
 func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 	testenv.Slow(t)
 	const atOnce = 64 // keys that the leader reads per acquisition of the lock

@@ -50,8 +50,7 @@ func TestSessionResumesAfterLostWelcomeMessages(t *testing.T) {
 		}
 		eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 		a.crash()
-		// The session's fifth process has sent a heartbeat, so a process that resumes from the
-		// first one's state has stale shared memory.
+		// The session has moved on since this Hello was built, so resuming with it again must fail.
 		b := g.attach(h)
 		if b.welcome.GetResumed() || b.welcome.GetNotResumed() == "" || b.welcome.Session == 1 {
 			t.Fatalf("a stale arena was resumed: %+v %+v", b.welcome, b.refusal)
@@ -150,8 +149,8 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 		if !a.goodbye {
 			t.Fatalf("no goodbye: %v", a.refusal)
 		}
-		// The other AllocSvr learns of its new sections on a separate stream, possibly after the
-		// Goodbye has arrived.
+		// The other AllocSvr has its own stream, so it may learn of its new sections slightly
+		// later.
 		eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
 		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
 			t.Fatalf("%+v", r)

@@ -61,7 +61,7 @@ func TestAbandonedTargetDiscardsChunkWhenItReturns(t *testing.T) {
 		if moved == 0 || moved >= 60 {
 			t.Fatalf("%d keys have moved", moved)
 		}
-		// The source keeps serving all keys that were not committed, and no other Set owns them.
+		// The source Set still owns all keys whose migration was not committed.
 		w.requireSplit(moved, 60)
 		n := w.of["s2"].leader()
 		if in := metaOf(t, n).In[1]; in == nil || in.Phase != state.InImporting {
@@ -91,7 +91,7 @@ func TestAbandonedTargetDiscardsChunkOfForgottenMigration(t *testing.T) {
 			t.Fatal(rep)
 		}
 		moved := w.status(id).Keys
-		// Run enough further migrations that the directory drops the aborted one.
+		// Run more migrations, until the aborted one drops out of the migration history.
 		for i := range sets.EndedMax {
 			way := [][2]string{{"s1", "s3"}, {"s3", "s1"}}[i%2]
 			w.await(w.move(way[0], way[1], uids(1000, 1099)), time.Minute, "done")

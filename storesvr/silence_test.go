@@ -83,8 +83,8 @@ func TestFailoverUsesUnresponsiveNodeAsLastResort(t *testing.T) {
 	})
 }
 
-// A machine that reboots sends a new Hello long before its old lease expires, which shows that the
-// old session is dead.
+// A handover's target counts as unresponsive if its heartbeats are overdue, or if a new process
+// connects under its name, as after a reboot.
 func TestHandoverIsRetargetedWhenTargetIsUnresponsive(t *testing.T) {
 	for name, silences := range map[string]func(*testing.T, *group, *alloc){
 		"overdue": func(_ *testing.T, _ *group, b *alloc) { b.setQuiet(true) },
@@ -99,7 +99,7 @@ func TestHandoverIsRetargetedWhenTargetIsUnresponsive(t *testing.T) {
 			simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 				all := g.owners("a1", "a2", "a3")
 				a, b := all[0], all[1]
-				a.setKeep(true) // ignore revocations, so that the section handovers stay pending
+				a.setKeep(true) // the owner keeps its sections, so the handovers stay pending
 				setDraining(t, g, "a1", true)
 				heads := func() (to map[string]bool) {
 					to = map[string]bool{}

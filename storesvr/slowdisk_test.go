@@ -24,8 +24,8 @@ func (d slowDisk) StoreLogs(l []*raft.Log) error {
 	return d.LogStore.StoreLogs(l)
 }
 
-// A leader whose disk takes 2 s per write would acknowledge no heartbeat for longer than the lease.
-// Another store must take over well before the lease expires.
+// A leader whose disk takes 2 s per write cannot renew leases in time. Another store must take over
+// well before they expire.
 func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// resumeHello returns the Hello of a process that resumes this session from an up-to-date arena.
+// resumeHello returns the handshake message with which a restarted AllocSvr resumes this session.
 func (a *alloc) resumeHello() *seqpb.Hello {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -82,7 +82,7 @@ func TestSetClosesWhenAllocSvrIsAheadOfStores(t *testing.T) {
 				if err != nil || !strings.Contains(rep.Sets[0].Closed, "old copy") {
 					t.Errorf("status: %+v %v", rep, err)
 				}
-				// An AllocSvr that reconnects learns why the Set is closed.
+				// An AllocSvr that reconnects learns why the Set is out of service.
 				d := g.attach(hello("a2"))
 				eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
 				eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })

@@ -13,8 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
-// heldEntries is a transport that blocks requests with log entries while held is set. Heartbeats
-// still pass.
+// heldEntries is a transport that can block requests with log entries while heartbeats still pass.
 type heldEntries struct {
 	*raft.InmemTransport
 	held    *atomic.Bool
@@ -43,8 +42,8 @@ func TestTransferOnFollowerReturnsNotLeader(t *testing.T) {
 	})
 }
 
-// A leaked goroutine fails the test, because the synctest bubble cannot end. The leak depends on
-// scheduling and would occur in about half of the runs, so the scenario is repeated.
+// synctest fails the test if a goroutine leaks. A leak would show in only about half of the runs,
+// so the scenario is repeated.
 func TestTransferToUnreachablePeersLeaksNoGoroutines(t *testing.T) {
 	for range 8 {
 		transferToUnreachablePeers(t)

@@ -7,7 +7,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// confirmPoll is how often a starting store checks whether it has caught up.
 const confirmPoll = 10 * time.Millisecond
 
 // followUsers passes each change of the replicated user list to the access guard.
@@ -28,8 +27,7 @@ func (n *Node) followUsers() {
 }
 
 // learnUsers passes the user list to the access guard, and reports whether the list is known to be
-// current. Until the store has caught up with a leader, its list may lack a revocation or the first
-// user.
+// current. The list may be outdated until the store has caught up with a leader.
 func (n *Node) learnUsers() (confirmed bool) {
 	guard := n.cfg.Guard
 	before := guard.Ready() == nil

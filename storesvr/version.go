@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// These constants bound the backoff of enableVersion. A cluster that was upgraded while stopped is
-// ready within a few attempts, but a rolling upgrade can take days.
+// These constants bound the delay between attempts to enable a new cluster version. The attempts
+// can go on for days during a rolling upgrade.
 const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
 
 // enableVersion runs on the leader and enables this binary's cluster version once every node
@@ -38,8 +38,8 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// checkOtherSets fails until all other Sets have enabled the new cluster version. The directory Set
-// must enable it last, because the other Sets read the data that it publishes.
+// checkOtherSets fails on the directory Set until all other Sets have enabled the new cluster
+// version. The directory Set goes last, because the other Sets must be able to read its data.
 func (n *Node) checkOtherSets(ctx context.Context) error {
 	var names []string
 	if err := n.group.Read(func(st *state.State) {

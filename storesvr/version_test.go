@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// oldStore introduces itself like a binary that supports only cluster version 1.
+// oldStore performs the handshake of a binary that supports only cluster version 1.
 type oldStore struct{ raftnet.Host }
 
 func (o oldStore) Preamble(to string) raftnet.Preamble {

@@ -20,7 +20,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// peerTimeout limits a status request to another store.
 const peerTimeout = 500 * time.Millisecond
 
 // errNobodyToAsk means that no store address is known, or that this node cannot dial other stores.
@@ -34,20 +33,18 @@ type Config struct {
 	// DialAlloc connects to an AllocSvr in order to restart it. If it is nil, restarts are
 	// unavailable.
 	DialAlloc func(addr string) (AllocConn, error)
-	// RaftTimeout is the election timeout, which determines the shortest allowed lease.
+	// RaftTimeout is the election timeout. The shortest allowed lease is derived from it.
 	RaftTimeout time.Duration
 	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
-	// Missing returns the path of a data file that has been deleted or replaced, or "", for the
-	// status report.
+	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.
 	Certs *certs.Own
 	// InitialAdmin is the user created at bootstrap. Restoring a backup replaces it with the
 	// backup's users.
 	InitialAdmin string
-	// BootstrapsAlone is reported in the status. It is true if the store is configured to bootstrap
-	// with itself as the only peer.
+	// BootstrapsAlone is true if the store is configured to bootstrap a Set with no other members.
 	BootstrapsAlone bool
 }
 
@@ -64,8 +61,8 @@ type AllocConn interface {
 	Close() error
 }
 
-// status requests the status from the store at addr. If local is set, that store does not forward
-// the request to its leader.
+// This method fetches the status from the store at addr. With the local flag, that store answers
+// itself instead of forwarding the request to its leader.
 func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.StatusReply, error) {
 	return c.ask(ctx, addr, &seqpb.StatusRequest{Local: local})
 }
@@ -104,13 +101,12 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader, m
 }
 
 type node struct {
-	cfg    Config
-	ctx    context.Context
-	log    *zap.Logger
-	group  *raftnode.Group
-	leader *leader.Leader
-	moves  *moves.Service
-	// This counts the calls that were redirected to the directory Set.
+	cfg       Config
+	ctx       context.Context
+	log       *zap.Logger
+	group     *raftnode.Group
+	leader    *leader.Leader
+	moves     *moves.Service
 	redirects atomic.Uint32
 	// This lock is held during a change of the user list, so that concurrent changes do not
 	// overwrite each other.
@@ -142,17 +138,17 @@ func (n *node) requireDirectoryLeader() error {
 	return &status.Refused{Refusal: r}
 }
 
-// Handlers defer a call to this method. If the error means that the request was not executed, the
-// method clears the error and reports it as a refusal in the reply.
+// This method turns an error that guarantees that nothing was executed into a refusal in the reply.
+// Handlers call it with defer.
 func (n *node) refused(r **seqpb.Refusal, err *error) {
 	if why := n.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
 	}
 }
 
-// audit converts an error to a refusal, as node.refused does, and records the caller, the requested
-// change and its outcome in the event log. Read-only calls are not audited, except backups, which
-// expose all data.
+// audit records an operator's request and its outcome in the event log. It first converts the error
+// to a refusal where possible. Read-only calls are not audited, except backups, which expose all
+// data.
 func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)

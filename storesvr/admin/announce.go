@@ -63,8 +63,8 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
-	// Check the Raft address too. A leader updates it separately from its other addresses, and may
-	// lose leadership in between.
+	// Check the Raft configuration too. It is updated in a separate step, which a change of leader
+	// can interrupt.
 	for _, m := range s.group.Members() {
 		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
 	}

@@ -44,9 +44,9 @@ func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err
 	return s.Send(&seqpb.BackupChunk{Done: true})
 }
 
-// BackupCoverage reports whether the newest backup known to this store is recent enough for a safe
-// restore and, if not, why. It returns false and "" if the Set is closed, or has never been backed
-// up or restored.
+// BackupCoverage reports whether the newest known backup is recent enough for a safe restore and,
+// if not, why. It returns false and "" if the Set is out of service, or has never been backed up or
+// restored.
 func (o overview) BackupCoverage() (covers bool, outdated string) {
 	now, open := o.group.Coverage(false)
 	var downloaded, scheduled state.Coverage
@@ -74,7 +74,6 @@ func (o overview) LeaderApplied(ctx context.Context) (uint64, error) {
 
 type chunkWriter struct{ s seqpb.Admin_BackupServer }
 
-// Write sends p in messages of at most backupChunk bytes.
 func (w chunkWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		part := p[n:min(len(p), n+backupChunk)]

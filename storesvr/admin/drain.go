@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// This type implements the operations on this Set's AllocSvrs.
 type allocs struct {
 	*node
 	// names of the AllocSvrs that are being restarted
@@ -73,7 +72,7 @@ type drainWatch struct {
 	*allocs
 	node  string
 	began time.Time
-	// This maps each section that the AllocSvr owned at the start to its epoch.
+	// This maps each section that the AllocSvr owned at the start to its epoch (ownership version).
 	had map[terms.Section]terms.Epoch
 	// sections that were taken from the AllocSvr before it had released them
 	lost map[terms.Section]bool
@@ -148,7 +147,7 @@ func (w *drainWatch) progress() (*seqpb.DrainProgress, error) {
 	return p, nil
 }
 
-// Undrain lets a node have sections again, or removes a lost node.
+// Undrain lets a drained AllocSvr own sections again, or removes a lost one from the node list.
 func (a *allocs) Undrain(ctx context.Context, q *seqpb.DrainRequest) (rep *seqpb.UndrainReply, err error) {
 	rep = &seqpb.UndrainReply{}
 	if q.Remove {
@@ -180,8 +179,8 @@ func knowsNode(m *state.Meta, node string) bool {
 	return false
 }
 
-// Rebalance balances the sections immediately, ignoring the hysteresis and the hold-off for
-// recently lost nodes. A dry run only reports the plan.
+// Rebalance balances the sections immediately, even if the imbalance is small or a node was
+// recently lost. A dry run only reports the plan.
 func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {

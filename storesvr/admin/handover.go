@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// HandOverIfUnreached runs on the leader. It transfers leadership when no AllocSvr reaches this
-// store's RPC port but an AllocSvr reaches a follower. Raft does not notice that fault, because it
-// uses a separate port. The transfer normally happens before the leases expire.
+// HandOverIfUnreached transfers leadership when AllocSvrs can reach a follower but not this leader.
+// Raft does not notice such a fault, because it uses a different port than AllocSvrs do. The
+// transfer normally happens before the leases expire.
 func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	previous := ""
 	for {
@@ -39,9 +39,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// reachedFollower looks for a voting follower that AllocSvrs can reach: one that redirected an
-// AllocSvr after this leader last heard from any. It returns the follower's ID, or "" if there is
-// none.
+// reachedFollower returns the ID of a voting follower that an AllocSvr has contacted more recently
+// than any has contacted this leader. It returns "" if there is none.
 func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) string {
 	for _, member := range o.group.Members() {
 		if member.ID == o.cfg.Self.ID || !member.Voter || member.Silent > 0 {
@@ -62,6 +61,6 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 	return ""
 }
 
-// redirectIsRecent is the age after which a redirect is ignored. It exceeds an AllocSvr's
-// connection timeout, so by then the AllocSvr has either retried or stopped.
+// redirectIsRecent is how long a follower's redirect of an AllocSvr counts as evidence that the
+// follower is reachable. It exceeds the AllocSvr's connection timeout.
 const redirectIsRecent = 3 * time.Second

@@ -22,7 +22,6 @@ import (
 
 const catchUpPoll = 50 * time.Millisecond
 
-// This type implements the membership changes of this Set's Raft group.
 type members struct{ *node }
 
 // AddStore adds a store to the Raft group. The store replicates as a non-voter until it has caught
@@ -108,9 +107,9 @@ func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) err
 	}
 }
 
-// waitKnown waits until the other responsive stores have learned that the new member is a voter. A
-// store that has not learned this refuses to vote for the new member and cannot be elected itself,
-// so losing the leader at that moment would leave the Set without one.
+// waitKnown waits until the other responsive stores know that the new member is a voter. Until
+// then, they can neither vote for it nor win an election, so a leader failure would leave the Set
+// without a leader.
 func (s members) waitKnown(ctx, leading context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -192,9 +191,8 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 	return nil
 }
 
-// isResponsive reports whether a member is up. It also sends the member a request, because Raft
-// detects a silent failure only when a request times out, and a new leader has detected nothing
-// yet.
+// isResponsive reports whether a member is up, by sending it a request. Raft's own view is not
+// enough, because Raft notices a failure only after a timeout.
 func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	if m.Silent != 0 {
 		return false

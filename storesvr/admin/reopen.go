@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// reopenCommand determines the restore margin, builds the Reopen command, and fills in the reply.
+// reopenCommand builds the Reopen command, choosing the safety margin to add to every counter.
 func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetReply) (c state.Reopen, err error) {
 	var m state.Meta
 	if err := t.group.Read(func(st *state.State) { m = st.Clone() }); err != nil {
@@ -35,8 +35,8 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	return c, nil
 }
 
-// witnessedGrowth returns how much more counter growth the running AllocSvrs have seen than this
-// store has. The result is positive if the stores were started from stale data.
+// witnessedGrowth estimates how many numbers the stores have forgotten. It compares the counter
+// growth that the running AllocSvrs have seen with this store's own total.
 func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	own := t.group.Growth().Total
 	seen := own
@@ -46,7 +46,7 @@ func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	return seen - own
 }
 
-// restoreUsers installs a backup's users and cutover, unless the cluster's own are newer.
+// restoreUsers installs a backup's users and cutover settings, unless the cluster has newer ones.
 func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (restored bool, err error) {
 	if len(q.GetUsers()) == 0 {
 		return false, nil
@@ -62,8 +62,8 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
 	if status.AwaitsRestore(m.Closed) && len(saved.List) > 0 &&
 		slices.Equal(m.Users.List, []access.User{{Name: t.cfg.InitialAdmin, Role: access.Admin}}) {
-		// Drop the initial administrator, because the lost cluster may have removed that user or
-		// given it a token.
+		// Drop the default administrator. In the backed-up cluster, that user may have been removed
+		// or given a token.
 		m.Users.List, m.Users.Version = nil, 0
 	}
 	switch {

@@ -16,8 +16,8 @@ const (
 	// restartReplyTimeout limits the wait for an AllocSvr's reply. The AllocSvr tests its new
 	// binary before it replies.
 	restartReplyTimeout = 20 * time.Second
-	// successorTimeout limits the wait for the new process. It allows for an AllocSvr that releases
-	// all its keys before it restarts.
+	// successorTimeout limits the wait for the restarted process. It is long because the old
+	// process may have to release all its keys first.
 	successorTimeout = 2 * time.Minute
 	restartPoll      = 2 * time.Millisecond
 )
@@ -67,8 +67,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 	return rep, w.awaitSuccessor(ctx, leading, before, next.HandsBack, rep)
 }
 
-// awaitSuccessor waits until a new process has replaced the AllocSvr process that agreed to
-// restart.
+// awaitSuccessor waits until the restarted AllocSvr's new process is serving.
 func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.Session, handsBack bool, rep *seqpb.RestartReply) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()

@@ -52,7 +52,6 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 	return rep, nil
 }
 
-// fillHealth queries a Set's status and fills in its summary. It takes at most setAskTimeout.
 func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 	ctx, cancel := context.WithTimeout(ctx, setAskTimeout)
 	defer cancel()

@@ -13,8 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// directory implements the cluster-wide operations of the directory Set: the Sets and their ranges,
-// the spaces, the users, and the event log.
+// This type implements the cluster-wide operations, which only the directory Set serves.
 type directory struct{ *node }
 
 func (d directory) commit(ctx context.Context, c state.Command) error {
@@ -32,7 +31,7 @@ func (d directory) SetCreate(ctx context.Context, q *seqpb.SetCreateRequest) (re
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	// Run the directory's own validation first, because it needs no network calls.
+	// Do the local checks first, because they need no network calls.
 	var wrong error
 	if err := d.group.Read(func(st *state.State) { wrong = st.Meta.Directory.Clone().CreateSet(q.Name, q.Stores) }); err != nil {
 		return rep, err
@@ -68,8 +67,8 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
-// SpaceAdd adds a space, or switches a space between exact and ordinary. Nodes learn of the change
-// with the Set map.
+// SpaceAdd adds a key space, or turns a space's exact (gap-free) mode on or off. The change reaches
+// the nodes as part of the Set map.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()

@@ -162,7 +162,7 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 	return out
 }
 
-// probe requests each other store's own status, adds it to the list, and returns one error per
+// probe asks every other store for its status and fills in the list. It returns one error per
 // store.
 func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
@@ -191,8 +191,7 @@ func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error)
 	return s.GetApplied(), err
 }
 
-// ownStatus requests another store's own entry of the status. It returns errJoining if that store
-// is empty or stale.
+// ownStatus asks another store about itself. It returns errJoining if that store has not caught up.
 func (c *Config) ownStatus(ctx context.Context, addr, id string) (*seqpb.StoreStatus, error) {
 	rep, err := c.ask(ctx, addr, &seqpb.StatusRequest{Local: true, NoProbes: true})
 	if status.CodeOf(err) == seqpb.Code_CODE_NOT_READY {

@@ -29,7 +29,7 @@ func (t thisSet) CloseSet(ctx context.Context, q *seqpb.CloseSetRequest) (rep *s
 	return rep, nil
 }
 
-// ReopenSet adds the restore margin to every counter and resumes serving.
+// ReopenSet puts a closed Set back in service, after adding a safety margin to every counter.
 func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	rep = &seqpb.ReopenSetReply{}
 	defer t.audit(ctx, "reopen set", fmt.Sprintf("with a margin of %d", q.Margin), &rep.Refusal, &err)
@@ -52,9 +52,9 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
 		return rep, err
 	}
-	// No leader grants a lease while the Set is closed, so every earlier lease has expired after
-	// one full lease duration plus its margin. The wait starts now, which makes it independent of
-	// when the Set was closed and when this node became the leader.
+	// Wait until all leases granted before the Set was closed have expired. No new lease is granted
+	// while it is closed, so one full lease duration plus the margin, counted from now, is always
+	// enough.
 	most = max(most, t.cfg.LeaseTTL)
 	if !notify.Pause(ctx, most+lease.Margin(most)) {
 		return rep, ctx.Err()

@@ -82,8 +82,8 @@ func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {
 	return nil
 }
 
-// changeUsers first tries the change on the current user list through the callback, and commits the
-// command only if that succeeds. Rejected changes thus stay out of the Raft log.
+// changeUsers commits a command only if a trial run on the current user list succeeds. This keeps
+// rejected changes out of the Raft log.
 func (d directory) changeUsers(ctx context.Context, c state.Command, tried func(access.Users) (access.Users, error)) error {
 	return d.decideUsers(ctx, func(m *state.Meta) (state.Command, error) {
 		_, err := tried(m.Users)
@@ -143,8 +143,8 @@ func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb
 	})
 }
 
-// CutoverBegin starts a cutover, or changes the connection settings of the running one. Nodes learn
-// of it with the user list.
+// CutoverBegin starts taking over counters from a Redis server (a cutover), or changes the
+// connection settings of a running cutover. It is distributed with the user list.
 func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	pb := q.Cutover
@@ -172,7 +172,7 @@ func (d directory) CutoverEnd(ctx context.Context, q *seqpb.CutoverEndRequest) (
 	return rep, d.changeUsers(ctx, state.EndCutover{ID: q.Id}, func(u access.Users) (access.Users, error) { return u.End(q.Id) })
 }
 
-// CutoverGet returns the running cutover, without its password.
+// CutoverGet returns the settings of the running Redis cutover, without the password.
 func (d directory) CutoverGet(context.Context, *seqpb.CutoverGetRequest) (rep *seqpb.CutoverGetReply, err error) {
 	rep = &seqpb.CutoverGetReply{}
 	defer d.refused(&rep.Refusal, &err)

@@ -1,8 +1,8 @@
 // Package backup writes and reads backups of a Set.
 //
-// A backup consists of a heading and a snapshot of the Set's whole state at one moment. A restore
-// never replaces the state of the running Set; it merges by maximum. Each key advances to the
-// highest number that may have been issued when the backup was made, and every counter then gains a
-// restore margin for the numbers issued since. A backup therefore cannot lower a counter, however
-// old it is.
+// A backup is a header line followed by a snapshot of the Set's whole state.
+//
+// A restore never lowers a counter, however old the backup is. It advances each key to the highest
+// number that may have been issued when the backup was made. It then adds a safety margin (the
+// restore margin) for the numbers issued since.
 package backup

@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// newerFields holds the metadata that a restore needs but that was omitted from the snapshot so
-// that an older seqctl can read it. It is stored in the heading, where older readers ignore it.
+// newerFields holds metadata that an older seqctl cannot parse inside a snapshot. It is moved to
+// the backup's header, where older readers ignore it.
 type newerFields struct {
 	Version  uint32         `json:"version"`
 	Recovery state.Recovery `json:"recovery"`
-	// Spaces lists only the spaces that lost a setting in the downgrade.
+	// Spaces lists the key spaces with settings that the older format cannot hold.
 	Spaces []terms.Space `json:"spaces,omitempty"`
 }
 
@@ -64,8 +64,8 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 			newer.Spaces = append(newer.Spaces, space)
 		}
 	}
-	// If the newer fields do not fit in the heading, skip the downgrade. A file that the old reader
-	// rejects is better than a file that lacks a setting.
+	// If the newer fields do not fit in the header, write the current format. An old reader then
+	// rejects the file, which is safer than losing a setting.
 	if line := h.lineWith(newer); len(line) <= headingMax {
 		source = withMeta{source, &reduced}
 	} else {

@@ -23,8 +23,8 @@ type Heading struct {
 	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers identifies the state that the backup holds. It is zero in backups made from a data
-	// directory, and in those written by version 0.2.0.
+	// Covers is used to decide later whether the backup is outdated. It is zero in backups made
+	// from a data directory or by version 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
 	// Applied is a Raft index that the Set had reached at the time of the backup. It is zero if the
 	// Covers field is zero.
@@ -78,7 +78,7 @@ type Summary struct {
 	// Untouched is the counter value of every key that has no record in the backup.
 	Untouched terms.Seq
 	Checksum  string
-	// Meta has the spaces, users and cutover.
+	// Meta is the Set's metadata, including key spaces, users and Redis cutover settings.
 	Meta *state.Meta
 }
 
@@ -104,8 +104,8 @@ func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 	return ReadHistory(r, func(c Counter, _ terms.Seq, _ []state.Gap) error { return each(c) })
 }
 
-// ReadHistory is like Read, but also passes each key's gaps to the callback, and a number up to
-// which all numbers outside those gaps were issued.
+// ReadHistory is like Read, but gives the callback two more values per key: the last number known
+// to be issued, and the gaps (ranges of skipped numbers).
 func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
 	b := bufio.NewReaderSize(r, headingMax)
 	h, err := readHeading(b)
@@ -130,7 +130,6 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 	return s, nil
 }
 
-// A reader extracts the counters from a snapshot.
 type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
 	// This is the error that the callback returned. It does not indicate a damaged file.

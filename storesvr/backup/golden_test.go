@@ -27,7 +27,6 @@ func (sampleState) Each(f func(terms.Key, state.Record, []state.Gap) error) erro
 	return f(terms.Key{Space: 2, Hi: 3, Lo: 4}, state.Record{Floor: 70, Bound: 70}, []state.Gap{{From: 5, To: 6, Cause: state.CauseAdvance}})
 }
 
-// A backup is a heading followed by a snapshot.
 func TestGoldenBackupAndSnapshot(t *testing.T) {
 	g := golden.Open(t, "backup")
 	var snapshot bytes.Buffer

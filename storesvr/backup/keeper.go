@@ -35,14 +35,14 @@ type KeeperConfig struct {
 type Keeper struct {
 	cfg  KeeperConfig
 	from Source
-	// time of the last log message about a backup postponed because the store lags
+	// when a postponed backup was last logged
 	postponed time.Time
 	// These are the header and path of the newest backup that existed when this process started.
 	inherited     Heading
 	inheritedFile string
 
 	mu       sync.Mutex
-	firstDue time.Time // when Run first found the Set open
+	firstDue time.Time // when the Set was first seen in service
 	newest   time.Time
 	file     string // path of the newest backup
 	covers   state.Coverage
@@ -57,9 +57,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	return k
 }
 
-// NewerThan detects a stale state. It returns the path of a backup that was found at startup and is
-// newer than st, or "" if there is none. It also returns "" after a later backup, restore or
-// reopen. The state must include every committed entry.
+// NewerThan detects that the stores were rolled back. It returns the path of a backup, found at
+// startup, that is newer than the given state. It returns "" if there is none, or after a later
+// backup, restore or reopen. The state must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -76,9 +76,8 @@ func (k *Keeper) Every() time.Duration {
 	return k.cfg.Every
 }
 
-// Newest is when the newest backup was made, and why the last attempt failed, if it did.
-// A file that was deleted since is a failure too, until the next one is written. So is a first
-// backup that is overdue, because it is still postponed or its write hangs.
+// Newest returns the time of the newest backup, and a description of the current problem, if any.
+// The problem is a failed attempt, a deleted backup file, or an overdue first backup.
 func (k *Keeper) Newest() (made time.Time, failure string) {
 	lost := k.lost()
 	k.mu.Lock()
@@ -86,8 +85,8 @@ func (k *Keeper) Newest() (made time.Time, failure string) {
 	return k.newest, cmp.Or(k.failure, lost, k.firstOverdue())
 }
 
-// firstOverdue returns an error message if there is no backup although one has been due for as long
-// as the health check lets a backup age. The caller holds k.mu.
+// firstOverdue returns an error message if the first backup is still missing after about two backup
+// intervals. The caller holds k.mu.
 func (k *Keeper) firstOverdue() string {
 	if waited := time.Since(k.firstDue); k.newest.IsZero() && !k.firstDue.IsZero() && waited > 2*k.cfg.Every+time.Minute {
 		return fmt.Sprintf("the first backup has not completed after %v", waited.Round(time.Second))
@@ -115,8 +114,8 @@ func (k *Keeper) Failures() uint64 {
 	return k.failures
 }
 
-// Covers identifies the state that the newest backup holds. It returns the zero value if there is
-// no backup.
+// Covers returns the data for deciding whether the newest backup is outdated, or zero if there is
+// none.
 func (k *Keeper) Covers() state.Coverage {
 	if k.lost() != "" {
 		return state.Coverage{}
@@ -127,7 +126,6 @@ func (k *Keeper) Covers() state.Coverage {
 }
 
 const (
-	// retryAfter is the maximum pause after a failed backup.
 	retryAfter = time.Minute
 	// coveragePoll is how often the Keeper checks whether the newest backup is outdated. The pause
 	// also keeps file names distinct, because their timestamps have a resolution of one second.
@@ -177,9 +175,9 @@ func (k *Keeper) loadNewest() {
 	}
 }
 
-// awaitDue waits until a backup is due. An unscheduled backup is delayed by at least the given
-// duration. No backup is due while the Set is closed, because backups of its empty or stale state
-// would displace the ones needed to restore it.
+// awaitDue waits until a backup is due. The duration is the minimum wait before an unscheduled
+// backup. No backup is due while the Set is out of service, because backups of bad data would push
+// out the good ones.
 func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	made, failure := k.Newest()
 	// Cap the wait, because a clock that was ahead may have dated the newest backup in the future.
@@ -200,8 +198,8 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	return false
 }
 
-// This method reports whether the store has caught up and the Set is still open. A lagging store
-// would write old counters under a new date.
+// This method reports whether the store has caught up and the Set is in service. A backup of a
+// lagging store would look recent but hold old counters.
 func (k *Keeper) current(ctx context.Context) bool {
 	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
 	if !ok {
@@ -247,8 +245,8 @@ func FilePrefix(set, node string) string { return set + "-" + node + "-" }
 
 func (k *Keeper) prefix() string { return FilePrefix(k.cfg.Set, k.cfg.Node) }
 
-// files returns the paths of this store's backups, oldest first. It parses the whole name, because
-// another store's prefix may begin with this store's.
+// files returns the paths of this store's backups, oldest first. Matching the prefix is not enough,
+// because the prefix of store "n1" also matches the files of store "n1-2".
 func (k *Keeper) files() []string {
 	var files []string
 	entries, _ := os.ReadDir(k.cfg.Dir)

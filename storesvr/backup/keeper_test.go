@@ -126,7 +126,6 @@ func TestKeeperReportsAndReplacesADeletedBackup(t *testing.T) {
 	})
 }
 
-// laggingSource is a source that is behind the leader until current is set.
 type laggingSource struct {
 	source
 	current atomic.Bool

@@ -35,7 +35,7 @@ func Write(ctx context.Context, w io.Writer, set string, from Source) (Heading, 
 	return WriteFor(ctx, w, set, from, state.MaxVersion)
 }
 
-// WriteFor is Write for a reader that supports cluster versions up to the given one.
+// WriteFor is like Write, but uses a format that binaries of the given cluster version can read.
 func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version uint32) (Heading, error) {
 	covers, _ := coverageOf(from, true)
 	made, r, err := from.Backup(ctx)
@@ -71,8 +71,8 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	// The backup's header comes first but contains a time that is known only after the snapshot is
-	// written, so write the snapshot to a temporary file.
+	// Write the snapshot to a temporary file first. The header that precedes it needs a timestamp
+	// that is known only afterwards.
 	body, err := os.Create(filepath.Join(tmp, "snapshot"))
 	if err != nil {
 		return err

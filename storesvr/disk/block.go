@@ -12,22 +12,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// A block is one bbolt entry with a run of keys from one space, in order
-// (docs/develop/decisions.md#block-storage). Positions are divided into groups of 128,
-// and a group never spans blocks. A block is stored under a group number, and
-// covers everything up to the next block. Each key is encoded as
+// A block is one bbolt entry that holds consecutive keys of one space
+// (docs/develop/decisions.md#block-storage). A key's position (its uid or hash) divided by 128 is
+// its group number. A group is never split between blocks. Each block is stored under the first
+// group number that it covers. Each key is encoded as
 //
 //	lowest byte of the position
-//	0, then the distance to the key's group (uvarint), if the group changes
+//	if the group changes: 0, then the difference in group numbers (uvarint)
 //	twice the length of the value, plus 1 if there is a fingerprint (uvarint)
-//	fingerprint (8 bytes), if any
+//	fingerprint (8 more bytes of the key's hash), if any
 //	value: the record and its gaps
 //
 // State format 4 is the special case of one group per block.
 const (
 	blockShift = 7
-	// blockBytes is the size above which a block splits. Four blocks must fit in a page, because
-	// bbolt does not split a page with four or fewer entries.
+	// blockBytes is the size above which a block is split. bbolt keeps up to four entries in a page
+	// however large they are, so four blocks must fit in one page.
 	blockBytes = 800
 )
 
@@ -67,8 +67,8 @@ type blockReader struct {
 	rest  []byte
 }
 
-// openBlock returns a reader for the block stored in an entry of the file. The reader is empty if
-// the entry belongs to another space.
+// openBlock returns a reader for the keys in a database entry. The reader is empty if the entry
+// belongs to another key space.
 func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
 	if len(entry.Key) != files.BlockKeyBytes || readBlockID(entry.Key).space != space {
 		return blockReader{}
@@ -139,8 +139,7 @@ func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
 	return out, nil
 }
 
-// appendItem appends a key to a block. The group parameter is the group of the block's previous
-// key.
+// appendItem appends a key to a block. The encoding is relative to the previous key's group number.
 func appendItem(block []byte, group blockID, it *item) []byte {
 	block = append(block, byte(it.key.Hi))
 	if distance := blockOf(it.key).no - group.no; distance != 0 {
@@ -154,7 +153,6 @@ func appendItem(block []byte, group blockID, it *item) []byte {
 	return append(block, it.value...)
 }
 
-// packer collects ascending keys of one space, and writes them as blocks.
 type packer struct {
 	items         []item
 	values, block []byte
@@ -202,9 +200,9 @@ func (p *packer) insert(c *keyedChange) {
 	}
 }
 
-// pack groups the collected keys into blocks and passes them to the callback, which must not retain
-// them. The first block gets the given ID, and may be empty. Each group of unhashed uids starts a
-// new block.
+// pack splits the collected keys into blocks and passes each to the callback, which must not retain
+// it. The first block gets the given ID and may be empty. Plain uids get one block per range of
+// 128.
 func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	items := p.items
 	p.items, p.values = p.items[:0], p.values[:0]
@@ -214,7 +212,7 @@ func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 			return p.split(id, items, put)
 		}
 		for n > 0 && blockOf(items[n-1].key) == blockOf(items[n].key) {
-			n-- // keep a group's hashed keys in the same block
+			n-- // never split a range of 128 positions between blocks
 		}
 		if err := p.split(id, items[:n], put); err != nil {
 			return err
@@ -238,8 +236,8 @@ func (p *packer) split(id blockID, items []item, put func(blockID, []byte) error
 	}
 }
 
-// encode encodes items into p.block until it has reached the given size and the current group has
-// ended. It returns the remaining items.
+// encode fills p.block with items up to about the given size, and returns the rest. It stops only
+// at a multiple of 128 key positions.
 func (p *packer) encode(group blockID, items []item, size int) []item {
 	p.block = p.block[:0]
 	for i := range items {

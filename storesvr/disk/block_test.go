@@ -240,7 +240,7 @@ func TestGetFindsKeysInAnyLookupOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 20 * keys {
 		u := rng.Uint64N(keys)
-		for range rng.IntN(5) { // look up a short run of nearby keys
+		for range rng.IntN(5) {
 			if r, known := s.Get(uid(u)); known != (u < keys && u%3 == 0) || known && r != rec(terms.Seq(u)) {
 				t.Fatalf("uid %d: %+v, %v", u, r, known)
 			}

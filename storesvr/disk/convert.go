@@ -46,9 +46,9 @@ func buildConverted(dir string, snapshot io.Reader) error {
 	return err
 }
 
-// WithCurrentFormat calls read with a directory that holds a stopped node's data in the
-// current format, and leaves dir unchanged. Data of an earlier release is converted
-// into a temporary directory under scratch; "" means the system's default.
+// WithCurrentFormat passes a stopped node's data directory to the callback. Data in an older format
+// is first converted into a temporary directory under scratch ("" for the system default). The
+// original is never changed.
 func WithCurrentFormat(dir, scratch string, read func(dir string) error) error {
 	id, known, err := LoadIdentity(dir)
 	if err != nil {
@@ -57,7 +57,7 @@ func WithCurrentFormat(dir, scratch string, read func(dir string) error) error {
 	if !known || id.Format == FormatVersion && !upgrade.Pending(dir) {
 		return read(dir)
 	}
-	// The converters read pages directly, which is unsafe while a node writes them.
+	// Opening the database takes its file lock, so that no node can write during the conversion.
 	db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), &bbolt.Options{ReadOnly: true, Timeout: files.BoltLockTimeout})
 	if err != nil {
 		return err

@@ -61,7 +61,6 @@ func fileSums(t *testing.T, dir string) map[string]uint32 {
 	return sums
 }
 
-// replayed is a snapshot source for the state that results from a log.
 type replayed struct{ st *state.State }
 
 func replayLog(t *testing.T, log *raftlog.Log, through uint64) replayed {
@@ -109,8 +108,8 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 	return list[0].Index, stream
 }
 
-// Replicas convert at different applied indexes. They agree only if the current state machine
-// computes the same state from the converted log as the earlier release did from the original log.
+// Each replica converts its files at a different point in the log. To keep replicas identical,
+// replaying the converted log must give the same result as converting the state.
 func TestConvertedLogReproducesConvertedState(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*") {

@@ -287,7 +287,7 @@ func (s *dirFixture) readSnapshot(t *testing.T, dir string) error {
 	return err
 }
 
-// change adds data to the state file and the log, without altering existing records and entries.
+// This method adds data to the state file and the log, without altering what they already hold.
 func (s *dirFixture) change(t *testing.T, d *Dir) error {
 	_, meta, err := d.State.Load()
 	if err != nil {
@@ -345,7 +345,6 @@ func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
 	refused, harmless := map[string]int{}, map[string]int{}
 	r := rand.New(rand.NewPCG(3, 4))
 	for i := range corruptionTrials(t) {
-		// Every other trial corrupts the state file, which holds the counters.
 		name := files.StateFile
 		if i%2 == 0 {
 			name = names[i/2%len(names)]

@@ -21,16 +21,16 @@ type Dir struct {
 	Log   *raftlog.Log
 	State *Store
 	lock  *files.Lock
-	// logFile identifies the open raft.db, which is never replaced while the node runs.
+	// logFile is the file info of raft.db when it was opened, used to detect that it was replaced.
 	logFile fs.FileInfo
 
 	mu       sync.Mutex
 	identity Identity
 }
 
-// OpenDir opens the data directory of the node that want identifies, and initializes it if it is
-// empty. It rejects the directory of any other node. It discards data only if a majority of the
-// stores found that this replica's state had diverged.
+// OpenDir opens a node's data directory, and initializes it if it is empty. It fails if the
+// directory's identity differs from the given one. It discards data only if this replica was found
+// to differ from the majority of stores.
 func OpenDir(path string, want Identity, o Options) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, &files.IOError{Path: path, Op: "create", Err: err}
@@ -176,8 +176,8 @@ func (d *Dir) checkNoDataFiles() error {
 	return nil
 }
 
-// checkDataFilesExist fails if the state file or the log is missing. A node that has run before
-// could forget a vote or a bound if it started without either.
+// checkDataFilesExist fails if the state file or the log is missing. Starting without them would
+// make the node forget its vote or its reserved numbers.
 func (d *Dir) checkDataFilesExist() error {
 	for _, f := range []string{files.StateFile, files.RaftFile} {
 		if _, err := os.Lstat(filepath.Join(d.Path, f)); err != nil {

@@ -14,7 +14,6 @@ import (
 
 var errClosed = errors.New("the store is closed")
 
-// flusher is the goroutine that writes frozen generations to the file.
 func (s *Store) flusher() {
 	for {
 		select {
@@ -27,10 +26,10 @@ func (s *Store) flusher() {
 	}
 }
 
-// flush writes the flushable generations to the file, and reports whether it wrote any.
+// flush writes the changes that are ready to the file, and reports whether there were any.
 func (s *Store) flush() bool {
-	// A restore discards all unflushed changes while it holds dbMu. Hold the lock for the whole
-	// flush, so that discarded changes cannot be written to the restored file.
+	// Hold dbMu for the whole flush. Otherwise a restore could swap the file midway, and this flush
+	// would write outdated changes to the new file.
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.mu.Lock()
@@ -45,7 +44,7 @@ func (s *Store) flush() bool {
 	f := newFlush(s, gens)
 	for !f.done {
 		if s.open.Err() != nil {
-			return false // the unwritten changes are in the journal or the Raft log
+			return false // the remaining changes are recovered at the next start
 		}
 		if err := f.step(); err != nil {
 			s.fail(err)
@@ -61,16 +60,16 @@ func (s *Store) flush() bool {
 	return true
 }
 
-// bbolt holds every page that a transaction changes in memory, and writes to the Raft log stall
-// while those pages are synced. Transactions are therefore small and followed by a pause, unless
-// the flush is falling behind or a caller is waiting for it.
+// A flush uses small transactions with pauses, because a large one takes much memory and stalls
+// Raft log writes while it syncs. The larger limit applies when the flush is falling behind or a
+// caller is waiting.
 const (
 	throttledBlocks = 256
 	urgentBlocks    = 4096
 	// keysPerBlock converts a limit on blocks to a limit on changed keys.
 	keysPerBlock = 32
-	// A transaction may merge one block for every freePerBlock free pages. Every transaction
-	// rewrites the free list, so a long list makes small transactions inefficient.
+	// freePerBlock scales the transaction size with the length of bbolt's free list. Every
+	// transaction rewrites that list, so a long list makes small transactions inefficient.
 	freePerBlock  = 32
 	maxFlushPause = 20 * time.Millisecond
 )
@@ -105,8 +104,8 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// A reader in Store.begin holds s.last or s.mu, so taking both locks lets it finish before the
-	// next commit.
+	// Taking s.last and s.mu here waits for any reader that is still opening its transaction. It
+	// must finish before the next commit.
 	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
@@ -118,8 +117,8 @@ func (f *flush) step() error {
 	return nil
 }
 
-// write fills one transaction of the flush. The first transaction makes the whole flush durable by
-// journaling the changes that it does not merge, and the last empties the journal.
+// write performs one transaction of the flush. The first transaction saves all remaining changes in
+// a journal, so that a crash cannot leave the flush half done. The last one clears the journal.
 func (f *flush) write(tx *files.Tx, blocks int) error {
 	if err := f.merge(tx, blocks); err != nil {
 		return err
@@ -136,16 +135,16 @@ func (f *flush) write(tx *files.Tx, blocks int) error {
 }
 
 func (f *flush) merge(tx *files.Tx, blocks int) error {
-	// Blocks are read as of the last commit, because a bbolt cursor cannot step
-	// back over a page that its own transaction has emptied.
+	// Read through a separate transaction. A bbolt cursor cannot step back over a page that its own
+	// transaction has emptied.
 	before, err := f.s.begin()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = before.Rollback() }()
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
-	// If the key limit is reached within a block, the transaction ends, so that it never reads the
-	// same block twice.
+	// The loop ends if a block was only partly merged, because reading it again would miss the
+	// changes.
 	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
 		first, more := f.next.peek()
 		if !more {
@@ -158,8 +157,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	return w.Settle()
 }
 
-// mergeBlock applies at most the given number of changes to the block that contains the given key
-// group.
+// mergeBlock applies pending changes, up to the given limit, to one block of keys.
 func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, limit int) error {
 	if err := r.SeekFloor(id.key()); err != nil {
 		return err
@@ -194,7 +192,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 			if tx.ID() != free.Tx+1 {
 				return files.ErrHeader(s.path)
 			}
-			if tx.Size() > s.mapped/2 { // the file fills over half of its memory mapping, so this flush may make bbolt remap it
+			if tx.Size() > s.mapped/2 { // this flush may make bbolt remap the file, which waits for all open readers
 				s.last.invalidate(true)
 			}
 			return write(files.NewTx(tx, free))

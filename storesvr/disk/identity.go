@@ -27,10 +27,9 @@ type Identity struct {
 	Cluster string `json:"cluster"`
 	Set     string `json:"set"`
 	Node    string `json:"node"`
-	// ClusterID is empty until this node has applied the Genesis command.
+	// ClusterID is empty until this node has applied the Set's first command.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Founding is the Set's bootstrap ID. It is empty until this node has applied the Genesis
-	// command.
+	// Founding is the ID that the Set got at bootstrap. It is empty until the node learns it.
 	Founding string `json:"founding,omitempty"`
 	// Formatted is set once state.db and raft.db have been created. From then on, a missing file
 	// means data loss.
@@ -41,17 +40,17 @@ type Identity struct {
 	// Discard, if not empty, is the reason why the next start must quarantine the data files and
 	// fetch the state from the other stores.
 	Discard string `json:"discard,omitempty"`
-	// Followed is set once the node has received data from a leader. The directory's contents may
-	// then count toward a quorum, even though the node has not caught up yet.
+	// Followed is set once the node has received data from a leader. From then on, commits may
+	// depend on this directory, even before the node has caught up.
 	Followed bool `json:"followed,omitempty"`
-	// Marks are this directory's generation tokens.
+	// Marks are the random tokens by which peers tell this directory from an older copy of it.
 	Marks Marks `json:"marks,omitempty"`
-	// Seen holds the latest generation token received from each peer.
+	// Seen holds each peer's latest token, to detect a peer that restarts with old data.
 	Seen map[string]Mark `json:"seen,omitempty"`
 }
 
-// Learn returns a copy of the identity with change applied. It fails if the change replaces a name,
-// cluster ID or bootstrap ID that is already known.
+// Learn returns a copy of the identity as modified by the callback. It fails if the callback
+// changes a name, cluster ID or bootstrap ID that was already set.
 func (id Identity) Learn(change func(*Identity)) (Identity, error) {
 	next := id
 	next.Seen = maps.Clone(id.Seen)
@@ -111,8 +110,8 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	return whole.Identity, true, nil
 }
 
-// Check returns an error if the identity differs from want. ClusterID and Founding are compared
-// only if both sides have them.
+// Check returns an error if the identity differs from the expected one. The cluster ID and
+// bootstrap ID are compared only if both sides have them.
 func (id Identity) Check(dir string, want Identity) error {
 	path := filepath.Join(dir, files.IdentityFile)
 	const remedy = "point the node at its own directory, or give it an empty one"
@@ -151,9 +150,9 @@ func (id Identity) Save(dir string) error {
 
 const marksMax = 16
 
-// Mark is a generation token: a random ID that a node saves in its directory at each start and
-// periodically afterwards. The node sends it to its peers, which remember the latest one. A
-// directory that lacks a token that a peer has seen is a stale replica or was wiped.
+// Mark is a generation token: a random ID that reveals when a data directory was rolled back or
+// wiped. A node saves a new one at each start and periodically, and sends it to its peers. A
+// rolled-back directory lacks the token that the peers saw last.
 type Mark struct {
 	// Number increases by one with each token. Zero means no token.
 	Number uint64 `json:"number"`
@@ -171,7 +170,7 @@ func (m Marks) Last() Mark {
 	return m[len(m)-1]
 }
 
-// Remember reports whether this directory generated the given token, which a peer has reported.
+// Remember reports whether a token reported by a peer came from this directory.
 func (m Marks) Remember(seen Mark) bool {
 	if seen.Number > m.Last().Number {
 		return false
@@ -190,8 +189,8 @@ func (m Marks) Next() Marks {
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After returns a new list with one new token. Its number is higher than those of the existing
-// tokens and of the argument, which is a token that a peer has seen but this directory lacks.
+// After starts a new token list after a rollback. The argument is a token that a peer has seen but
+// this directory lacks. The new token is numbered above it and above all existing tokens.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

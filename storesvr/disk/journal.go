@@ -14,14 +14,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// The journal holds the changes of a flush that spans several transactions. It is
-// read only when the file is opened. Changes are absolute values, so merging one
-// again is harmless. Each is encoded as
+// The journal lets a flush that spans several transactions resume after a crash. It holds absolute
+// values, so applying a change twice is harmless. Each change is encoded as
 //
 //	key (18 bytes) · kind of change · 1 if the gaps change · length (uvarint) · record and gaps
 //
-// They are stored in numbered chunks. The meta bucket always has the number of
-// chunks and their checksum, so a lost journal does not pass for an empty one.
+// Changes are stored in numbered chunks. The meta bucket holds the chunk count and a checksum, so
+// that a lost journal is not mistaken for an empty one.
 var bucketJournal, keyJournal = []byte("journal"), []byte("journal")
 
 // formatWithoutJournal is state format 4, which has no journal. Such a file is read without
@@ -77,7 +76,7 @@ func appendChange(dst []byte, c *keyedChange) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
 }
 
-// readJournal returns the journal as a frozen generation, or none if it is empty.
+// readJournal returns the changes that an interrupted flush has yet to merge, if any.
 func readJournal(path string, tx *files.Tx) ([]*generation, error) {
 	meta := func(key []byte) []byte { // nil if missing or damaged
 		value, _ := files.Unseal(key, tx.Bucket(files.BucketMeta).Get(key))

@@ -21,16 +21,16 @@ type overlay struct {
 	active *generation
 	// flushAt is the number of changed keys at which the next flush starts.
 	flushAt int
-	// These fields give the number of generations in the running flush, and the completed fraction
-	// of that flush.
+	// These fields describe the running flush: how many change sets it covers, and the fraction
+	// done.
 	flushing int
 	progress float64
-	// frozen lists the generations that await a flush, oldest first. Only the flusher removes
-	// entries.
+	// frozen lists the immutable change sets that await a flush, oldest first. Only the flusher
+	// removes them.
 	frozen []*generation
 	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is the end of the request ID log at the time when the last flush was
+	// requestsFrozen is how many request IDs had been added in total when the last flush was
 	// scheduled.
 	requestsFrozen uint64
 	// number of callers that are waiting for a flush
@@ -39,7 +39,6 @@ type overlay struct {
 	// This channel is closed and replaced whenever a flush makes progress or fails.
 	progressed chan struct{}
 
-	// This channel tells the flusher that there are changes to flush. Its capacity is one.
 	wake chan struct{}
 }
 
@@ -85,16 +84,16 @@ func (o *overlay) Delete(k terms.Key) {
 	o.mu.Unlock()
 }
 
-// flushRequests is the number of new request IDs that starts a flush. It bounds the size of the
-// flush's first transaction.
+// A flush starts after flushRequests new request IDs. This bounds the size of the transaction that
+// writes them.
 const flushRequests = 256 << 10
 
-// A flush starts when frozenMax generations of changes are waiting, even if they are small, because
-// a lookup may have to check each one.
+// A flush starts when frozenMax change sets are waiting, however small, because a lookup may have
+// to check each one.
 const frozenMax = 32
 
-// flushable returns the frozen generations up to the last one that ends at a Raft entry boundary.
-// The caller holds o.mu.
+// flushable returns the change sets that can be written without storing only part of a Raft entry's
+// changes. The caller holds o.mu.
 func (o *overlay) flushable() []*generation {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
@@ -112,8 +111,7 @@ func (o *overlay) dirtyLocked() int {
 	return n
 }
 
-// weight estimates the memory of generations as a number of keys. A changed list of gaps counts as
-// one more key.
+// weight estimates the memory use of change sets, in keys. A changed gap list counts as one key.
 func weight(gens ...*generation) (n int) {
 	for _, g := range gens {
 		n += len(g.records) + len(g.gaps)
@@ -121,9 +119,9 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog returns the size of the changes queued behind the running flush, as a fraction of their
-// limit. At 1, Commit blocks. The limit grows to half of HardKeys as the flush progresses, so that
-// a slow disk causes many short waits instead of one long one. The caller holds o.mu.
+// backlog returns how full the queue of changes behind the running flush is. Commit blocks when it
+// reaches 1. The queue's capacity grows as the flush progresses, so that a slow disk causes many
+// short waits instead of one long one. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.flushable())
 	if complete == 0 {
@@ -133,14 +131,13 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share returns the fraction of the memory budget that request IDs leave for unflushed keys, but at
-// least 0.5. The caller holds o.mu.
+// This method returns the fraction of the memory budget available to unflushed keys. Request IDs
+// use the rest, up to half. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
 
-// A head is the non-key part of the state (applied index, metadata and request IDs) at the end of a
-// batch of changes.
+// A head is everything that a flush writes besides keys: applied index, metadata and request IDs.
 type head struct {
 	// the applied index and metadata, in the format of files.EncodeHead
 	encoded []byte
@@ -153,8 +150,8 @@ func headOf(index uint64, meta *state.Meta) *head {
 	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
-// freeze makes the active generation of changes immutable and starts a new one. If the argument is
-// not nil, it also schedules a flush. The caller holds o.mu.
+// freeze makes the current change set immutable and starts a new one. If the argument is not nil,
+// it also schedules a flush. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
@@ -186,16 +183,16 @@ func (o *overlay) panicIfFailedLocked() {
 	}
 }
 
-// generation is a set of unflushed changes. Only the apply goroutine modifies the active
-// generation, under overlay.mu. A frozen generation is immutable.
+// A generation is a set of unflushed changes. The newest one is modified only by the goroutine that
+// applies Raft entries, under overlay.mu. Older ones are immutable.
 type generation struct {
 	// records has an entry for every changed key. It contains no pointers, so the garbage collector
 	// does not scan it.
 	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// This is the non-key state after all of these changes. It is nil if the generation may end in
-	// the middle of a Raft entry; such a generation is flushed together with the next one.
+	// This is the applied index and metadata after these changes. It is nil if they may cover only
+	// part of a Raft entry, in which case they are flushed together with later changes.
 	head *head
 
 	sorting sync.Once
@@ -217,7 +214,6 @@ type recordChange struct {
 	kind   changeKind
 }
 
-// change is an unflushed change to a key's record, its gaps, or both.
 type change struct {
 	recordChange
 	// gaps is the key's new gap list, or nil if the gaps are unchanged.
@@ -253,8 +249,7 @@ func (g *generation) with(k terms.Key, w recordChange) change {
 	return c
 }
 
-// inOrder returns the changes of a frozen generation in key order. It sorts them once for the flush
-// and all readers.
+// inOrder returns the changes in key order. The result is cached, so the set must be immutable.
 func (g *generation) inOrder() []keyedChange {
 	g.sorting.Do(func() {
 		g.sorted = make([]keyedChange, 0, len(g.records))
@@ -266,7 +261,6 @@ func (g *generation) inOrder() []keyedChange {
 	return g.sorted
 }
 
-// This method returns the combined effect of applying the older change and then c.
 func (c change) over(old change) change {
 	if c.kind == recordUnchanged {
 		c.recordChange = old.recordChange
@@ -289,12 +283,12 @@ func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	return known
 }
 
-// changes iterates over the changes of several frozen generations in key order. It holds one list
-// per generation, newest first.
+// This type iterates over several change sets in key order. It holds one list per set, newest
+// first.
 type changes struct{ lists [][]keyedChange }
 
-// changesFrom returns an iterator over the changes, starting at the given key. The generations must
-// be ordered oldest first.
+// changesFrom returns an iterator that starts at the given key. The change sets must be oldest
+// first.
 func changesFrom(gens []*generation, first terms.Key) *changes {
 	c := &changes{}
 	for _, g := range slices.Backward(gens) {
@@ -305,8 +299,7 @@ func changesFrom(gens []*generation, first terms.Key) *changes {
 	return c
 }
 
-// remaining returns the number of changes left, counting a key once for each generation that
-// changes it.
+// remaining returns the number of changes left. A key counts once per change set that contains it.
 func (c *changes) remaining() (n int) {
 	for _, l := range c.lists {
 		n += len(l)

@@ -37,7 +37,6 @@ func TestOpenDirRejectsCorruptPageStructure(t *testing.T) {
 	}
 	free := pageAt(good, h.Free)
 	freed := e.Uint64(free[files.BoltPageHeader:])
-	// Find a branch page that is in use.
 	var branch uint64
 	for id := uint64(2); id < h.Pages && branch == 0; id++ {
 		inUse := true

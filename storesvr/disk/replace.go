@@ -11,9 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-// A data directory may be a mount point, so its files are replaced inside it. The new files are
-// built in stagingDir, and renaming that to committedDir is the commit point. After a crash, the
-// next process to open the directory completes the replacement.
+// A data directory may be a mount point and so cannot be renamed. Its replacement files are built
+// in stagingDir instead. Renaming that to committedDir commits the replacement. After a crash, the
+// next process to open the directory completes it.
 const (
 	stagingDir   = "recovery.tmp"
 	committedDir = "recovery"
@@ -22,9 +22,9 @@ const (
 	AsidePrefix = "before-recovery-"
 )
 
-// Replace replaces the data of the stopped store in dir with the files that build creates in an
-// empty directory. After a crash, dir holds either the complete old store or the complete new one.
-// Replace returns the subdirectory to which it moved the old files.
+// Replace swaps a stopped store's files for those that the callback creates in an empty directory.
+// After a crash, dir holds either all old files or all new ones. Replace returns the subdirectory
+// to which it moved the old files.
 func Replace(dir string, build func(empty string) error) (aside string, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {

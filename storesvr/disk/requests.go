@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-// The request IDs of exact spaces are stored as numbered chunks. A header in the meta bucket
-// records which chunks must exist. A Set without exact spaces has neither chunks nor header.
+// The request IDs used for deduplication are stored as numbered chunks. A header in the meta bucket
+// records which chunks must exist. Both are absent in a Set without exact spaces.
 var bucketRequests, keyRequests = []byte("requests"), []byte("requests")
 
 func chunkKey(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }

@@ -31,9 +31,9 @@ func (s *Store) Restore(r io.Reader, check func(applied uint64, meta *state.Meta
 	return sum, swap()
 }
 
-// Stage builds, verifies and syncs a new state file from a snapshot. The old state remains in use
-// until the caller calls swap, and is unaffected by any error in Stage. check, if not nil, can
-// reject the snapshot by its header before any record is read.
+// Stage builds, verifies and syncs a new state file from a snapshot. The old state stays in use
+// until the caller calls the returned function. The optional callback can reject the snapshot by
+// its header, before any record is read.
 func (s *Store) Stage(r io.Reader, check func(applied uint64, meta *state.Meta) error) (sum snapshots.Summary, swap func() error, err error) {
 	tmp := s.path + restoreSuffix
 	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -73,8 +73,8 @@ func (s *Store) swap(tmp string) error {
 	s.frozen, s.active = nil, newGeneration()
 	s.signal()
 	s.mu.Unlock()
-	// The replaced file can be closed only after all its views are closed. Wait in the background
-	// to avoid a deadlock, because a goroutine with an open view may be waiting for this one.
+	// Close the old file in the background, once its readers are done. Waiting here could deadlock,
+	// because a reader may be waiting for this goroutine.
 	s.wg.Go(func() {
 		readers.Wait()
 		if err := old.Close(); err != nil {

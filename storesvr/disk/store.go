@@ -27,11 +27,10 @@ import (
 type Options struct {
 	// FlushKeys is the approximate number of dirty keys at which a flush starts. See Spread.
 	FlushKeys int
-	// HardKeys is the number of dirty keys at which applying waits for the flush.
+	// HardKeys is the number of unflushed keys at which Commit blocks until the flush catches up.
 	HardKeys int
-	// Spread returns a number in [0, 1) that raises the flush threshold from FlushKeys to at most
-	// twice that. Replicas have the same dirty keys, and would otherwise flush at the same time.
-	// The default is random.
+	// Spread returns a number in [0, 1) that raises the flush threshold by that fraction of
+	// FlushKeys. It is random by default, so that replicas do not all flush at the same time.
 	Spread func() float64
 	// Failed is called once, from any goroutine, when the disk has failed.
 	Failed func(error)
@@ -50,12 +49,12 @@ type Store struct {
 	// dbMu guards db. A restore holds it for writing while it swaps the file.
 	dbMu sync.RWMutex
 	db   *bbolt.DB
-	// This counts the open views of db. All of them must be closed before db is.
+	// This counts the open read transactions, which must end before the database is closed.
 	readers *sync.WaitGroup
 	// free lists db's free pages after the last flush.
 	free atomic.Pointer[files.FreePages]
 	last lastBlock
-	// mapped is a size up to which the file can grow without being remapped.
+	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 
 	// This context is canceled when the store closes.
@@ -87,8 +86,8 @@ func Create(dir string) error {
 	return files.SyncDir(dir)
 }
 
-// stateOptions keeps the freelist on disk: flushes are large and rare, and
-// opening then does not have to walk every page.
+// stateOptions makes bbolt store its freelist, so that opening need not scan every page. The extra
+// cost per write is acceptable, because flushes are rare.
 func stateOptions() *bbolt.Options {
 	o := files.BoltOptions()
 	o.NoFreelistSync = false
@@ -116,8 +115,7 @@ func putMeta(tx *bbolt.Tx, key, value []byte) error {
 	return tx.Bucket(files.BucketMeta).Put(key, files.Seal(key, slices.Clip(value)))
 }
 
-// putHead writes the applied index and the metadata. It also writes to the journal the changes that
-// have not been merged into the blocks yet.
+// putHead writes the applied index and metadata, and saves the remaining changes in the journal.
 func putHead(tx *bbolt.Tx, head []byte, unmerged *changes) error {
 	return errors.Join(
 		putMeta(tx, files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)),
@@ -182,8 +180,8 @@ func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
 	return db, free, nil
 }
 
-// checkStateFile verifies the whole file. A bad page pointer would also be detected on use, but by
-// then a flush might have overwritten pages that the damaged page no longer references.
+// checkStateFile verifies the whole file up front. Finding a bad page pointer only on first use
+// would be too late, because a flush might already have overwritten live pages.
 func checkStateFile(path string) error {
 	var last files.Link
 	format := -1
@@ -224,7 +222,6 @@ func checkStateFile(path string) error {
 	return nil
 }
 
-// readHead returns the applied index and the meta state, or 0 and nil if no entry has been applied.
 func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	sealed := tx.Bucket(files.BucketMeta).Get(files.KeyState)
 	v, err := files.Unseal(files.KeyState, sealed)
@@ -259,15 +256,13 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 	return applied, meta, err
 }
 
-// lastBlock caches the most recently read block, because lookups of adjacent keys usually come
-// together. Its mutex is held while the file is read, so that at most one flush transaction commits
-// during a read.
+// lastBlock caches the most recently read block of keys, because adjacent keys are often looked up
+// together. Its mutex is held during file reads, which makes the flusher wait after one commit.
 type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// These fields hold a copy of the cached block (empty if there is none), one reader at its
-	// start, one reader at the last key looked up, and that key.
+	// These fields hold a copy of the cached block and the position of the last lookup in it.
 	block     []byte
 	start, at blockReader
 	key       terms.Key
@@ -275,8 +270,8 @@ type lastBlock struct {
 	// transaction costs as much as a lookup.
 	tx      *files.Tx
 	records *files.Chain
-	// closeAfterRead ends tx after each read. It is set when a flush may have to remap the file,
-	// which waits for every open transaction.
+	// closeAfterRead disables the reuse of the transaction. It is set when a flush may have to
+	// remap the file, because remapping waits for all open transactions.
 	closeAfterRead bool
 }
 
@@ -313,8 +308,8 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	return files.BoltError(s.path, "read", err)
 }
 
-// begin opens a read transaction on the last flushed state of the file. The caller holds dbMu, and
-// either mu or s.last to hold off further flush commits.
+// begin opens a read transaction on the file. The caller holds dbMu. It also holds s.mu or s.last,
+// either of which makes the flusher wait.
 func (s *Store) begin() (*files.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)

@@ -161,7 +161,7 @@ func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 				limit := rapid.IntRange(1, 7).Draw(rt, "limit")
 				for after, done := (terms.Key{}), false; !done; {
 					cut := s.Cut(Filter{Within: &r}, after, limit)
-					// Changes made between Cut and Read must not appear in the page.
+					// Changes made after the page was requested must not appear in it.
 					before := want.Clone()
 					rt.Cleanup(cut.Close)
 					churn(rt, s, want, &index)
@@ -327,8 +327,8 @@ func within(t *testing.T, what string, f func()) {
 	}
 }
 
-// Raft takes snapshots in one goroutine and installs the leader's snapshots in another. The first
-// goroutine can wait for the second while it holds a view open.
+// Raft's snapshot goroutine can wait for a restore while it holds a read view open. A restore that
+// waited for that view would deadlock.
 func TestRestoreDoesNotWaitForOpenView(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	fill(s, 1, 100)
@@ -383,7 +383,7 @@ func TestWaitingForReadersAfterRestoreDoesNotStallSimulatedTime(t *testing.T) {
 	})
 }
 
-// bbolt waits for all readers when the file outgrows its mapping.
+// When the file outgrows its memory mapping, bbolt waits for all read transactions to end.
 func TestFlushThatRemapsFileIsNotBlockedByCachedLookup(t *testing.T) {
 	o := stateOptions()
 	o.InitialMmapSize = 0
@@ -492,8 +492,7 @@ func TestFailedFlushIsReportedAndStopsApplying(t *testing.T) {
 	t.Fatal("applying goes on")
 }
 
-// Replicas have the same dirty keys, so only the random Spread keeps them from flushing at the same
-// time.
+// Replicas have the same unflushed keys, so without randomization they would all flush at once.
 func TestFlushThresholdIsRandomized(t *testing.T) {
 	for _, c := range []struct {
 		draw float64

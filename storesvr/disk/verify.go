@@ -25,7 +25,7 @@ type Report struct {
 	Applied  uint64
 	Keys     uint64
 	Gaps     uint64
-	// Checksum covers all keys, bounds, epochs and gaps. Equal states have equal checksums.
+	// Checksum covers all keys and metadata. Equal states have equal checksums.
 	Checksum          string
 	LogFirst, LogLast uint64
 }

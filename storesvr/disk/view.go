@@ -15,15 +15,14 @@ import (
 // readView is a point-in-time view of the state: a read transaction on the file, and the changes
 // that were in memory. Reading it does not block writes. It must be closed.
 type readView struct {
-	path string
-	tx   *files.Tx
-	gens []*generation
-	// readers counts the open views of the file, including this one.
+	path    string
+	tx      *files.Tx
+	gens    []*generation
 	readers *sync.WaitGroup
 }
 
-// openView returns a view of the current state. If head is not nil, it must describe the current
-// state, and a flush of the changes in memory is scheduled.
+// openView returns a view of the current state. If the caller passes the current applied index and
+// metadata, it also schedules a flush.
 func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -35,9 +34,8 @@ func (s *Store) openView(head *head) (m readView, err error) {
 	if head != nil || len(s.active.records) > 0 {
 		s.freeze(head)
 	}
-	// Changes are removed from memory only under s.mu, after they have been flushed. So the
-	// transaction includes every change that has left memory, and none newer than the changes still
-	// in memory.
+	// Holding s.mu keeps the file and the in-memory changes consistent, because the flusher needs
+	// that lock to drop changes that it has written.
 	m.path, m.gens = s.path, slices.Clone(s.frozen)
 	if m.tx, err = s.begin(); err == nil {
 		m.readers = s.readers
@@ -58,10 +56,9 @@ func (m *readView) Close() {
 
 // cursor iterates over the records of a readView in key order.
 type cursor struct {
-	path    string
-	changes *changes
-	blocks  *files.Chain
-	// records holds the unread records of the current block, and buffer is its backing array.
+	path            string
+	changes         *changes
+	blocks          *files.Chain
 	records, buffer []KeyRecord
 }
 
@@ -162,12 +159,12 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 	return err
 }
 
-// Filter selects the records of a page.
+// Filter selects which records a scan returns.
 type Filter struct {
 	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections is the number of sections in the Set. The Of field selects some of them, or all if
-	// it is nil.
+	// Sections is the number of sections in the Set. The Of field limits the scan to some of them;
+	// nil means all.
 	Sections uint32
 	Of       map[terms.Section]bool
 	// Match, if set, is a further condition that a record must meet.
@@ -180,8 +177,7 @@ func (f *Filter) Wants(k terms.Key, r state.Record) bool {
 		(f.Match == nil || f.Match(k.Section(f.Sections), r))
 }
 
-// This method returns the key at which the next page's scan starts, given the key at which the
-// previous page ended.
+// This method returns the key at which a scan resumes, skipping keys before the filter's range.
 func (f *Filter) first(after terms.Key) terms.Key {
 	if f.Within != nil {
 		if lo := (terms.Key{Space: f.Within.Space, Hi: uint64(f.Within.Lo)}); after.Compare(lo) < 0 {
@@ -195,8 +191,8 @@ func (f *Filter) beyond(k terms.Key) bool {
 	return f.Within != nil && (k.Space > f.Within.Space || k.Space == f.Within.Space && k.Position() > f.Within.Last)
 }
 
-// Cut is a point-in-time page of the records that a filter selects, in key order. The caller must
-// either read it once or close it.
+// Cut is one page of a key scan, fixed at the moment of its creation. The caller must either read
+// it once or close it.
 type Cut struct {
 	readView
 	store  *Store
@@ -205,9 +201,8 @@ type Cut struct {
 	limit  int
 }
 
-// Cut returns a page of up to limit records that follow the given key; the zero Key starts at the
-// beginning. If it is called between two applied entries, the page shows the state after the
-// earlier entry.
+// Cut returns a page of records that follow the given key; the zero Key starts at the beginning.
+// The page shows the state at the time of the call, even if it is read later.
 func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
 	m, err := s.openView(nil)
 	s.must(err)
@@ -248,9 +243,9 @@ func (c *Cut) Read() (page []KeyRecord, next terms.Key, done bool) {
 	return page, next, done
 }
 
-// Digest returns a checksum of a page's records and gaps. The digests of all pages add up to the
-// digest of the whole state, which is the same on every replica after the same entry. A replica
-// with a different digest has lost or corrupted data.
+// Digest returns a checksum of a page of records, for comparing replicas. The checksums of all
+// pages add up to that of the whole state. Healthy replicas have the same total after the same log
+// entry.
 func Digest(page []KeyRecord) (sum uint64) {
 	for i := range page {
 		sum += codec.HashRecord(page[i].Key, page[i].Record, page[i].Gaps)

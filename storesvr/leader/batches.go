@@ -17,11 +17,10 @@ import (
 )
 
 const (
-	// batchOpsMax limits the operations in one batch, and in all batches that are committed as one
-	// log entry. raftnode.EntryMax limits their size in bytes.
+	// batchOpsMax limits the number of operations in one batch, and also in one Raft log entry.
 	batchOpsMax = 4096
-	// batchesMissedMax is how far a batch number may exceed the last applied one. Without the
-	// limit, one batch with the highest possible number would block the session forever.
+	// batchesMissedMax is how far a batch number may exceed the last applied one. Batch numbers
+	// must increase, so accepting the highest possible number would block all later batches.
 	batchesMissedMax = 1 << 32
 )
 
@@ -149,7 +148,7 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 	if err := l.group.Read(func(st *state.State) {
 		ses, g := st.Meta.Sessions[b.Session], &st.Meta.Genesis
 		switch {
-		case ses == nil && g.Key == "": // the Set uses no session tokens; the state machine rejects the unknown session
+		case ses == nil && g.Key == "":
 		case ses == nil:
 			r = status.Refusal(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "session %d has ended", b.Session)
 		case !g.Shows(pass, b.Session, ses.Node):

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// move is a section handover in progress: the leader has told the owner to release the section.
+// A move is a section's handover in progress between two AllocSvrs.
 type move struct {
 	section  terms.Section
 	epoch    terms.Epoch
@@ -35,12 +35,12 @@ type load struct {
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// released maps each section that the session has given up to the epoch in which it last owned
-	// the section. It is set only while the session owns no section.
+	// This maps each section that the AllocSvr used to own to its ownership version (epoch) at that
+	// time. It is set only while the AllocSvr owns no section.
 	released map[terms.Section]terms.Epoch
 }
 
-// situation is the complete input of the leader's decisions.
+// situation holds everything that the leader needs to decide on its next actions.
 type situation struct {
 	now     time.Duration
 	meta    *state.Meta
@@ -60,8 +60,8 @@ type situation struct {
 	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
-	// The releasing flag is set while Leader.ReleaseAll is in effect. returnBy is when the leader
-	// stops waiting for the sections' previous owners to reconnect.
+	// The releasing flag is set while all sections are being released for a shutdown. returnBy is
+	// the deadline for their previous owners to reconnect after a restart.
 	releasing bool
 	returnBy  time.Duration
 }
@@ -82,8 +82,8 @@ type decision struct {
 	forceDone bool
 }
 
-// decide computes the leader's next actions without side effects. If any session must expire, it
-// plans no departures or placement; those are decided after the expiry is committed.
+// decide computes the leader's next actions without side effects. If any session must expire, all
+// other actions wait until that expiry is committed.
 func decide(s *situation) decision {
 	d := decision{balancing: s.balancing}
 	for _, sec := range slices.Sorted(maps.Keys(s.moves)) {
@@ -93,7 +93,7 @@ func decide(s *situation) decision {
 	}
 	for _, e := range s.expired {
 		if s.releasing {
-			break // Do not expire sessions while all sections are being released for a shutdown. No other AllocSvr needs their sections, and an unexpired session can still resume later.
+			break // Expire no sessions during a shutdown. Nobody needs their sections, and they can resume after the restart.
 		}
 		d.expire = append(d.expire, state.Expire{Session: e.ID, Incarnation: e.Incarnation})
 	}
@@ -107,7 +107,6 @@ func decide(s *situation) decision {
 	return d
 }
 
-// isOver reports whether the section's owner or epoch has changed since the handover began.
 func (s *situation) isOver(m move) bool {
 	st := &s.meta.Sections[m.section]
 	return st.Owner != m.from || st.Epoch != m.epoch
@@ -127,8 +126,8 @@ func (s *situation) leavers() []state.Leave {
 	return out
 }
 
-// place converts the placement plan into section assignments and handovers. It postpones a handover
-// until both AllocSvrs have an open stream.
+// place turns the placement plan into section assignments and handovers. It postpones a handover
+// until both AllocSvrs are connected.
 func (s *situation) place(d *decision) {
 	in := s.placementInput()
 	moves := placement.Plan(in)

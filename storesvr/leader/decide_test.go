@@ -60,13 +60,12 @@ func TestHandoverEndsWhenOwnerOrEpochChanges(t *testing.T) {
 	if len(d.over) != 1 || d.over[0].section != 1 {
 		t.Fatalf("%+v", d)
 	}
-	s.meta.Sections[0].Epoch = 2 // the section is reassigned to the same owner in a new epoch
+	s.meta.Sections[0].Epoch = 2 // the section is assigned again to the same owner
 	if d := decide(s); len(d.over) != 2 {
 		t.Fatalf("%+v", d)
 	}
 }
 
-// The handover's target was drained while the handover was in progress.
 func TestSectionReturnsToPreviousOwnerWhenTargetIsDraining(t *testing.T) {
 	s := newSituation(0, 1, 1, 1)
 	s.join(2)

@@ -107,8 +107,8 @@ func (st *stream) nextUpdate(sent **seqpb.Directive, known *routesKnown, users *
 	return m
 }
 
-// directive builds the message that tells a session all the sections that it owns, and which of
-// them it must give up.
+// directive builds the message that tells an AllocSvr which sections it owns and which it must give
+// up.
 func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	d := &seqpb.Directive{}
 	if m.Closed != "" {
@@ -130,9 +130,8 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	return d
 }
 
-// addFrozen adds the key ranges that are frozen for migration to the message for an AllocSvr. Every
-// session gets the same list until a range is unfrozen or has migrated, including sessions that
-// joined later or have already released their keys in it.
+// addFrozen adds the key ranges that are paused for a migration to an AllocSvr's message. Every
+// AllocSvr gets the full list, even if it holds no keys in those ranges.
 func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	for _, id := range slices.Sorted(maps.Keys(m.Out)) {
 		o := m.Out[id]
@@ -146,9 +145,8 @@ func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	}
 }
 
-// addNextOwner names the planned next owner of the last section in d.Revoke, so that the current
-// owner can send it the section's in-memory state. The final choice is made by fillNext, when the
-// section is released.
+// addNextOwner adds a section's planned next owner to the message, so that the current owner can
+// send it the in-memory state. The plan can still change until the section is released.
 func (t *term) addNextOwner(d *seqpb.Directive, m *state.Meta, mv move) {
 	to := m.Sessions[mv.to]
 	if to == nil || t.streams[mv.to] == nil {

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// eventsMax is how many events may be queued for the directory. Further events are written only
-	// to this node's log output.
+	// eventsMax limits the queue for the cluster's event log. Further events are only logged
+	// locally.
 	eventsMax   = 256
 	eventsPause = time.Second
 	// storeLostAfter is how long a store must be unresponsive before the leader records an event.
 	storeLostAfter = 3 * time.Second
 )
 
-// Events queues events for the directory's event log and commits them asynchronously.
+// Events queues entries for the cluster's event log and commits them asynchronously.
 type Events struct {
 	set   string
 	log   *zap.Logger

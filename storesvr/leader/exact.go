@@ -14,13 +14,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// switchPause is the delay between scans for reserved keys while a space is being switched to
-// exact. It gives the AllocSvrs time to release those keys.
+// switchPause gives AllocSvrs time to release their reserved numbers between two scans of a space
+// that is switching to exact (gap-free) mode.
 const switchPause = 100 * time.Millisecond
 
-// finishSwitches makes the AllocSvrs release all reserved ranges in spaces that were switched to
-// exact, so that a later machine loss causes no gap there. An exact space grants no new
-// reservations, so the switch is complete as soon as a scan finds none.
+// finishSwitches completes the switch of key spaces to exact (gap-free) mode. It makes the
+// AllocSvrs release the numbers that they had reserved. No new reservations are granted in that
+// mode, so the switch is complete once a scan finds none.
 func (t settler) finishSwitches() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -48,8 +48,8 @@ func (t settler) finishSwitches() {
 	}
 }
 
-// recall sends each AllocSvr the keys of the space for which it still has a reserved range, so that
-// it releases them. It reports whether any such key exists.
+// recall asks the AllocSvrs to release their reserved numbers in a space. It reports whether it
+// found any reservation.
 func (t settler) recall(sp terms.Space) (found bool, err error) {
 	whole := sets.Whole(sp)
 	f := disk.Filter{Within: &whole, Match: func(_ terms.Section, r state.Record) bool { return r.Epoch != 0 }}

@@ -13,7 +13,6 @@ import (
 )
 
 const (
-	// settlePage is the number of keys read per page when scanning for reserved ranges.
 	settlePage = 4096
 	// settlePause is the delay between pages of a scan, so that recording gaps does not slow down
 	// serving.
@@ -28,11 +27,12 @@ type uncleanEpoch struct {
 	epoch   terms.Epoch
 }
 
-// settler records, as gaps, the number ranges that lost AllocSvrs had reserved.
+// settler finds the numbers that crashed AllocSvrs had reserved, and records them as gaps (skipped
+// numbers).
 type settler struct{ *term }
 
-// run records the gaps left by lost AllocSvrs in the background, so that each section's list of
-// unprocessed epochs stays short.
+// run records gaps in the background, so that the replicated list of unprocessed crashes stays
+// short.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -68,8 +68,8 @@ func (t settler) unclean() map[uncleanEpoch]bool {
 	return todo
 }
 
-// atRisk returns a filter for the keys that still have a reserved range from one of the given
-// epochs.
+// atRisk returns a filter for the keys that still have numbers reserved by the given crashed
+// owners.
 func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	f := disk.Filter{Of: map[terms.Section]bool{}, Match: func(sec terms.Section, r state.Record) bool {
 		return r.Floor < r.Bound && todo[uncleanEpoch{sec, r.Epoch}]
@@ -80,8 +80,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle records the gaps left by the given epochs. One pass over the keys is enough, because these
-// epochs have ended and no key can be reserved in an ended epoch.
+// settle records as gaps the numbers that the given crashed owners had reserved. One scan is
+// enough, because a former owner cannot reserve any more.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0
@@ -116,19 +116,17 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 }
 
 const (
-	// ownersWait limits the wait for a lost AllocSvr's sections to be reassigned; after it, no
-	// prefetch hints are sent. streamWait limits the wait for an AllocSvr's stream to accept a page
-	// of hints.
+	// ownersWait limits the wait for a crashed AllocSvr's sections to get new owners. streamWait
+	// limits the wait for a new owner to accept a list of keys to prefetch.
 	ownersWait = time.Second
 	streamWait = time.Second
-	// prefetchWait is how long gap recording pauses after the new owners are told which keys to
-	// prefetch. Prefetching a key also records its gap, so little work remains afterwards.
+	// prefetchWait gives new owners time to reserve numbers for a crashed AllocSvr's keys. Each
+	// such reservation also records the key's gap, which saves the leader that work.
 	prefetchWait = 2 * time.Second
 )
 
-// sendHeldKeys tells the new owners of a lost AllocSvr's sections which keys it had reserved, so
-// that they can prefetch ranges before clients need them. The message is only an optimization and
-// may be lost.
+// sendHeldKeys tells the successors of a crashed AllocSvr which keys it was using. They can then
+// reserve numbers before clients ask. The message is only an optimization and may be lost.
 func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	if !t.awaitOwners(todo) {
 		return t.ctx.Err()

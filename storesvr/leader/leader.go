@@ -29,8 +29,7 @@ const (
 	streamsMax = 4096
 )
 
-// Node describes the store on which a Leader runs. Packages moves and admin share the same
-// description.
+// Node describes the store on which a Leader runs. The moves and admin packages use it too.
 type Node struct {
 	Cluster, Set string
 	// Self holds this store's ID and addresses, as they should be recorded in the replicated state.
@@ -42,7 +41,7 @@ type Node struct {
 	// Changed is signaled when the meta state, leadership or readiness may have changed.
 	Changed *notify.Signal
 	Logger  *zap.Logger
-	// Bugs is for fault-injection tests only.
+	// Bugs enables deliberate bugs, to check that the tests detect them.
 	Bugs state.Bugs
 }
 
@@ -79,10 +78,10 @@ type Leader struct {
 	log     *zap.Logger
 	group   *raftnode.Group
 	changed *notify.Signal
-	// term is nil while this node does not lead.
+	// This is nil while the node is not the leader.
 	term   atomic.Pointer[term]
 	counts Counts
-	// contacted is when an AllocSvr last sent a message, or when the term began if none has.
+	// contacted is when an AllocSvr last sent a message, or else when this node became the leader.
 	contacted  atomic.Int64
 	redirected atomic.Pointer[redirect]
 
@@ -175,8 +174,8 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// Founding returns this store's bootstrap ID. Any store serves it, and the leader also returns the
-// member list.
+// Founding returns the ID that this store's Set got at bootstrap. Any store answers, and the leader
+// also returns the member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr}
 	if raft := l.group.Status(); raft.Leads {
@@ -230,8 +229,8 @@ func (l *Leader) RefusalOf(err error) *seqpb.Refusal {
 	return nil
 }
 
-// Decree commits a command on behalf of a caller. If the state machine rejects the command, the
-// error is a *status.Refused.
+// Decree commits a command through Raft. If the state machine rejects the command, the error is a
+// *status.Refused.
 func (l *Leader) Decree(ctx context.Context, c state.Command) (rep state.Reply, err error) {
 	if l.acting() == nil {
 		return rep, raftnode.ErrNotLeader
@@ -266,9 +265,8 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration must list the cluster's original spaces, but may omit spaces that were
-	// added later. Only the cluster's first Set knows which spaces are original, so other Sets
-	// require just one.
+	// The configuration must list the spaces that the cluster was created with, but may omit later
+	// ones. Only the first Set knows that original list; other Sets require at least one space.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)
@@ -308,10 +306,9 @@ func (l *Leader) bootstrapMismatch(own, founding string) string {
 	return fmt.Sprintf("set %s has bootstrap ID %s, not %s: it was bootstrapped again", l.cfg.Set, own, founding)
 }
 
-// Linearizable waits until a subsequent read is guaranteed to see every write that was acknowledged
-// before the call. That holds because this node was the leader after the call began, it applied all
-// entries of earlier leaders before it became ready, and it acknowledges its own entries only after
-// applying them.
+// Linearizable confirms that this node is still the leader, so that a following read sees every
+// write acknowledged before the call. No further wait is needed: a leader applies its predecessors'
+// entries before it serves, and its own before it acknowledges them.
 func (l *Leader) Linearizable(ctx context.Context) *seqpb.Refusal {
 	if l.acting() == nil {
 		return l.Refusal()

@@ -16,8 +16,8 @@ import (
 
 func heartbeatOf(ttl time.Duration) time.Duration { return ttl / 5 }
 
-// updateLeaseLength makes lease expiry and overdue-heartbeat detection use the longest lease
-// duration that any AllocSvr may still hold. The caller must hold t.mu.
+// updateLeaseLength sets the session timeouts from the longest lease that any AllocSvr may still
+// hold. The caller must hold t.mu.
 func (t *term) updateLeaseLength(m *state.Meta) {
 	t.book.SetLength(m.LeaseMax, lease.Margin(m.LeaseMax))
 	t.liveness.overdue = overdueBeats * heartbeatOf(m.LeaseMax)
@@ -44,8 +44,8 @@ func (t *term) settleLease() error {
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}
-		// Do not lower LeaseMax while the Set is closed. Closing ended sessions whose leases may
-		// still be valid, and ReopenSet waits for LeaseMax so that those leases expire.
+		// Keep the old maximum while the Set is out of service. Its former sessions may still hold
+		// long leases, and reopening the Set waits for that maximum.
 		settled = settled && m.LeaseMax != m.Lease && m.Closed == ""
 	})
 	t.mu.Unlock()
@@ -62,9 +62,9 @@ func (t *term) settleLease() error {
 	return nil
 }
 
-// overdueBeats is the number of heartbeat intervals without contact after which the leader suspects
-// that a session is dead, and avoids giving it sections. Waiting for its lease (five intervals) to
-// expire would be too slow, because a section assigned to a dead session is unavailable until then.
+// overdueBeats is how many heartbeats a session may miss before the leader avoids giving it
+// sections. It is less than the lease (five heartbeats), because a section given to a dead session
+// is unavailable until the lease expires.
 const overdueBeats = 2
 
 // liveness estimates whether each session is still running, from the time of its last heartbeat.
@@ -84,9 +84,8 @@ func (p *liveness) heard(id terms.SessionID, at time.Duration) {
 	p.last[id] = max(p.last[id], at)
 }
 
-// doubt marks a session as probably dead, because another process tried to register under its node
-// name. That usually means that the machine rebooted. If the session is alive, its next heartbeat
-// clears the mark.
+// doubt marks a session as probably dead until its next heartbeat. It is called when another
+// process connects under the same node name, which usually means that the machine rebooted.
 func (p *liveness) doubt(id terms.SessionID, at time.Duration) { p.doubted[id] = at }
 
 func (p *liveness) forget(id terms.SessionID) {
@@ -94,8 +93,8 @@ func (p *liveness) forget(id terms.SessionID) {
 	delete(p.doubted, id)
 }
 
-// reset treats every session as just heard from. The leader calls it after a stall, because
-// heartbeats may be waiting unread.
+// reset treats every session as if it had just sent a heartbeat. The leader calls it after a stall,
+// because heartbeats may be waiting unread.
 func (p *liveness) reset(now time.Duration) {
 	for id := range p.last {
 		p.last[id] = now

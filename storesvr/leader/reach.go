@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A heartbeat proves only that an AllocSvr reaches the leader. Clients need the opposite
-// direction, so the leader probes each attached node at its advertised address.
+// A heartbeat proves only that an AllocSvr can reach the leader, not that clients can reach the
+// AllocSvr. The leader therefore probes each AllocSvr's advertised address.
 
 // Probe connects to addr as a client would. It fails unless the named node of this cluster answers.
 type Probe func(ctx context.Context, node, addr string) error
@@ -48,15 +48,15 @@ type reachability struct {
 	reach  reach
 	reason string
 	passes int
-	// failing is set while probes fail. The first failed probe began at failingSince and ended at
-	// firstFailure.
+	// These fields describe the current run of failed probes, with the start and end time of its
+	// first probe.
 	failing                    bool
 	failingSince, firstFailure time.Duration
 }
 
-// record updates the node's reachability with a probe's result. The heard parameter is the time of
-// the last heartbeat before the probe began. A node is marked unreachable only if it still sends
-// heartbeats, because lease expiry handles paused and dead nodes.
+// This method updates a node's reachability with a probe's result. Only a node that still sends
+// heartbeats is marked unreachable, because lease expiry handles dead nodes. The last argument is
+// the time of the last heartbeat before the probe.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
@@ -109,9 +109,9 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach returns the initial reachability of a node that has just connected. A node that failed
-// earlier probes starts as doubtful, so that it cannot block section assignment by reconnecting
-// repeatedly. The caller must hold t.mu.
+// firstReach returns the reachability of a node that has just connected. Section assignment
+// normally waits for a node's first probe. It does not wait for a node that failed earlier probes,
+// which could otherwise stall it by reconnecting. The caller must hold t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:
@@ -131,9 +131,8 @@ func (s *situation) awaitsProbes() bool {
 	return false
 }
 
-// avoidUnreachable keeps sections away from nodes that fail their probes, provided that another
-// node can take the sections. Otherwise the leader's own network may be at fault, so all nodes keep
-// serving.
+// avoidUnreachable keeps sections away from nodes that fail their probes. It does nothing if no
+// healthy node is left, because the leader's own network may be at fault.
 func (s *situation) avoidUnreachable(sessions []placement.Session) {
 	alternative := false
 	for _, ses := range sessions {

@@ -63,8 +63,8 @@ func reserved(st *state.State, k terms.Key) bool {
 	return st.Reserved(k, rec)
 }
 
-// ReadGaps returns the recorded gaps of keys. The read is linearizable. The request has no cluster
-// ID to check, because the caller is already connected to this cluster's leader.
+// ReadGaps returns the recorded gaps (skipped numbers) of keys. The read is linearizable. It needs
+// no cluster ID check, because the caller is already connected to this cluster's leader.
 func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.ReadGapsReply, error) {
 	if len(q.Keys) == 0 || len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys: want 1 to %d", len(q.Keys), readKeysMax)

@@ -102,9 +102,8 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter makes st the session's current stream, and treats its Hello message as a heartbeat. That is
-// safe because this node has committed an entry since the Hello arrived, which proves that it was
-// still the leader.
+// enter makes st the session's current stream and renews the lease. The renewal is safe because
+// this node has committed an entry since the handshake arrived, so it was still the leader.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// releaseHold is how long sections stay unassigned after a call to ReleaseAll. If the Set still
-	// has a quorum after that time, they are assigned again.
+	// releaseHold is how long sections stay unassigned after a call to ReleaseAll. If the Set has
+	// not shut down by then, they are assigned again.
 	releaseHold = 2 * time.Second
-	// returnWait is how long a new leader waits, after a shutdown released all sections, for their
+	// returnWait is how long a leader waits, after a restart of the whole Set, for the sections'
 	// previous owners to reconnect.
 	returnWait = 2 * time.Second
-	// releaseReportedSince is the cluster version from which every AllocSvr sends Heartbeat.LastEpoch.
+	// From this cluster version on, an AllocSvr's heartbeats confirm that it has released its
+	// sections.
 	releaseReportedSince = 3
 )
 
@@ -37,8 +38,8 @@ func (l *Leader) ReleaseAll() (done bool, err error) {
 	return t.released, nil
 }
 
-// Releasing reports whether ReleaseAll is in effect. This state is local, so a leadership transfer
-// would lose it.
+// Releasing reports whether the AllocSvrs are being made to release all sections for a shutdown.
+// This state is not replicated, so a leadership transfer would lose it.
 func (l *Leader) Releasing() bool {
 	t := l.acting()
 	if t == nil {
@@ -49,8 +50,7 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
-// dropStaleReleases forgets a session's report that it has released all its sections, if the
-// session owns a section again.
+// dropStaleReleases discards an AllocSvr's report of owning no sections once it owns one again.
 func (s *situation) dropStaleReleases() {
 	for _, sec := range s.meta.Sections {
 		if l := s.loads[sec.Owner]; l != nil {
@@ -77,9 +77,9 @@ func (s *situation) allReleased() bool {
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
 }
 
-// awaitsPreviousOwners reports whether to delay assigning sections so that they can return to their
-// previous owners. That is the case if no section has an owner, and some AllocSvr has not yet
-// reported which sections it used to own.
+// awaitsPreviousOwners reports whether to delay assigning sections after a restart, so that they
+// can return to their previous owners. The delay lasts until every AllocSvr has reported what it
+// used to own.
 func (s *situation) awaitsPreviousOwners() bool {
 	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
 		return false
@@ -92,8 +92,8 @@ func (s *situation) awaitsPreviousOwners() bool {
 	return slices.Contains(slices.Collect(maps.Values(reported)), false)
 }
 
-// previousOwner returns the session that last owned an unowned section, and so may still have its
-// deduplication cache. It returns 0 if that session is unknown.
+// previousOwner returns the session that last owned a section, or 0 if unknown. That session is the
+// preferred next owner, because it may still remember the section's recent request IDs.
 func (s *situation) previousOwner(section terms.Section) terms.SessionID {
 	for id, l := range s.loads {
 		if epoch, ok := l.released[section]; ok && epoch == s.meta.Sections[section].Epoch {

@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// notResumed is an error that means that the AllocSvr must get a new session. Its text explains why
-// the old session was not resumed, and is empty if the AllocSvr did not ask to resume one.
+// notResumed is the error for an AllocSvr that needs a new session. Its text is the reason, or
+// empty if the AllocSvr did not ask to resume an old one.
 type notResumed string
 
 func (e notResumed) Error() string { return string(e) }
@@ -51,8 +51,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		if h.Founding == "" || h.BatchAcked == 0 {
 			return rep, notResumedf("session %d belongs to node %q", id, ses.Node)
 		}
-		// A Set never reuses a session ID, so the stores must have been rolled back and then
-		// reissued this ID.
+		// Two nodes have had the same session ID. IDs are never reused, so the stores' data must
+		// have been rolled back.
 		reason := fmt.Sprintf("node %q had session %d, which the stores have given to node %q since: an old copy of their data was put back", h.Node, id, ses.Node)
 		if rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason}); err != nil {
 			return rep, err
@@ -74,9 +74,9 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	return t.proposeResume(ctx, h, from, why)
 }
 
-// proposeResume commits a Resume command. It does so even for an unknown session, which may prove
-// to the state machine that the stores' data is stale. The why parameter is the reason to report if
-// the session has simply ended.
+// proposeResume commits a Resume command, even for an unknown session, because such a session can
+// reveal that the stores' data was rolled back. The last argument is the reason to report if the
+// session has simply ended.
 func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Incarnation, why string) (state.Reply, error) {
 	id := terms.SessionID(h.ResumeSession)
 	rep, err := t.l.group.Propose(ctx, state.Resume{
@@ -101,11 +101,11 @@ func (t *term) closed(reason string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "%s", closedText(reason))
 }
 
-// AwaitsRestore is the reason recorded for a Set that is bootstrapped with the found_closed option,
-// and so serves nothing until a backup is restored.
+// AwaitsRestore is the out-of-service reason of a new Set that waits for a backup to be restored
+// (the found_closed option).
 const AwaitsRestore = status.FoundClosed
 
-// closedText explains why a Set is closed and what the operator should do.
+// closedText explains why a Set is out of service and what the operator should do.
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
@@ -126,10 +126,10 @@ func (t *term) lastBeat(id terms.SessionID) uint64 {
 	return t.beats[id]
 }
 
-// mayResume reports whether a process may resume the session from the given incarnation. It may,
-// unless a later incarnation has sent a heartbeat or a batch. A later incarnation that sent nothing
-// only means that the reply to an earlier resume attempt was lost. For activity before its own
-// term, the leader can check only the applied batches.
+// mayResume reports whether an AllocSvr may resume its session from the given incarnation (restart
+// count). It may not if a later incarnation has sent a heartbeat or a batch. An unused later
+// incarnation is harmless, and results from a lost reply. Heartbeats sent to earlier leaders cannot
+// be checked.
 func (t *term) mayResume(ses *state.SessionState, from terms.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

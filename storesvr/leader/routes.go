@@ -12,18 +12,17 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// routesKnown holds the versions of the Set map and of this Set's routes that a subscriber has
-// received. Zero means none.
+// routesKnown holds the versions of the routing data that a subscriber already has: the Set map and
+// this Set's section owners. Zero means none.
 type routesKnown struct{ mapVersion, set uint64 }
 
-// routesSince returns the route update that a subscriber with the given versions needs, or nil if
-// nothing has changed. It also returns the subscriber's versions after the update. A newer Set map
-// is sent in full, with the store addresses of the other Sets.
+// routesSince returns the update that brings a subscriber's routes up to date, and the resulting
+// versions. The update is nil if nothing has changed. A changed Set map is sent in full.
 func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKnown) {
 	p := &m.Published
 	now := routesKnown{mapVersion: p.Map.Version, set: m.RouteVersion}
-	// A Set that has not been added to the map yet, or has been retired, has no routes to send. Its
-	// routes are sent in full once it is in the map.
+	// A Set that is missing from the Set map (new or retired) sends no section owners. It sends all
+	// of them once it is added.
 	listed := p.Map.Has(m.Genesis.Set)
 	if !listed {
 		now.set = 0

@@ -29,8 +29,7 @@ type stream struct {
 	node, addr  string
 	session     terms.SessionID
 	incarnation terms.Incarnation
-	// maxVersion is the highest cluster version that the AllocSvr announced.
-	maxVersion uint32
+	maxVersion  uint32
 	// toldVersion is the cluster version that was last sent to the AllocSvr. Only the sending
 	// goroutine uses it.
 	toldVersion uint32
@@ -47,10 +46,9 @@ type stream struct {
 	over       bool
 	// last is the final message to send once the stream is over. If it is nil, the stream closes
 	// without a message.
-	last *seqpb.SessionDown
-	// This channel wakes the sending goroutine. It has a buffer of one.
+	last  *seqpb.SessionDown
 	poked chan struct{}
-	// held carries lists of keys that the AllocSvr should prefetch; see sendHeldKeys.
+	// This channel carries lists of keys for the AllocSvr to prefetch.
 	held chan []*seqpb.KeyRef
 }
 
@@ -204,9 +202,9 @@ func (st *stream) handle(ctx context.Context, r received) {
 	switch {
 	case r.msg.GetHeartbeat() != nil:
 		hb := r.msg.Heartbeat
-		// Verify leadership after the heartbeat arrived, so that a deposed leader acknowledges
-		// nothing. A term that has ended must not acknowledge either, because this node's next term
-		// would not know of the renewal.
+		// Verify leadership after the heartbeat arrived, so that a deposed leader renews no lease.
+		// Also check that this is still the same term, because a later term would not know of the
+		// renewal.
 		if t.l.group.Verify(ctx) != nil || t.ctx.Err() != nil {
 			return
 		}
@@ -222,7 +220,8 @@ func (st *stream) handle(ctx context.Context, r received) {
 	}
 }
 
-// heard renews the session's lease. It returns false if the heartbeat must not be acknowledged.
+// This method renews the session's lease. It returns false if the heartbeat must not be
+// acknowledged.
 func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	t := st.term
 	t.mu.Lock()
@@ -243,7 +242,7 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	st.gotHeartbeat = true
 	t.book.Heard(st.session, st.incarnation, at)
 	if t.liveness.silent(st.session, at) {
-		t.poke() // the session can receive sections again
+		t.poke() // the node is responsive again, so reconsider section placement
 	}
 	t.liveness.heard(st.session, at)
 	t.adopted[st.session] = st.incarnation

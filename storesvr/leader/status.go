@@ -61,8 +61,8 @@ func (t *term) addTo(a *seqpb.AllocStatus) {
 	}
 }
 
-// Serving returns the session and incarnation of the named AllocSvr if it has renewed its lease
-// since it connected. Otherwise it returns the zero value.
+// Serving returns the session of the named AllocSvr, or the zero value if it has not renewed its
+// lease since it connected.
 func (l *Leader) Serving(node string) lease.Session {
 	t := l.acting()
 	if t == nil {

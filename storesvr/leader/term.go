@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// balanceEvery is how often the leader checks the load balance when nothing else wakes it.
+	// balanceEvery is the longest interval between the leader's checks of the load balance.
 	balanceEvery = time.Second
 	// retryPause is the delay after a proposal fails while this node is still the leader.
 	retryPause = 50 * time.Millisecond
@@ -43,8 +43,7 @@ type term struct {
 	bootstrap Founding
 	duties    []Duty
 	ready     atomic.Bool
-	// This channel wakes the decision loop. It has a buffer of one.
-	wake chan struct{}
+	wake      chan struct{}
 	// directivesChanged is signaled when the section assignments to send to AllocSvrs may have
 	// changed.
 	directivesChanged *notify.Signal
@@ -57,13 +56,13 @@ type term struct {
 	// longer acknowledged.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
-	// failedProbes records, by node name, whether the node was considered unreachable or unverified
-	// after its last probe.
+	// failedProbes marks, by name, the nodes that are not known to be reachable after their last
+	// probe.
 	failedProbes map[string]bool
 	// greeting holds the names of the nodes whose Hello message is being processed.
 	greeting map[string]bool
-	// adopted maps each session to its newest incarnation that may have sent a heartbeat or a
-	// batch.
+	// adopted maps each session to the newest incarnation (restart count) that may have been
+	// active.
 	adopted map[terms.SessionID]terms.Incarnation
 	// beats holds the number of the last heartbeat received from each session.
 	beats     map[terms.SessionID]uint64
@@ -71,23 +70,23 @@ type term struct {
 	moves     map[terms.Section]move
 	movedAt   map[terms.Section]time.Duration
 	movedLoad map[terms.Section]sectionLoad
-	// The balancing and force flags are passed to placement.Input. unevenSince is when the load
-	// became uneven, or 0 while it is even.
+	// These flags mean that automatic or operator-requested balancing is in progress. unevenSince
+	// is when the load became uneven, or 0 while it is even.
 	balancing, force bool
 	unevenSince      time.Duration
 	// silentStores marks the stores that were reported as lost. Only the decision loop uses it.
 	silentStores map[string]bool
 	lastDecided  time.Duration
-	// directives is the version number of the last Directive message sent to an AllocSvr.
+	// This is the version number of the last section assignment message sent to an AllocSvr.
 	directives uint64
-	// minVersion is the cluster version that is being enabled.
+	// minVersion is the lowest cluster version that a connecting AllocSvr must support.
 	minVersion uint32
 	// releaseUntil is when the effect of ReleaseAll expires. The released flag is set once all
 	// sections have been released.
 	releaseUntil time.Duration
 	released     bool
-	// returnBy is when the leader stops waiting for the sections' previous owners to reconnect. It
-	// is 0 if the term began without sessions.
+	// returnBy is the deadline for AllocSvrs to reconnect and get back the sections that they
+	// released at shutdown. It is 0 if there were no sessions.
 	returnBy time.Duration
 }
 
@@ -136,8 +135,8 @@ func (t *term) run() {
 		}
 	}
 	t.mu.Lock()
-	// The lease timers start after the election, so every lease that a previous leader granted
-	// expires before they do.
+	// Start all lease timers now. Leases granted by earlier leaders began earlier, so they end
+	// before these timers fire.
 	_ = t.l.group.Read(func(st *state.State) {
 		t.updateLeaseLength(&st.Meta)
 		if len(st.Meta.Sessions) > 0 {
@@ -203,7 +202,7 @@ func (t *term) prepare() bool {
 		}
 	}
 	if interrupted {
-		todo = todo[1:] // the interrupted bootstrap committed its first command (Genesis); repeat the others
+		todo = todo[1:] // the first bootstrap command was already committed
 	}
 	if converted {
 		todo = l.completeFormat1()
@@ -308,8 +307,8 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		t.moves[m.section] = m
 	}
 	for _, m := range t.moves {
-		// Wake up when the heartbeats of a handover's target become overdue, so that another target
-		// can be chosen.
+		// Wake up when a section's planned next owner becomes unresponsive, so that another can be
+		// chosen.
 		if at := t.liveness.silentAt(m.to); at > now {
 			next = min(next, max(at-now, stepMin))
 		}
@@ -441,9 +440,8 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	}
 }
 
-// fillNext sets the next owner in each of the batch's operations that releases a section, using the
-// target of the planned handover. Without a planned handover the section becomes unowned, and the
-// decision loop assigns it later.
+// fillNext writes the planned next owner into each operation that releases a section. A section
+// without one becomes unowned and is assigned later.
 func (t *term) fillNext(b *state.Batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -56,7 +56,7 @@ func (t *term) checkSessionsSupport(m *state.Meta, version uint32, arriving bool
 	case len(t.greeting) > 0:
 		return errors.New("an AllocSvr is connecting")
 	case len(m.Sessions) == 0 && len(m.Ranges) > 0 && !arriving:
-		// The AllocSvrs may all be stopped and still have the previous release installed.
+		// With no AllocSvr connected, the leader cannot tell whether they have been upgraded.
 		return errors.New("no AllocSvr is connected")
 	}
 	for _, ses := range liveSessions(m) {
@@ -92,10 +92,9 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
-// completeFormat1 returns the commands that add the settings missing from a Set converted from
-// store format 1. Enabling cluster version 2 is safe, because every binary that can convert the
-// data supports it. SetLease comes last, because a missing lease duration tells the next leader to
-// repeat these commands.
+// completeFormat1 returns the commands that add the settings that store format 1 lacked. Every
+// binary that can convert that format supports cluster version 2. SetLease comes last, so that a
+// missing lease duration means that the commands must be repeated.
 func (l *Leader) completeFormat1() []state.Command {
 	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

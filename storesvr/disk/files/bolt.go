@@ -65,8 +65,8 @@ func BoltError(path, op string, err error) error {
 	return &IOError{Path: path, Op: op, Err: err}
 }
 
-// Guard runs f and converts a panic or memory fault, which is how bbolt reacts to a corrupt page,
-// into a CorruptError.
+// Guard runs f and converts a panic or memory fault into a CorruptError. bbolt fails in those ways
+// when it reads a corrupt page.
 func Guard(path, doing string, f func() error) (err error) {
 	old := debug.SetPanicOnFault(true)
 	defer func() {

@@ -10,14 +10,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A key without a record starts at 1, so the absence of a record must be verified as strictly as
-// its contents. The entries of the records bucket therefore form a chain, in which each entry
-// identifies the next:
+// A lost record would restart its counter at 1, so missing entries must be detected. Each entry of
+// the records bucket therefore links to the next one, forming a chain:
 //
 //	value · checksum of the next entry's key, 0 for the last entry (4) · checksum of the preceding fields and the entry's own key (4)
 //
-// A key is absent if the entry before it links to an entry after it. Any corruption that misdirects
-// a search or removes an entry breaks the chain.
+// A key is proven absent if the entry before it links to an entry after it. Any corruption that
+// misdirects a search or removes an entry breaks the chain.
 
 // ChainStart is the key of the chain's first entry, which has no value. It sorts before all other
 // keys.
@@ -27,7 +26,7 @@ const linkBytes = 4
 
 func LinkTo(next []byte) uint32 { return crc32.Checksum(next, Castagnoli) }
 
-// Link is one entry of a chain.
+// Link is a database entry together with a checksum that identifies the next entry.
 type Link struct {
 	Key, Value []byte
 	// Next is the checksum of the next entry's key, as computed by LinkTo.
@@ -73,8 +72,8 @@ func (tx *Tx) cursor() *chainCursor {
 	return &chainCursor{Cursor: tx.Bucket(BucketRecords).Cursor(), tx: tx}
 }
 
-// open decodes the entry under the cursor, and checks that it belongs to the records bucket and
-// lies in a live page.
+// This method decodes the entry under the cursor. It fails if the entry belongs to another bucket
+// or lies in a free page.
 func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	l, err := OpenLink(key, sealed)
 	if err == nil && len(key) != BlockKeyBytes && !bytes.Equal(key, ChainStart) {
@@ -89,9 +88,8 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// This method moves the cursor back from the entry at which a search for the key ended, and returns
-// the preceding entry. It verifies that the two entries are linked and that the key lies between
-// them.
+// This method returns the entry that precedes a key. It verifies that entry's link to the next one,
+// which proves that no entry between them was lost.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()
 	if k == nil {
@@ -107,7 +105,7 @@ func (c *chainCursor) before(key, next []byte) (Link, error) {
 	return l, err
 }
 
-// Chain reads the records in order of their keys.
+// Chain reads entries in key order, and verifies that none is missing.
 type Chain struct {
 	cursor *chainCursor
 	// At is the current entry. Its Key is nil at the end of the chain.
@@ -116,7 +114,7 @@ type Chain struct {
 
 func ReadChain(tx *Tx) *Chain { return &Chain{cursor: tx.cursor()} }
 
-// Find looks up one entry. At is undefined afterwards.
+// Find looks up one entry. It leaves the At field undefined.
 func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
 	next, sealed := c.cursor.Seek(key)
 	if bytes.Equal(next, key) {
@@ -167,16 +165,16 @@ func (c *Chain) take(key, sealed []byte) (err error) {
 	return err
 }
 
-// ChainWriter modifies a chain in ascending key order. The caller calls Find before each Put, and
-// Settle at the end.
+// ChainWriter modifies entries in ascending key order and keeps their links valid. The caller calls
+// Find before each Put, and Settle at the end.
 type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
 	// This is the result of the last call to Find. Its Key is nil if the key was absent.
 	found Link
-	// These fields hold the entry that precedes the next change, the key that follows that entry
-	// (nil at the end of the chain), and whether the entry was modified. A modified entry is
-	// written only by the Settle method, because its link may still change.
+	// These fields describe the entry before the next change: the entry, its successor's key (nil
+	// at the end), and whether it was modified. It is written late, because its link may change
+	// again.
 	last  Link
 	after []byte
 	dirty bool
@@ -184,11 +182,11 @@ type ChainWriter struct {
 
 func ChangeChain(tx *Tx) *ChainWriter {
 	b := tx.Bucket(BucketRecords)
-	b.FillPercent = 0.9 // with bbolt's default, a page that fits three blocks would hold only two
+	b.FillPercent = 0.9 // bbolt's default would split pages too early and waste a third of the space
 	return &ChainWriter{bucket: b, cursor: tx.cursor()}
 }
 
-// StartChain initializes an empty chain in a new bucket.
+// StartChain writes the sentinel first entry into a new bucket.
 func StartChain(b *bbolt.Bucket) error {
 	l := Link{Key: ChainStart, Next: LinkTo(nil)}
 	return b.Put(l.Key, l.Sealed())
@@ -198,7 +196,7 @@ func StartChain(b *bbolt.Bucket) error {
 func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 	w.found = Link{}
 	if bytes.Equal(key, w.last.Key) {
-		if err := w.Settle(); err != nil { // the same key again: write the pending entry first
+		if err := w.Settle(); err != nil { // the same key was just changed, so write that change first
 			return nil, false, err
 		}
 	}
@@ -262,7 +260,7 @@ func (w *ChainWriter) remove(key []byte) error {
 	return w.bucket.Delete(key)
 }
 
-// Settle writes the pending entry. It must be called after the last Put.
+// Settle writes the last buffered entry. It must be called after the last Put.
 func (w *ChainWriter) Settle() error {
 	last, dirty := w.last, w.dirty
 	w.last, w.after, w.dirty = Link{}, nil, false

@@ -8,14 +8,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A free page of a bbolt file still holds stale records with valid checksums and links, and a page
-// number that is corrupted at run time may point to one. An entry is therefore accepted only if its
-// page is in use, which proves that it is the newest for its key.
+// The free pages of a bbolt file still hold old records with valid checksums. A corrupted page
+// pointer could lead to such a record, so records are accepted only from pages that are in use.
 
 // Tx is a bbolt transaction together with the pages that were free when it began.
 type Tx struct {
 	*bbolt.Tx
-	// free is nil for a file that has just been verified in full, or is being created.
+	// The free-page set is nil if no check is needed, because the file is new or was just verified.
 	free *FreePages
 	// data is the address of the file's memory mapping, which changes only during a commit.
 	data, pageSize uintptr
@@ -33,8 +32,8 @@ type FreePages struct {
 	Bits []uint64
 }
 
-// ReadFreePages reads the freelist of the commit that tx sees. At most one write transaction may
-// commit meanwhile, because a second would overwrite that commit's header.
+// ReadFreePages returns the pages that were free when tx began. At most one write transaction may
+// commit meanwhile, because a second one would overwrite the header that this function reads.
 func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -64,8 +63,8 @@ func ErrHeader(path string) error {
 	return &CorruptError{Path: path, What: "the header of its last transaction"}
 }
 
-// Page returns the number of the page that contains b. The number lies outside the file if the
-// transaction itself wrote b.
+// Page returns the number of the file page that contains b. If b is uncommitted data in memory, the
+// result is out of range.
 func (tx *Tx) Page(b []byte) uintptr {
 	return (uintptr(unsafe.Pointer(unsafe.SliceData(b))) - tx.data) / tx.pageSize
 }

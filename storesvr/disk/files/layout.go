@@ -25,14 +25,15 @@ const StateFormat = 5
 // Buckets of state.db, and the keys of the meta bucket.
 var (
 	BucketMeta = []byte("meta")
-	// BucketRecords holds the blocks. Each entry links to the next (see chain.go).
+	// BucketRecords holds the counters, several keys per entry. Each entry links to the next (see
+	// chain.go).
 	BucketRecords = []byte("records")
 
 	KeyFormat = []byte("format")
 	KeyState  = []byte("state")
 )
 
-// KeyBytes is the size of an encoded key: space, hi and lo, all big-endian.
+// KeyBytes is the size of an encoded terms.Key: its Space, Hi and Lo fields, all big-endian.
 const KeyBytes = 2 + 8 + 8
 
 // SumBytes is the size of a stored checksum.
@@ -57,7 +58,7 @@ func DecodeKey(b []byte) (terms.Key, error) {
 	}, nil
 }
 
-// Seal appends a checksum of key and value to value. Covering the key detects a value that is
+// Seal appends a checksum to a value. The checksum also covers the key, to detect a value that is
 // stored under the wrong key.
 func Seal(key, value []byte) []byte {
 	return binary.LittleEndian.AppendUint32(value, valueSum(key, value))
@@ -87,8 +88,7 @@ func EncodeHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeMeta(b, meta)
 }
 
-// EncodeStoredHead is like EncodeHead, but uses the encoding of the state file, where it is the
-// value of KeyState.
+// EncodeStoredHead is like EncodeHead, but uses the encoding of state.db.
 func EncodeStoredHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeStoredMeta(binary.LittleEndian.AppendUint64(nil, applied), meta)
 }
@@ -104,5 +104,5 @@ func DecodeHead(v []byte) (uint64, *state.Meta, error) {
 	return binary.LittleEndian.Uint64(v), &m, nil
 }
 
-// BlockKeyBytes is the size of a block's key on disk: space and group number, both big-endian.
+// BlockKeyBytes is the size of a key in BucketRecords: space ID and block number, both big-endian.
 const BlockKeyBytes = 2 + 8

@@ -59,8 +59,7 @@ type pageReader struct {
 	// seen is a bitmap of the pages that have been reached or are free.
 	seen  []uint64
 	visit visitor
-	// last is the previously visited key in the current bucket.
-	last []byte
+	last  []byte
 }
 
 // newPageReader memory-maps the file's pages. The reader is valid until the returned function is

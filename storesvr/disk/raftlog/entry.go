@@ -31,7 +31,7 @@ func withChecksum(l raft.Log) (*raft.Log, uint64) {
 	return &l, uint64(sum)
 }
 
-// errMissing replaces raft.ErrLogNotFound, which Raft would interpret as a compacted entry.
+// errMissing reports a lost entry. Raft would mistake raft.ErrLogNotFound for normal compaction.
 var errMissing = errors.New("it is missing")
 
 func readEntry(db *raftboltdb.BoltStore, path string, index uint64, l *raft.Log) (uint64, error) {

@@ -27,8 +27,8 @@ type logHead struct {
 	Deleted indexRange `json:",omitzero"`
 }
 
-// headIndex is the reserved log index at which the logHead summary is stored. Storing it as a log
-// entry puts it in the same transaction as the entries that it describes, with no extra fsync.
+// headIndex is a reserved log index that holds the log's summary record. Storing the summary as a
+// log entry lets it share a transaction with the real entries, with no extra fsync.
 const headIndex = math.MaxUint64
 
 // indexRange includes both ends. No entry has index 0, so the zero value is empty.

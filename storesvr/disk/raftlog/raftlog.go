@@ -19,10 +19,9 @@ import (
 
 // Log stores the Raft log, term and vote in raft.db.
 //
-// A lost or altered entry may be one that this node has acknowledged, and a lost vote could make it
-// vote twice. So each entry has a checksum, and each transaction also writes a head record that
-// summarizes which entries exist. Open verifies the head against all entries, and then keeps it in
-// memory.
+// Raft is unsafe if a node silently loses an entry or its vote. So each entry has a checksum, and
+// each transaction also writes a summary of which entries exist. Open verifies all entries against
+// that summary.
 type Log struct {
 	path string
 	db   *raftboltdb.BoltStore
@@ -36,8 +35,8 @@ type Log struct {
 
 	mu   sync.RWMutex
 	head logHead
-	// sums holds each entry's checksum. It detects a damaged database page that returns an
-	// overwritten version of an entry, whose own checksum is still valid.
+	// sums holds each entry's expected checksum. A damaged page could return an old version of an
+	// entry, which the checksum stored with that entry would not reveal.
 	sums map[uint64]uint64
 	// recent is a ring buffer that caches the newest entries by index, because most reads are for
 	// entries that were just written.
@@ -107,9 +106,8 @@ func (r *Log) transact(tx func() error) error {
 	return r.broken
 }
 
-// write stores entries and the log's summary record in one transaction. It then updates the
-// in-memory summary and runs the optional publish callback under one lock, so that readers see both
-// changes together.
+// write stores entries and the log's summary record in one transaction. The optional callback runs
+// under the lock that guards the in-memory summary, so readers see both updates together.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
 	text, err := json.Marshal(h)
@@ -128,8 +126,8 @@ func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	return nil
 }
 
-// eraseDeleted physically removes the entries that markDeleted has marked. Open calls it too, in
-// case a crash interrupted a deletion.
+// eraseDeleted physically removes the entries that are marked as deleted. It also runs at startup,
+// in case a crash interrupted a deletion.
 func (r *Log) eraseDeleted() error {
 	gone := r.head.Deleted
 	if gone == (indexRange{}) {

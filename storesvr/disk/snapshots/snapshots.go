@@ -16,9 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// Snapshots wraps Raft's file snapshot store. Raft verifies a snapshot's state when it opens it,
-// but not its metadata, such as the index and the membership. Snapshots adds a checksum of the
-// metadata in a separate file.
+// Snapshots wraps Raft's file snapshot store, and adds a checksum of each snapshot's metadata (such
+// as index and membership). Raft itself verifies only the snapshot's data.
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	dir string
@@ -55,8 +54,8 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	return s, nil
 }
 
-// check verifies the metadata of a finished snapshot. A snapshot that lacks a file was being
-// removed when the process died, so check removes the rest.
+// check verifies a snapshot's metadata. If a file is missing, a crash interrupted the snapshot's
+// deletion, and this method completes it.
 func (s *Snapshots) check(id string) error {
 	dir := filepath.Join(s.dir, id)
 	for _, f := range []string{snapshotMeta, snapshotState, snapshotSeal} {

@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// busyCallers is the minimum number of concurrent callers for which a commit is delayed, so
-	// that the callers answered by the previous commit can join it.
+	// busyCallers is the number of concurrent callers from which commits are briefly delayed, so
+	// that more callers can share each one.
 	busyCallers = 12
-	// waitMax is the longest that a round waits for callers. The wait is also limited to the
-	// duration of the last commit.
+	// waitMax is the longest that a commit is delayed to wait for more callers. The delay is also
+	// limited to the duration of the last commit.
 	waitMax = 4 * time.Millisecond
 )
 
@@ -37,7 +37,7 @@ type Batch struct {
 // Commit proposes batches in order and returns one reply for each.
 type Commit func([]Batch) ([]state.Reply, error)
 
-// Combiner commits one round at a time. It runs a goroutine only while it has batches.
+// Combiner merges queued batches into one commit at a time. It runs a goroutine only while busy.
 type Combiner struct {
 	commit Commit
 	limit  func() (batches, ops int)
@@ -46,9 +46,9 @@ type Combiner struct {
 
 	mu      sync.Mutex
 	queue   []Batch
-	callers int // the sum of Batch.Callers over the queue
+	callers int
 	running bool
-	// The next round starts once it has the expected number of callers, or at the deadline.
+	// The next commit starts once this many callers are queued, or at the deadline.
 	expected int
 	deadline time.Time
 }

@@ -30,7 +30,8 @@ const (
 type Request struct {
 	Space    terms.SpaceID
 	Position terms.Position
-	// ID is the request ID XORed with the bits of the key's hash that Position does not hold.
+	// ID is the request ID XORed with the key's Lo field, to tell apart keys with the same
+	// Position.
 	ID [2]uint64
 }
 
@@ -57,8 +58,8 @@ func (r Request) Answered(first terms.Seq, count uint32) Entry {
 	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
 }
 
-// Chunk is a group of consecutive entries. NowMS and AgeMS are the Header's clock values when the
-// last entry was added.
+// Chunk is a group of consecutive entries. NowMS and AgeMS are copied from the Header whenever an
+// entry is added.
 type Chunk struct {
 	NowMS, AgeMS int64
 	Entries      []Entry
@@ -68,11 +69,10 @@ type Chunk struct {
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
-	// NowMS is the leader's time at the last Tick, in Unix milliseconds. AgeMS is the total elapsed
-	// time, with clock jumps limited to tickMax.
+	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is the clock
+	// used for expiry: each Tick advances it by the elapsed time, at most tickMax.
 	NowMS, AgeMS int64
-	// SinceMS is the time (Unix ms) from which the log is complete. It is 0 if no entry was ever
-	// dropped.
+	// SinceMS is a Unix time in milliseconds. No entry added since then has been dropped.
 	SinceMS int64
 	// EvictedMS is the time of the newest entry that was evicted because the log was at capacity.
 	EvictedMS int64
@@ -80,8 +80,8 @@ type Header struct {
 	Capacity uint64
 }
 
-// Log is the deduplication cache of exact spaces. The zero value is an empty log. It is not safe
-// for concurrent use.
+// Log remembers recent request IDs and their results, so that a retry gets the same numbers. The
+// zero value is an empty log. It is not safe for concurrent use.
 type Log struct {
 	Header
 	Chunks []Chunk
@@ -154,8 +154,8 @@ func (l *Log) Retention(now time.Time) time.Duration {
 // Find returns the entry of a request, or nil.
 func (l *Log) Find(r Request) *Entry {
 	x := l.indexed()
-	// The hash table stores each entry's number plus one, so that 0 means empty. A chain also ends
-	// when it reaches an entry that has been dropped.
+	// Buckets store an entry's number plus one, so that 0 means empty. The search stops at the
+	// first entry that has expired.
 	for at, start := *x.head(r), l.Start(); at > start; {
 		if e := l.At(at - 1); e.Request() == r {
 			return e
@@ -181,7 +181,7 @@ func (l *Log) Add(e Entry) {
 	last.Entries, last.NowMS, last.AgeMS = append(last.Entries, e), l.NowMS, l.AgeMS
 }
 
-// index is a hash table whose chains run from newer to older entries, so dropping entries needs no change to it.
+// index is a hash table with chains ordered newest first, so old entries expire without an update.
 type index struct {
 	seed  maphash.Seed
 	heads []uint64

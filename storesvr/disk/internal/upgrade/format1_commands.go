@@ -9,8 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// retagged maps a format 1 command tag to the current tag, for commands whose fields are encoded
-// identically in cluster version 1.
+// retagged maps format 1 command tags to current ones, for commands whose fields have not changed.
 var retagged = map[byte]byte{
 	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // the tags of PutStore, DropStore, Register, Expire, Leave, Assign and SetDraining
 	16: 19, 17: 20, 21: 24, 22: 25, // the tags of Thaw, Seal, Discard and EndMove

@@ -41,7 +41,7 @@ type snapshotMeta struct {
 	CRC []byte
 }
 
-// convertSnapshot1 converts the newest snapshot, the only one that Raft uses.
+// convertSnapshot1 converts only the newest snapshot, because Raft uses no other.
 func convertSnapshot1(src, dst string) error {
 	store, err := snapshots.Open(dst, 1, hclog.NewNullLogger())
 	if err != nil {

@@ -60,8 +60,8 @@ func convertState1(path, dst string, build BuildState) error {
 	return cmp.Or(err, <-built)
 }
 
-// verifyState1 checks all pages and checksums, so that state1 can read the file without checking
-// them.
+// verifyState1 checks all pages and checksums of a format 1 state file, so that later reads need
+// not.
 func verifyState1(path string) (head head1, err error) {
 	hasKeys := false
 	err = files.ReadPages(path, func(bucket string, key, sealed []byte) error {
@@ -147,13 +147,13 @@ func (s state1) readBlock(key, value []byte, visit func(terms.Key, state.Record)
 	return corrupt(s.path, "a block", r.End())
 }
 
-// decodeRecord1 reads a version byte followed by the current encoding of a record without gaps.
+// A format 1 record is the current encoding preceded by a version byte.
 func decodeRecord1(b []byte) (state.Record, error) {
 	rec, _, err := codec.DecodeRecord(b[min(1, len(b)):])
 	return rec, err
 }
 
-// decodeGaps1 reads a version byte followed by the current encoding of a record's gaps.
+// A format 1 gap list is the current encoding preceded by a version byte.
 func decodeGaps1(b []byte) ([]state.Gap, error) {
 	if len(b) == 0 {
 		return nil, nil

@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 )
 
-// logBatchBytes bounds the entries that are held in memory between two writes.
 const logBatchBytes = 8 << 20
 
 type logWriter struct {

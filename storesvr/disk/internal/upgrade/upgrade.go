@@ -60,7 +60,7 @@ func Stage(dir string, format int, build BuildState) error {
 // Abandon removes the files of a conversion that was not committed.
 func Abandon(dir string) error { return remove(filepath.Join(dir, stagingDir)) }
 
-// Pending reports whether dir has staged files.
+// Pending reports whether dir holds the files of an unfinished conversion.
 func Pending(dir string) bool { return exists(filepath.Join(dir, stagingDir)) }
 
 // Finish completes a committed conversion, if there is one.
@@ -101,7 +101,7 @@ func View(dir, view string, format int, build BuildState) error {
 		if err := converters[format](dir, view, build); err != nil {
 			return err
 		}
-		sources = []string{dir} // ignore staged files, since that conversion was not committed
+		sources = []string{dir} // ignore leftover files from an uncommitted conversion
 	}
 	for _, src := range sources {
 		for _, name := range parts {
