@@ -8,8 +8,8 @@ import (
 
 const defaultFillPercent = 80
 
-// capacity is the number of pages that the cache may hold now. Unless it is configured, it
-// is a third of the arena, and shrinks to a small reserve as the counters need the space.
+// capacity returns how many pages the cache may hold now. The default is a third of the arena. It
+// shrinks to a small minimum when the key counters need that memory.
 func (t *Window) capacity() int {
 	if t.pagesMax > 0 {
 		return t.pagesMax
@@ -30,8 +30,8 @@ func (t *Window) sparePages() int {
 	return capacity - t.live
 }
 
-// Trim returns pages to the arena: expired ones, at most once a second, and then the oldest
-// ones until the cache fits its capacity.
+// Trim frees cache pages. It frees expired pages at most once a second, and then evicts the oldest
+// pages until the cache fits its capacity.
 func (t *Window) Trim(now uint64) {
 	if second := now / 1000; t.swept.Swap(second) != second {
 		t.sectionsMu.RLock()
@@ -69,7 +69,6 @@ func (s *section) sweep(now uint64) {
 // expireBatch bounds the pages that one call frees while it holds a section's lock.
 const expireBatch = 256
 
-// expire frees the pages whose records have expired in every space.
 func (s *section) expire(now uint64) {
 	for range expireBatch {
 		p := s.oldest()
@@ -86,9 +85,9 @@ func (t *Window) noteEvicted(p *page) {
 	t.evictedUpTo[p.space] = max(t.evictedUpTo[p.space], p.newest)
 }
 
-// Retention returns the age of the newest request ID that was evicted before it expired, and the
-// retention period configured for its space. If there is no such ID, both results are
-// Options.Window.
+// Retention reports whether eviction has shortened the time for which request IDs are kept. If so,
+// it returns the shortest effective period of any space, and that space's configured period.
+// Otherwise both results are Options.Window.
 func (t *Window) Retention(now uint64) (effective, configured time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

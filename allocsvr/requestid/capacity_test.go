@@ -17,7 +17,6 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// sizedFixture returns a cache with the default capacity in an arena of the given size.
 func sizedFixture(t *testing.T, bytes int64) *fixture {
 	a, err := arena.Open(arena.Options{BootID: "boot-1", Region: region.NewHeap("heap", 0), MaxBytes: bytes})
 	check(t, err)

@@ -15,10 +15,9 @@ import (
 )
 
 const (
-	// transferTimeout is how long a handover waits for its caches to be delivered. A shorter
-	// timeout would not restore service sooner, because an unresponsive new owner could not serve
-	// the sections anyway. With the default lease duration, that node's lease expires within this
-	// time and the leader chooses another owner.
+	// transferTimeout is how long a handover waits for deduplication caches to reach the new owner.
+	// A shorter timeout would not restore service sooner: if the new owner is unresponsive, its
+	// sections stay unserved until its lease expires, which by default takes no longer than this.
 	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.
@@ -43,15 +42,15 @@ type Config struct {
 	Session   terms.SessionID
 	Window    *Window
 	Dial      DialPeer
-	// Sent is called with the number of section caches that were delivered and the number that were
-	// not.
+	// Sent is a callback that receives the number of delivered and undelivered caches.
 	Sent   func(arrived, failed int)
 	Logger *zap.Logger
 }
 
 // Target is a section's planned new owner.
 type Target struct {
-	// Epoch is the section's epoch at the new owner, whose session is To and whose address is Addr.
+	// Epoch is the epoch that the section will have at the new owner. To and Addr are that owner's
+	// session ID and address.
 	Epoch terms.Epoch
 	To    terms.SessionID
 	Addr  string
@@ -59,11 +58,13 @@ type Target struct {
 	Permit string
 }
 
-// Item is a closed section whose deduplication cache must be sent to its new owner.
+// Item identifies a section that this node has stopped serving, and whose deduplication cache must
+// be sent to the new owner.
 type Item struct {
 	Section terms.Section
 	Target
-	// Held lists the section's keys, so that the new owner can prefetch their ranges. See Export.
+	// Held lists the section's in-memory keys, so that the new owner can reserve numbers for them
+	// in advance.
 	Held []terms.Key
 	// Then is a callback that runs when the cache was delivered or its transfer was abandoned. It
 	// must not block.
@@ -79,13 +80,12 @@ type Carrier struct {
 	wg   sync.WaitGroup
 
 	mu        sync.Mutex
-	plan      map[terms.Section]Target // latest plan passed to Plan
-	transfers map[*transfer]struct{}   // transfers in flight
+	plan      map[terms.Section]Target
+	transfers map[*transfer]struct{}
 	conns     map[peer]PeerConn
-	cooldowns map[peer]time.Time // end of the cooldown of each peer that did not respond
+	cooldowns map[peer]time.Time // when each unresponsive peer may be tried again
 }
 
-// peer identifies one session of a new owner.
 type peer struct {
 	to   terms.SessionID
 	addr string
@@ -117,8 +117,8 @@ func (c *Carrier) Close() {
 	}
 }
 
-// Plan sets each section's planned owner, and redirects the transfers in flight whose target has
-// changed.
+// Plan records the intended new owner of each section. If that owner has changed, a transfer in
+// flight is redirected to the new one.
 func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	}
 }
 
-// planned returns the item's current target. The caller must hold c.mu.
+// planned returns the section's currently intended new owner. The caller must hold c.mu.
 func (c *Carrier) planned(it Item) Target {
 	if now, ok := c.plan[it.Section]; ok && now.Epoch == it.Epoch {
 		return now
@@ -145,8 +145,8 @@ func (c *Carrier) planned(it Item) Target {
 // flight.
 func (c *Carrier) Carry(items []Item) { c.startTransfers(items, time.Now().Add(transferTimeout)) }
 
-// startTransfers starts one transfer per new owner, with the given deadline. A section that returns
-// to this session needs no transfer (see Stage.Keep).
+// startTransfers starts one transfer per new owner. If this node is itself the new owner, nothing
+// is sent, because it keeps a local copy of the cache (see Stage.Keep).
 func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -209,7 +209,6 @@ func (c *Carrier) finishTransfer(t *transfer, left []Item, err error, by time.Ti
 	c.startTransfers(turned, by)
 }
 
-// releaseItems runs each item's callback, which releases its section, unless the Carrier is closed.
 func (c *Carrier) releaseItems(items []Item) {
 	for i := range items {
 		if c.ctx.Err() == nil {
@@ -245,7 +244,7 @@ func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error
 		return left, err
 	}
 	var parts []*seqpb.WindowPart
-	whole, bytes := 0, 0 // whole counts the sections that the next message completes
+	whole, bytes := 0, 0 // whole counts the caches whose last chunk is in the next message
 	send := func() error {
 		if len(parts) > 0 {
 			req := c.request(t.peer)

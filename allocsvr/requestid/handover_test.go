@@ -46,7 +46,6 @@ func seal(q *seqpb.TakeWindowRequest) *seqpb.TakeWindowRequest {
 	return q
 }
 
-// keepChunks removes all chunks from q except those with the given indexes.
 func keepChunks(q *seqpb.TakeWindowRequest, parts ...int) *seqpb.TakeWindowRequest {
 	all := q.Parts
 	q.Parts = nil
@@ -265,7 +264,6 @@ func (n *network) TakeWindow(ctx context.Context, q *seqpb.TakeWindowRequest) (*
 	return n.stage.Take(q), nil
 }
 
-// refusedError makes the fake new owner reject a call.
 type refusedError struct{ r *seqpb.Refusal }
 
 func (e *refusedError) Error() string { return e.r.Message }
@@ -401,7 +399,6 @@ func TestCarrierDoesNotRetryPermanentRejection(t *testing.T) {
 	})
 }
 
-// A slow new owner, such as one that pauses for a second, still receives all caches.
 func TestSlowNewOwnerReceivesAllCaches(t *testing.T) {
 	for name, c := range map[string]struct {
 		slow time.Duration

@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The process crashes while the cell is pending, just before or just after the record is stored.
-// The next process must store the record and advance the counter.
+// The process crashes in the middle of an allocation, just before or just after it records the
+// request ID. The restarted process must complete both the record and the counter update.
 func TestRestartCompletesInterruptedRequest(t *testing.T) {
 	for what, recorded := range map[string]bool{"before the record": false, "after the record": true} {
 		t.Run(what, func(t *testing.T) {

@@ -106,7 +106,7 @@ func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
 	if testing.Short() || raceEnabled {
 		rounds = 5
 	}
-	next := uint64(0) // next request ID to send
+	next := uint64(0)
 	var last [killKeys]terms.Seq
 	for round := range rounds {
 		cmd := exec.Command(os.Args[0])

@@ -48,8 +48,8 @@ func TestRecordTakesAtMost48Bytes(t *testing.T) {
 	}
 }
 
-// As in a real cluster, the cache is full and spans many sections and two spaces, each with a
-// partly filled page.
+// As in a real cluster, the cache is full and covers many sections and two key spaces, so many of
+// its pages are only partly filled.
 func TestRecordTakesAtMost48BytesInFullCacheWithManySections(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled || testing.Short() {

@@ -19,8 +19,8 @@ type page struct {
 	base, serial uint64
 	salt         uint64
 	newest       uint64 // time of the newest record, in Unix ms
-	next         int    // index of the next free entry
-	reserved     int    // entries that are reserved but not yet committed
+	next         int
+	reserved     int // entries that are reserved but not yet committed
 }
 
 // fits reports whether the time now can be encoded as an offset from the page's base time.
@@ -39,9 +39,10 @@ func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 	return p, nil
 }
 
-// page obtains a page for s, which must be locked. It allocates a new page or evicts the oldest
-// available page of any section. A space that has reached its own limit evicts its own oldest page.
-// If all pages of that space are busy, the space exceeds its limit until the next call.
+// page obtains a memory page for section s, which must be locked. If the cache is full, it evicts
+// the oldest page of any section. If the key space has reached its own limit, it evicts that
+// space's oldest page instead. Pages being written cannot be evicted, so a space may briefly exceed
+// its limit.
 func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var got *arena.Page
 	for over := t.excessPages(space); over > 0; over-- {
@@ -78,7 +79,7 @@ func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	return nil, full
 }
 
-// excessPages returns by how many pages a space would exceed its own limit if it added a page.
+// excessPages returns how many pages a key space must evict before it can add one.
 func (t *Window) excessPages(space terms.SpaceID) int {
 	most, ok := t.limits.Load().pagesMax[space]
 	if !ok {
@@ -114,7 +115,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // the section of this page stays locked
+	var oldest *page // the section that holds the current candidate stays locked
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
@@ -168,7 +169,6 @@ func byAge(a, b *page) int {
 	return cmp.Or(cmp.Compare(a.newest, b.newest), cmp.Compare(a.serial, b.serial))
 }
 
-// moveToEnd moves a page that has just become full to the end of the section's list.
 func (s *section) moveToEnd(p *page) {
 	for i, q := range slices.Backward(s.pages) {
 		if q == p {
@@ -178,8 +178,8 @@ func (s *section) moveToEnd(p *page) {
 	}
 }
 
-// drop removes a page from the section. It first moves the start of the section's retention period
-// past the page's records.
+// drop removes a page from the section. It first advances the time from which the cache claims to
+// be complete, so that the claim excludes the dropped records.
 func (s *section) drop(p *page) *arena.Page {
 	switch since := p.newest + 1; {
 	case p.space == 0:
@@ -187,8 +187,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
-	// The arena stores one retention start time for all spaces. Do not lower it during an import,
-	// because some of the older records are still missing.
+	// Persist the time from which the cache is complete. During an import, do not move that time
+	// earlier, because the older records have not all been added yet.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}
@@ -209,7 +209,6 @@ func (s *section) drop(p *page) *arena.Page {
 	return p.mem
 }
 
-// list adds a page to the cache's page counts.
 func (t *Window) list(p *page) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -30,7 +30,8 @@ func digestOf(k terms.Key, id ID) Digest {
 	return Digest{A: binary.BigEndian.Uint64(sum[0:]), B: binary.BigEndian.Uint64(sum[8:]) >> 16}
 }
 
-// Entry is one cache record: the numbers that a request received, and the time in Unix ms.
+// Entry is one cache record. It holds the numbers that a request received, and the request's time
+// in Unix ms.
 type Entry struct {
 	Digest
 	First terms.Seq
@@ -43,8 +44,7 @@ type Entry struct {
 	Space terms.SpaceID
 }
 
-// afterHoleBit stores Entry.AfterHole in the top bit of the count, both in the arena and in an
-// export.
+// afterHoleBit, the top bit of a stored count, marks the first numbers after a gap.
 const afterHoleBit = 1 << 31
 
 func countWord(n uint32, afterHole bool) uint32 {
@@ -153,7 +153,7 @@ type index struct {
 	live  int
 }
 
-// location identifies a record by its page ordinal and entry index.
+// location identifies a record by its page number and its index within that page.
 type location uint32
 
 const (
@@ -162,8 +162,8 @@ const (
 	// skip reading the record, which would be a cache miss.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
-	// indexPagesMax is the maximum capacity in pages. It is below what the index can address,
-	// because concurrent writers can exceed the capacity.
+	// indexPagesMax is the largest allowed cache capacity, in pages. It leaves headroom below the
+	// index's addressing limit, because concurrent writers can briefly exceed the capacity.
 	indexPagesMax = 1 << (32 - tagBits - locationShift) * 3 / 4
 )
 
@@ -179,7 +179,7 @@ func (p location) split() (ord, entry int) {
 
 func (x *index) home(a uint64) int { return int(a >> 32 * uint64(len(x.slots)) >> 32) }
 
-// find probes for the digest word a and returns the first location that the callback accepts.
+// find looks up a hash and returns the first location that the callback accepts.
 func (x *index) find(a uint64, is func(location) bool) (location, bool) {
 	if x.live == 0 {
 		return 0, false
@@ -198,7 +198,8 @@ func (x *index) find(a uint64, is func(location) bool) (location, bool) {
 	}
 }
 
-// put adds a location. The digest callback returns Digest.A of the record at any location.
+// put adds a record's location to the index. The digest callback must return the hash (Digest.A) of
+// the record at a given location.
 func (x *index) put(a uint64, p location, digest func(location) uint64) {
 	if (x.live+1)*8 > len(x.slots)*7 {
 		x.resize(x.live+1, digest)
@@ -228,7 +229,6 @@ func (x *index) set(a uint64, s uint32) {
 	x.slots[i] = s
 }
 
-// remove deletes a location from the index if it is present.
 func (x *index) remove(a uint64, p location, digest func(location) uint64) {
 	if x.live == 0 {
 		return

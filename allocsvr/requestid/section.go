@@ -12,26 +12,26 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// section is the deduplication cache of one section. It mirrors the arena, and is reloaded whenever
-// the section's generation in the arena changes.
+// section is the deduplication cache of one section. It indexes the records stored in the arena.
+// The index is rebuilt whenever the arena discards those records, which a generation counter
+// detects.
 type section struct {
 	t  *Window
 	no terms.Section
 
 	mu         sync.Mutex
 	generation uint64
-	// since is the time, in Unix ms, from which all responses are recorded. It is 0 until it is
-	// first set.
+	// The cache holds every response from this time onward (Unix ms). Zero means not set yet.
 	since     uint64
 	importing bool
-	begun     bool    // set once a request has begun in this generation
+	begun     bool    // true if a new request has arrived since the last reload
 	pages     []*page // oldest first
-	ords      []*page // pages by ordinal; nil for a free ordinal
+	ords      []*page // indexed by page number; nil for unused numbers
 	freeOrds  []int
-	// writing holds the page that receives each space's new records.
+	// The writing map holds, for each key space, the page to which new records are appended.
 	writing map[terms.SpaceID]*page
-	// sinceBySpace holds a later retention start time for each space that has evicted records of
-	// its own.
+	// sinceBySpace overrides the since field with a later time for each key space whose records
+	// were evicted.
 	sinceBySpace map[terms.SpaceID]uint64
 	index        index
 	pending      map[Digest]*pending
@@ -50,7 +50,7 @@ func (r reserved) write(d Digest, first terms.Seq, n uint32, at uint64) {
 	writeEntry(entryAt(r.p.mem.Words, r.entry), d, first, uint32(delta), n, r.p.salt)
 }
 
-// sinceFor returns the time from which all of a space's responses are recorded and unexpired.
+// sinceFor returns the time from which the cache can replay every response of the given key space.
 func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
 	since, window := max(s.since, s.sinceBySpace[space]), s.t.window(space)
 	if now < window {
@@ -59,7 +59,7 @@ func (s *section) sinceFor(space terms.SpaceID, now uint64) uint64 {
 	return max(since, now-window)
 }
 
-// sinceForAll returns the time from which the responses of every space are recorded.
+// sinceForAll returns the time from which the cache is complete for all key spaces.
 func (s *section) sinceForAll() uint64 {
 	since := s.since
 	for _, cut := range s.sinceBySpace {
@@ -95,8 +95,8 @@ func (s *section) forget(at location, d Digest) {
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
 }
 
-// refresh reloads the section if the arena has discarded its content. If the section's retention
-// period has not started, it starts now.
+// refresh reloads the section if the arena has discarded its records. On first use, it marks the
+// cache as complete from now on.
 func (s *section) refresh(now uint64) {
 	if s.t.records.Life(s.no) != s.generation {
 		s.load()
@@ -114,7 +114,7 @@ func (s *section) load() {
 	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
 	s.writing, s.sinceBySpace = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
-	s.pending = make(map[Digest]*pending) // requests still in flight from before the reload need no cleanup here
+	s.pending = make(map[Digest]*pending) // forget requests that were in flight before the reload
 	var found []*arena.Page
 	found, s.generation = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
@@ -132,7 +132,6 @@ func (s *section) load() {
 	}
 }
 
-// read verifies every record and builds the index.
 func (s *section) read(found []*arena.Page) error {
 	var pages []*page
 	for i, mem := range found {
@@ -183,7 +182,7 @@ func (s *section) add(p *page) {
 	s.t.list(p)
 }
 
-// reserve reserves an entry for a record with the time now. The caller must hold the arena's Guard.
+// reserve sets aside a slot for a new record. The caller must hold the arena's Guard.
 func (s *section) reserve(life uint64, space terms.SpaceID, now uint64) (reserved, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +222,6 @@ func (s *section) unreserve(life uint64, r reserved) {
 	}
 }
 
-// commit adds a written record to the index and removes its pending request.
 func (s *section) commit(life uint64, r reserved, d Digest, pending *pending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,12 +243,11 @@ func (s *section) abandon(d Digest, pending *pending) {
 	}
 }
 
-// resumeEntries limits the records that a restarted process indexes before it serves, because its
-// lease is running out meanwhile. The remaining sections are indexed on first use or by Trim.
+// resumeEntries limits how many records a restarted process indexes before it starts serving, so
+// that its lease does not expire during startup. The rest are indexed on first use or by Trim.
 const resumeEntries = 100_000
 
-// resumed is called after a restart. It indexes up to resumeEntries of the records that the
-// previous process left.
+// The resumed method runs after a process restart and indexes up to resumeEntries existing records.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
 	budget := resumeEntries

@@ -8,8 +8,6 @@ import (
 
 func limitedSpaceKey(u uint64) terms.Key { return terms.Key{Space: 4, Hi: u} }
 
-// A space at its own limit evicts its oldest records, which shortens its retention period. Other
-// spaces keep their records.
 func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	f.want(uid(0), reqID(1), 1, start, 1, false)
@@ -33,8 +31,7 @@ func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f.want(limitedSpaceKey(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
 	f.want(limitedSpaceKey(0), reqID(0), 1, now, n+1, false)
 
-	// After a restart, the records are still present, and the retention period does not start any
-	// earlier.
+	// A restart must keep the records, and must not claim to cover the evicted requests again.
 	f.restart()
 	f.want(uid(0), reqID(1), 1, now, 1, true)
 	f.want(limitedSpaceKey(0), reqID(n-1), 1, now, n, true)
@@ -43,7 +40,6 @@ func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	}
 }
 
-// A space's limit is shared, so its sections evict each other's pages.
 func TestSpaceLimitAppliesAcrossAllSections(t *testing.T) {
 	f := newFixture(t, 40*pageEntries)
 	for i := range uint64(4000) {

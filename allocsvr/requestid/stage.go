@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// keepFor is how long a received cache is kept while its section is not yet assigned. The old
-	// owner's release may be delayed by a leader election.
+	// keepFor is how long a received cache is kept while this node waits to be assigned the
+	// section. It allows for a leader election that delays the handover.
 	keepFor = 30 * time.Second
-	// stageMax limits the total memory of staged caches.
+	// stageMax limits the total memory of received caches that are not in use yet.
 	stageMax = 64 << 20
 	// entryBytes, keyBytes and windowBytes are the in-memory sizes of a record, a key and a
 	// stagedCache.
@@ -34,8 +34,8 @@ type Stage struct {
 	limit     int
 
 	mu sync.Mutex
-	// opened holds the highest epoch at which each section was opened. Caches for that epoch or
-	// earlier ones are ignored.
+	// The opened slice holds the latest epoch in which this node opened each section. A cache sent
+	// for that epoch or an earlier one is outdated and ignored.
 	opened []terms.Epoch
 	kept   map[terms.Section]*stagedCache
 	bytes  int
@@ -44,7 +44,7 @@ type Stage struct {
 // stagedCache holds the chunks of one section's cache that have arrived so far.
 type stagedCache struct {
 	epoch    terms.Epoch
-	from     uint64 // the old owner's session, or 0 for this session's own copy (see Keep)
+	from     uint64 // the sender's session ID, or 0 for a local copy saved by Keep
 	taken    uint64
 	parts    []*Export // nil for a chunk that has not arrived
 	received int
@@ -61,8 +61,8 @@ func NewStage(clusterID string, session terms.SessionID, pass []byte, sections u
 	}
 }
 
-// Take implements Peer.TakeWindow. It either rejects the whole request or stages all of its chunks,
-// except those that are already outdated.
+// Take handles the Peer.TakeWindow RPC, which delivers chunks of deduplication caches. It either
+// rejects the whole request or stores every chunk that is not outdated.
 func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 	switch {
 	case req.ClusterId != s.clusterID:
@@ -81,7 +81,8 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		if int(p.Section) >= len(s.opened) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d of %d", p.Section, len(s.opened))
 		}
-		// Only the owner that the leader instructed to hand the section over has this permit.
+		// The permit authenticates the sender. The leader gives it only to the section's current
+		// owner.
 		if !hmac.Equal(p.Permit, state.Permit(s.pass, terms.SessionID(req.FromSession), terms.Section(p.Section), terms.Epoch(p.Epoch))) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not owned by session %d at epoch %d", p.Section, req.FromSession, p.Epoch)
 		}
@@ -152,11 +153,10 @@ func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.bytes += e.bytes()
 }
 
-// bytes returns the export's approximate size in memory.
 func (e *Export) bytes() int { return len(e.Entries)*entryBytes + len(e.Held)*keyBytes + windowBytes }
 
-// Open removes and returns the staged cache of a section that is opening at epoch e. ok is true
-// only if the old owner's complete cache for exactly that epoch has arrived.
+// Open removes and returns the cache received for a section that this node starts to serve in epoch
+// e. It returns false unless a complete cache was received for exactly that epoch.
 func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -207,7 +207,7 @@ func (s *Stage) sweepLocked() {
 	}
 }
 
-// dropOwnLocked evicts this session's own copies, which are rarely needed, to free memory for
+// dropOwnLocked evicts the local copies saved by Keep, which are rarely needed, to free memory for
 // caches from other nodes.
 func (s *Stage) dropOwnLocked() {
 	for no, w := range s.kept {

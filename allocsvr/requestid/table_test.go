@@ -221,7 +221,7 @@ func TestFullCacheEvictsOldestRecordsAndShortensRetention(t *testing.T) {
 			t.Fatalf("round %d: %d kept, %d counted", round, kept, f.table.Stats().Entries)
 		}
 		kept = 0
-		f.restart() // repeat the check after a restart
+		f.restart()
 	}
 }
 
@@ -249,7 +249,7 @@ func TestReserveFailsWhenNoPageCanBeEvicted(t *testing.T) {
 			t.Fatal(berr)
 		}
 		tokens = append(tokens, o.Token)
-		// An uncommitted reservation prevents its page from being evicted.
+		// A page cannot be evicted while one of its records is still being written.
 		if _, err = o.Token.s.reserve(o.Token.generation, 1, start); err != nil {
 			break
 		}
@@ -299,7 +299,7 @@ func TestCorruptRecordDiscardsCacheOfItsSection(t *testing.T) {
 				t.Fatal("since", since)
 			}
 			f.want(uid(0), reqID(2), 1, start+minute, 3, false)
-			f.want(uid(256), reqID(2), 1, start+minute, 1, true) // other sections keep their records
+			f.want(uid(256), reqID(2), 1, start+minute, 1, true)
 			f.restart()
 			f.want(uid(0), reqID(2), 1, start+minute, 3, true)
 		})
@@ -319,8 +319,6 @@ func TestRecordChecksumDetectsEverySingleBitFlip(t *testing.T) {
 	}
 }
 
-// The cache is compared with a map while the process restarts, sections are handed over and time
-// passes.
 func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 	type request struct {
 		k  terms.Key
@@ -420,8 +418,6 @@ func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 	})
 }
 
-// Several callers send the same requests concurrently. Each request must execute once and have one
-// result.
 func TestConcurrentRetriesGetSameNumbers(t *testing.T) {
 	f := newFixture(t, 0)
 	const requests, keys, callers = 400, 3, 6

@@ -14,8 +14,8 @@ import (
 
 // Export is a section's deduplication cache and key list, as sent to the section's new owner.
 type Export struct {
-	// Since is the time, in Unix ms, from which Entries has all responses. It is 0 if the section
-	// has no cache.
+	// Since is a time in Unix ms. Entries includes every response from that time onward. It is 0 if
+	// the section has no cache.
 	Since   uint64
 	Entries []Entry
 	// Held lists the keys that the old owner had in memory, so that the new owner can prefetch
@@ -30,12 +30,12 @@ func (t *Window) Used(no terms.Section) bool {
 	return t.records.Since(no) != 0
 }
 
-// NotBefore makes the section's retention period start no earlier than the given Unix time in
-// milliseconds. Call it before serving keys that arrived without their request IDs.
+// NotBefore declares that the section's cache is incomplete before the given time, in Unix ms. Call
+// it before serving keys that migrated to this node without their request IDs.
 func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	defer t.arena.Guard().Enter().Exit()
 	if t.records.Since(no) == 0 {
-		return // the retention period will start with the first request ID
+		return // the cache is unused, so it claims to cover nothing yet
 	}
 	s, err := t.lock(no, ms)
 	if err != nil {
@@ -48,14 +48,14 @@ func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	}
 }
 
-// Export copies the section's cache, except records that have expired in every space. The copy is
-// complete if the section is closed and its calls have ended.
+// Export copies the section's cache, omitting records older than the longest retention period. The
+// copy is complete only if the section has stopped serving and has no calls in flight.
 func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
 
-// export copies the newest records, up to the limit. The export's retention period starts after any
-// records that were left out.
+// export copies at most limit records, preferring the newest. The result's Since field is later
+// than any omitted record.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -85,8 +85,8 @@ func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error)
 	return e, nil
 }
 
-// Parting returns the data to send with a section that is handed over: its keys and, if it was
-// used, its cache. On error, the result has only the keys.
+// Parting returns what the new owner needs when a section is handed over: the section's keys and
+// its deduplication cache, if any. On error, the result has only the keys.
 func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Export, err error) {
 	if t.Used(no) {
 		e, err = t.export(no, now, transferMax)
@@ -96,8 +96,8 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 }
 
 // Import adds the records that the old owner exported, and keeps existing records unchanged. Call
-// it before serving the section: once a request has begun, the retention period is no longer
-// extended back to cover the imported records.
+// it before serving the section. After the first request, imported records still deduplicate, but
+// no longer move the time reported by Window.Since earlier.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -218,11 +218,11 @@ const (
 	heldMax  = 2 * partKeys
 	// messageBytes is the approximate size limit of a message that has several chunks.
 	messageBytes = 800_000
-	// partsMax and transferMax limit the chunks and records sent for one section, which is
-	// unavailable during the transfer.
+	// partsMax and transferMax limit the chunks and records sent for one section, because the
+	// section cannot be served during the transfer.
 	partsMax    = 64
 	transferMax = partsMax * partEntries
-	// partsLimit is the maximum number of chunks per section, including the chunks of keys.
+	// partsLimit is the maximum number of chunks per section, for records and keys together.
 	partsLimit = partsMax + heldMax/partKeys
 )
 

@@ -55,7 +55,7 @@ func TestImportAfterFirstRequestDoesNotExtendRetention(t *testing.T) {
 	if since := to.table.Since(0, 1, start+3*minute); since != start+2*minute {
 		t.Fatal(since - start)
 	}
-	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true) // the imported record still deduplicates
+	to.want(uid(0), reqID(1), 1, start+3*minute, 1, true)
 }
 
 func TestImportIntoFullCacheShortensRetention(t *testing.T) {

@@ -16,8 +16,9 @@ import (
 // DefaultWindow is the default retention period of request IDs. A space can override it.
 const DefaultWindow = 20 * time.Minute
 
-// DefaultEntriesMax is the default capacity in records, about 40 MB. The default is higher in a
-// large arena, and lower if the arena lacks space.
+// DefaultEntriesMax is the baseline cache capacity in records, about 40 MB. Unless a capacity is
+// configured, the cache grows beyond this in a large arena and shrinks when the arena is nearly
+// full.
 const DefaultEntriesMax = 1 << 20
 
 // Options configures a Window.
@@ -27,8 +28,8 @@ type Options struct {
 	// the arena's size. Each page holds 127 records of one section, so a cache with many sections
 	// needs extra capacity for partly filled pages.
 	EntriesMax int
-	// FillPercent limits how full the arena may become, counters included, when EntriesMax is 0.
-	// The default is 80.
+	// FillPercent is the arena usage, including key counters, at which the cache stops growing. It
+	// applies only if EntriesMax is 0. The default is 80.
 	FillPercent int
 	// Window is the retention period of records. The default is DefaultWindow.
 	Window time.Duration
@@ -42,15 +43,14 @@ type SpaceOptions struct {
 	EntriesMax int
 }
 
-// limits holds the per-space overrides.
 type limits struct {
 	windowMS map[terms.SpaceID]uint64
 	longest  uint64 // longest retention period of any space, in ms
 	pagesMax map[terms.SpaceID]int
 }
 
-// Window is the deduplication cache of one AllocSvr. Its methods are safe for concurrent use.
-// Except for SetSpaces, they must not be called before the arena's Reset or Adopt.
+// Window is the deduplication cache of one AllocSvr. Its methods are safe for concurrent use. Only
+// SetSpaces may be called before the arena is initialized by Arena.Reset or Arena.Adopt.
 type Window struct {
 	arena    *arena.Arena
 	records  *arena.Records
@@ -64,19 +64,18 @@ type Window struct {
 
 	sectionsMu sync.RWMutex
 	sections   []*section
-	count      uint32 // section count of the resumed arena; used only by commitIntent
+	count      uint32 // number of sections, set when an arena is resumed after a restart
 
-	mu     sync.Mutex            // lock order: section.mu first, then mu
-	pages  map[terms.SpaceID]int // page count of each space
-	live   int                   // total page count
-	serial uint64                // serial number of the newest page
-	// evictedUpTo is the time of the newest evicted record of each space.
+	mu          sync.Mutex // lock order: section.mu first, then mu
+	pages       map[terms.SpaceID]int
+	live        int    // total number of pages in the cache
+	serial      uint64 // serial number of the newest page
 	evictedUpTo map[terms.SpaceID]uint64
-	// forgotten counts the records evicted to free memory, whether or not they had expired.
-	forgotten atomic.Uint64
+	forgotten   atomic.Uint64
 }
 
-// NewWindow returns the deduplication cache of an arena. Call it before the arena's Adopt.
+// NewWindow returns a deduplication cache that is stored in an arena. Call it before calling
+// Arena.Adopt.
 func NewWindow(o Options) *Window {
 	if o.FillPercent <= 0 {
 		o.FillPercent = defaultFillPercent
@@ -102,7 +101,7 @@ func NewWindow(o Options) *Window {
 
 func pagesFor(entries int) int { return (entries + pageEntries - 1) / pageEntries }
 
-// SetSpaces sets the per-space overrides. Call it before each Reset or Adopt of the arena.
+// SetSpaces sets the per-space overrides. Call it before each Arena.Reset or Arena.Adopt.
 func (t *Window) SetSpaces(spaces map[terms.SpaceID]SpaceOptions) {
 	l := &limits{windowMS: map[terms.SpaceID]uint64{}, longest: t.windowMS, pagesMax: map[terms.SpaceID]int{}}
 	for id, o := range spaces {
@@ -149,20 +148,21 @@ const (
 	Miss Kind = iota + 1
 	// Hit means that the request was already answered, with the numbers that start at First.
 	Hit
-	// Busy means that the original request is in flight. Call Begin again after Original is closed.
+	// Busy means that an earlier request with the same ID is still in flight. Wait for the
+	// Outcome.Original channel to close, then call Begin again.
 	Busy
 )
 
 // Outcome is the result of Begin.
 type Outcome struct {
 	Kind  Kind
-	First terms.Seq // set for a Hit
-	// AfterHole is set for a Hit whose numbers were the first after a gap.
+	First terms.Seq // first number of the cached response, if Kind is Hit
+	// AfterHole is true if the cached response reported a gap before its numbers.
 	AfterHole bool
-	Token     *Token          // set for a Miss
-	Original  <-chan struct{} // set for Busy; closed when the original request ends
-	// Since is the time, in Unix ms, from which the cache has all responses for the key's section
-	// and space.
+	Token     *Token          // set if Kind is Miss
+	Original  <-chan struct{} // if Kind is Busy, closed when the original request ends
+	// Since is a time in Unix ms. The cache holds every response for the key's section and space
+	// from that time onward.
 	Since uint64
 }
 
@@ -203,7 +203,6 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 	}, nil
 }
 
-// lock returns the section, locked and synchronized with the arena.
 func (t *Window) lock(no terms.Section, now uint64) (*section, error) {
 	life := t.records.Life(no)
 	if life == 0 {
@@ -258,11 +257,10 @@ func (t *Window) Stats() Stats {
 	return st
 }
 
-// pageBytes is the approximate overhead of a page: its struct, its list entries and its entry in
-// the arena's directory.
+// pageBytes is the approximate bookkeeping overhead of one cache page.
 const pageBytes = 240
 
-// Token makes its holder responsible for executing a new request. The holder must call Take or
+// Token represents a new request that its holder must execute. The holder must call Take or
 // ExtendTake until one succeeds, or call Abort. Only one goroutine may use a Token at a time.
 type Token struct {
 	s          *section
@@ -274,10 +272,10 @@ type Token struct {
 	ended      bool
 }
 
-// Take is like arena.Cell.Take, but also records the numbers atomically. After success the token is
-// spent; after any other result the call may be retried. The caller must hold the arena's Guard.
-// Take returns ErrMoved if the section was freed, and an *arena.FullError if no record can be
-// stored even after eviction.
+// Take allocates the request's numbers and atomically records them in the cache. Success uses up
+// the token; otherwise the call may be retried. The caller must hold the arena's Guard. Take
+// returns ErrMoved if the section was freed, and an *arena.FullError if no record can be stored
+// even after eviction.
 func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.TakeResult, err error) {
 	err = k.noted(now, false, func(n *arena.Note) terms.Seq {
 		first, left, r = c.TakeNoted(uint64(k.n), n)
@@ -286,8 +284,9 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake is like arena.Cell.ExtendTake, but also records the numbers, marked as following a
-// gap. It returns 0 if no numbers were issued. The rules of Token.Take apply.
+// ExtendTake installs a newly reserved range and allocates the request's numbers from it. It
+// records them in the cache as the first numbers after a gap. It returns 0 if no numbers were
+// issued. The rules of Token.Take apply.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
 		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)
@@ -304,7 +303,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	if err != nil {
 		return err
 	}
-	// Commit runs under the cell's lock, so it must not take any lock of this package.
+	// The Commit callback runs with the key's counter locked, so it must not take any lock of this
+	// package.
 	first := take(&arena.Note{
 		Key:    k.key,
 		Data:   [3]uint64{k.digest.A, k.digest.B, intentTime(now, afterHole)},
@@ -319,7 +319,7 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	return nil
 }
 
-// intentTime encodes a request's time for an intent, with Entry.AfterHole in the top bit.
+// intentTime packs a request's time and after-gap flag (top bit) for crash recovery.
 func intentTime(now uint64, afterHole bool) uint64 {
 	if afterHole {
 		now |= 1 << 63
@@ -327,8 +327,8 @@ func intentTime(now uint64, afterHole bool) uint64 {
 	return now
 }
 
-// Abort abandons the request, so that a waiting retry can execute it. It does nothing if the token
-// has ended.
+// Abort abandons the request, so that a waiting retry can execute it. It does nothing if the
+// request has already succeeded or been aborted.
 func (k *Token) Abort() {
 	if k.ended {
 		return
@@ -342,8 +342,8 @@ func (k *Token) end() {
 	close(k.pending.done)
 }
 
-// ErrMoved means that the section was freed after Begin. The caller must abort the token and find
-// the new owner.
+// ErrMoved means that this node gave up the section while the request was in progress. The caller
+// must abort the token and find the new owner.
 var ErrMoved = errors.New("the section changed owners during the request")
 
 // ErrNotReady means that the section is not open on this node.

@@ -25,13 +25,14 @@ func (s *Spaces) Exact(k terms.Key) bool {
 // ServesExact reports whether the key is in an exact space and in a range that the Set serves now.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
 
-// Release starts releasing a key's reserved range, even if only the stores know of the reservation.
-// It returns the same results as Table.Advance.
+// Release starts returning a key's unused reserved numbers to the stores. It also works for a key
+// that is not in this node's memory. The results are as for Table.Advance.
 func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact releases the keys that belong to exact spaces, and returns the other keys.
+// releaseExact filters out the keys of exact spaces and returns their reserved numbers to the
+// stores. It returns the remaining keys.
 func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	var releases []*Advance
 	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
@@ -48,7 +49,7 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 }
 
 // AdvanceExact is like Table.Advance for a key of an exact space, and works on any node. The
-// operation ends with Settled false if the key still has a reservation, is migrating, or is no
+// result's Settled field stays false if the key still has reserved numbers, is migrating, or is no
 // longer in an exact space.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
@@ -62,8 +63,7 @@ func (t *Table) Submit(items []storelink.Item) *status.Failure {
 	return nil
 }
 
-// Committed updates the statistics after the stores have issued n numbers of an exact space through
-// this node.
+// Committed updates the statistics after an allocation of n numbers in an exact space.
 func (t *Table) Committed(n uint32, afterGap bool) {
 	t.cfg.Count.Exact.Add(uint64(n))
 	if afterGap {

@@ -11,15 +11,15 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// After a machine loss, a key's reported gap starts at its floor, the last number that the stores
-// know. Serving from memory does not update the floor, so a background goroutine does. It sweeps
-// the arena and sends the last number of each key that has been unchanged for quietSweeps sweeps.
-// The key stays in memory. A missed update only widens a reported gap.
+// After a machine loss, a key's reported gap starts at the last number that the stores have
+// persisted. Allocations from memory do not update that number. To keep gaps small, a background
+// goroutine periodically scans the arena and persists the last number of each idle key. The key
+// stays in memory. A missed update only widens a reported gap.
 const (
 	// With these values, a key's last number is persisted 6 to 9 s after its last use.
 	sweepEvery  = 3 * time.Second
 	quietSweeps = 2
-	// The pause after a slow sweep is sweepRest times the sweep's duration.
+	// After a slow scan, pause for this multiple of the scan's duration.
 	sweepRest = 30
 	// At most recordsMax updates of idle keys are queued at a time, to leave queue capacity for
 	// prefetches.
@@ -27,9 +27,8 @@ const (
 	recordPause = 20 * time.Millisecond
 )
 
-// mark is a key's state at the last sweep. The upper 14 bits are a hash of the key and its last
-// number. The lower 2 bits are one more than the number of sweeps for which the hash has been
-// unchanged.
+// mark detects whether a key has been idle between periodic scans. The upper 14 bits are a hash of
+// the key and its last number. The lower 2 bits count the consecutive scans that saw this hash.
 type mark uint16
 
 const (
@@ -43,8 +42,8 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 
 type sweptSection struct {
 	epoch terms.Epoch
-	// taken is the section's count of issued numbers before the last sweep. unrecorded is true if
-	// that sweep found keys whose last number has yet to be persisted.
+	// The taken field is how many numbers the section had issued before the last scan. The
+	// unrecorded field is true if that scan found keys whose last number is not persisted yet.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
@@ -124,8 +123,8 @@ type floorRecord struct {
 	cur   terms.Seq
 }
 
-// Fill implements storelink.Item. It skips a key that is no longer open, because a reservation sent
-// after the release would acquire the key again.
+// Fill implements storelink.Item. It skips a key that this node has started to release, because the
+// operation would reserve numbers for that key again.
 func (r *floorRecord) Fill(op *state.Op) bool {
 	sec := r.sec
 	sec.mu.Lock()

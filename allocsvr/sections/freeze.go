@@ -59,7 +59,8 @@ import (
 // section's cache. When keys migrate into a Set, the retention period of their sections restarts
 // (Table.applyRoutes), which callers see in window_since.
 
-// freezeRanges takes each freeze through all the steps that are possible now.
+// freezeRanges continues releasing each key range that is frozen for a migration, as far as
+// possible without waiting for the stores.
 func (k *manager) freezeRanges(ctx context.Context) {
 	for _, f := range k.freezes.list {
 		if !f.listed || f.phase != freezeBlocked || !f.returned() {
@@ -87,8 +88,8 @@ func (k *manager) freezeRanges(ctx context.Context) {
 	}
 }
 
-// closeRange closes the keys of a frozen range and returns their release operations. Every caller
-// that saw the range open must have left the guard.
+// closeRange stops the keys of a frozen range from issuing numbers, and returns the operations that
+// release them. Call it only after Guard.Wait, so that no allocation in the range is still running.
 func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 	if k.t.cfg.Bugs.ServeFrozen {
 		return l, nil
@@ -112,9 +113,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// The key has no reserved range in the arena, so it issued no numbers and
-						// needs no release. This holds even if the stores applied a reservation
-						// whose reply was lost.
+						// The key has issued no numbers on this node, so it needs no release. This
+						// is true even if the stores granted a reservation and the reply was lost.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -132,8 +132,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 	return l, items
 }
 
-// rangeReleaseItem is the operation that reports to the stores that this session holds no key of a
-// frozen range.
+// rangeReleaseItem is the operation that tells the stores that this node has released all its keys
+// in a migrating range.
 type rangeReleaseItem struct {
 	k *manager
 	f *freeze
@@ -148,9 +148,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. A rejection normally means that the freeze has already ended, and
-// is treated as success. If the stores found an inconsistent key, or the operation was not sent,
-// the range is scanned again.
+// Done implements storelink.Item. If the operation was not sent, or the stores found an
+// inconsistent key, the range is scanned again. Any other rejection counts as success, because it
+// normally means that the range is no longer frozen.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -164,8 +164,8 @@ func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	it.k.event(event{then: then})
 }
 
-// freezes tracks the ranges that are migrating away. It only keeps state and performs no I/O. Only
-// the manager goroutine uses it.
+// freezes tracks the key ranges that are migrating to another Set. It performs no I/O, and only the
+// manager goroutine uses it.
 type freezes struct{ list []*freeze }
 
 type freezePhase uint8
@@ -173,29 +173,29 @@ type freezePhase uint8
 const (
 	// freezeBlocked means that calls are blocked, and keys are still being closed or released.
 	freezeBlocked freezePhase = iota
-	// freezeReleasing means that the range release has been submitted to the stores.
+	// freezeReleasing means that all keys are released, and the operation that releases the range
+	// itself awaits the stores' reply.
 	freezeReleasing
-	// freezeReleased means that the stores have acknowledged the range release or no longer need
-	// it.
+	// freezeReleased means that this node has finished releasing the range.
 	freezeReleased
-	// freezeStuck means that a store record contradicts the arena. The range is never released, so
-	// the freeze times out, which is safe and visible to operators.
+	// freezeStuck means that the stores and this node disagree about a key's counter. The range is
+	// never released, so the migration chunk times out, which is safe and visible to operators.
 	freezeStuck
 )
 
-// freeze is one frozen migration chunk.
+// freeze tracks one key range that is blocked while it migrates to another Set.
 type freeze struct {
 	move  sets.MoveID
 	part  sets.Part
 	rng   sets.Range
 	phase freezePhase
-	// listed is true if the latest directive includes this chunk.
+	// listed is true if the leader's latest directive still names this range as frozen.
 	listed bool
-	found  rangeScan // result of the last scan
+	found  rangeScan
 }
 
-// reconcile updates the freezes to match the leader's directive, and reports whether the set of
-// blocked ranges changed. A freeze that is no longer listed ends once its range release is not in
+// reconcile updates the list of frozen ranges to match the leader's directive, and reports whether
+// the list changed. A range that the leader has unfrozen stays on the list while its release is in
 // flight.
 func (b *freezes) reconcile(want []*seqpb.FrozenRange) (changed bool) {
 	for _, f := range b.list {
@@ -227,7 +227,6 @@ func (b *freezes) find(m sets.MoveID, p sets.Part) *freeze {
 	return b.list[i]
 }
 
-// prune removes finished freezes and reports whether there were any.
 func (b *freezes) prune() bool {
 	n := len(b.list)
 	b.list = slices.DeleteFunc(b.list, func(f *freeze) bool {
@@ -245,15 +244,16 @@ func (b *freezes) shut() []sets.Range {
 	return sets.Normal(all)
 }
 
-// rangeScan is the result of scanning a frozen range. Its fields are the key releases in flight,
-// the number of keys in sections that are being released, and the number of keys whose record in
-// the stores contradicts the arena.
+// rangeScan is the result of scanning the keys of a frozen range:
+//
+//   - closed: the key releases in flight
+//   - elsewhere: the number of keys that will be released with their whole section
+//   - doubted: the number of keys on which the stores and the arena disagree
 type rangeScan struct {
 	closed             []*keyRelease
 	elsewhere, doubted int
 }
 
-// applyScan sets the freeze's phase from the latest scan.
 func (f *freeze) applyScan() {
 	switch {
 	case f.found.doubted > 0:
@@ -263,9 +263,9 @@ func (f *freeze) applyScan() {
 	}
 }
 
-// returned reports whether all key releases from the last scan have finished. If they all succeeded
-// and covered every key, it advances the freeze to releasing the range. No second scan is needed,
-// because a blocked range gets no new keys.
+// The returned method reports whether all key releases in the frozen range have finished. If every
+// key was released successfully, it moves on to the freezeReleasing phase. No second scan is
+// needed, because a blocked range gets no new keys.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
@@ -288,7 +288,6 @@ func (f *freeze) markReleased() {
 	}
 }
 
-// rescan restarts the freeze after the range release was not sent or was rejected.
 func (f *freeze) rescan() {
 	if f.phase == freezeReleasing {
 		f.phase, f.found = freezeBlocked, rangeScan{}

@@ -69,7 +69,7 @@ func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
 	}
 }
 
-// Each migration chunk has its own freeze, and the range stays blocked from one chunk to the next.
+// A range that is frozen for two consecutive migration chunks must stay blocked in between.
 func TestEachMigrationChunkHasItsOwnFreeze(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})

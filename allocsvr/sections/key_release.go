@@ -33,12 +33,11 @@ import (
 //
 // The release of a section includes its closed keys, and supersedes their pending key releases.
 type keyRelease struct {
-	sec   *Section
-	key   terms.Key
-	epoch terms.Epoch
-	cur   terms.Seq
-	sent  bool // used only by Bugs.ForgetBeforeAck
-	// forAdvance is true if the release is part of an Advance rather than an eviction.
+	sec        *Section
+	key        terms.Key
+	epoch      terms.Epoch
+	cur        terms.Seq
+	sent       bool // used only by Bugs.ForgetBeforeAck
 	forAdvance bool
 	// The done channel is closed when the key may be reserved again. If the release succeeded, the
 	// freed flag is set first.
@@ -46,9 +45,9 @@ type keyRelease struct {
 	freed bool
 }
 
-// HandBackIdle starts evicting the given keys, skipping any that cannot be released now, and
-// returns the release operations. The caller must hold the guard. Before submitting the operations,
-// it must exit the guard and call Guard.Wait.
+// HandBackIdle starts evicting the given keys and returns the operations that release their unused
+// numbers. It skips keys that cannot be released now. The caller must hold the arena guard. Before
+// submitting the operations, it must exit the guard and call Guard.Wait.
 func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -59,15 +58,15 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 		if sec.raises[h.Key] != nil || sec.returning[h.Key] != nil || sec.doubted[h.Key] {
 			continue
 		}
-		// Find the cell again, because the key may have been freed and reserved again since the
+		// Look the key up again, because it may have been evicted and reloaded since the caller's
 		// scan.
 		cell, ok := sec.t.cfg.Arena.Find(h.Key)
 		if !ok {
 			continue
 		}
 		if _, bound, _ := cell.Load(); bound == 0 {
-			// The stores already know every number issued for this key, so it needs no release.
-			// They return any unreported gap again with the next reservation.
+			// The key has no reserved numbers in memory, so there is nothing to release. An
+			// unreported gap is not lost: the stores report it again with the next reservation.
 			delete(sec.holes, h.Key)
 			sec.forgetKey(h.Key)
 			continue
@@ -77,8 +76,9 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 	return items
 }
 
-// closeKey starts the release of one key. The caller must hold sec.mu and the guard, and the
-// section must be serving. The caller must also call Guard.Wait before submitting the release.
+// closeKey stops a key from issuing numbers and returns the operation that releases its unused
+// range. The caller must hold sec.mu and the arena guard, and the section must be serving. The
+// caller must call Guard.Wait before submitting the operation.
 func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 	ev := &keyRelease{sec: sec, key: k, epoch: sec.epoch, done: make(chan struct{})}
 	bugs := &sec.t.cfg.Bugs
@@ -88,8 +88,8 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 		ev.cur = c.Close()
 	}
 	if h, ok := sec.holes[k]; ok {
-		// The key has issued nothing since its gap, so its last number is the one that the stores
-		// reported.
+		// No number has been issued since the key's gap, so release the key at the value that the
+		// stores last reported.
 		ev.cur = h.floor
 		delete(sec.holes, k)
 	}
@@ -103,16 +103,15 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 	return ev
 }
 
-// forgetKey frees a key's memory, whether the key is open or closed. It first increments
-// Section.left, so that a watcher that no longer finds the key reads it from the stores. The caller
-// must hold sec.mu.
+// forgetKey frees a key's memory. It first increments the section's change counter (Section.Left),
+// which tells watchers to read the key from the stores again. The caller must hold sec.mu.
 func (sec *Section) forgetKey(k terms.Key) {
 	sec.left.Add(1)
 	sec.t.cfg.Arena.Free(k)
 }
 
-// Fill implements storelink.Item. It drops the release if the section is no longer serving in the
-// same epoch.
+// Fill implements storelink.Item. It skips the release if this node has stopped serving the section
+// since the release began.
 func (ev *keyRelease) Fill(op *state.Op) bool {
 	ev.sec.mu.Lock()
 	defer ev.sec.mu.Unlock()
@@ -131,7 +130,7 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	defer sec.mu.Unlock()
 	defer func() {
 		if !t.ranges.Load().Has(ev.key) {
-			t.manager.nudge() // A freeze may be waiting for this release.
+			t.manager.nudge() // Releasing a migrating range may depend on this key.
 		}
 	}()
 	t.cfg.Count.Returning.Add(-1)
@@ -149,8 +148,8 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedRange:
-		// RefusedRange means that a previous process released the key and its range, which now
-		// belongs to another Set.
+		// RefusedRange counts as success: the key was already released before a restart, and has
+		// since migrated to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
 		if !ev.forAdvance {
@@ -165,16 +164,17 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 }
 
-// Advance increases one key's counter to a given number. It is a key release (see keyRelease) whose
-// operation also advances the counter. A warm key is closed first, so that the stores advance it
-// from its exact last number. A cold key takes the same path, so that it cannot be reserved in the
-// meantime. Afterwards the key is cold, and its next allocation reports the gap.
+// Advance is an operation that increases one key's counter to a given number.
+//
+// It is implemented as a key release (see keyRelease), which blocks allocations until the stores
+// reply. The stores therefore advance the counter from the exact last issued number. Afterwards the
+// key is not in memory, and its next allocation reports the skipped numbers as a gap.
 type Advance struct {
 	back   *keyRelease
 	to     terms.Seq
 	ifNone bool
-	// exact is true for a key of an exact space. Such an advance needs no ownership and releases
-	// nothing, so the back field holds only the key and the completion channel.
+	// exact is true for a key of an exact space. Such a key has no reserved numbers to release, and
+	// any node may advance it.
 	exact bool
 	// sent counts the attempts. If it is above 1, an earlier attempt may have been applied.
 	sent int
@@ -182,13 +182,14 @@ type Advance struct {
 	// caller may set it before calling SendAdvances.
 	Issued bool
 
-	// Before and Now are the counter's old and new values. They are valid once End is closed.
+	// Before and Now are the counter's old and new values. They are valid once the operation has
+	// finished.
 	Before, Now terms.Seq
-	// Existed is true if the stores reported that the key existed. A key with Before above 0 also
-	// existed.
+	// Existed is true if the stores reported that the key existed before the operation. Callers
+	// must also treat a nonzero old value (Before) as proof that it existed.
 	Existed bool
-	// Fail is set if the advance failed. If Fail is nil and Settled is false, the section or range
-	// moved and the caller must start the advance again.
+	// Fail is set if the operation failed. If Fail is nil and Settled is false, the key changed
+	// owners and the caller must retry.
 	Fail    *status.Failure
 	Settled bool
 }
@@ -196,15 +197,14 @@ type Advance struct {
 // End returns a channel that is closed when the advance finishes.
 func (a *Advance) End() <-chan struct{} { return a.back.done }
 
-// Advance starts advancing a key, and the caller must pass the result to SendAdvances. If the
-// counter needs no change, the result is already Settled. If the operation cannot start yet,
-// Advance returns what to wait for.
+// Advance starts increasing a key's counter. The caller must pass the returned operation to
+// SendAdvances, unless its Settled field shows that no change is needed. If the operation cannot
+// start yet, Advance returns what to wait for instead.
 func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, to, ifNone, false)
 }
 
-// advance implements Advance. If release is true, it releases a warm key even if the counter needs
-// no change.
+// advance implements Advance. The release flag forces a release even if the counter is unchanged.
 func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -244,8 +244,8 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 	return a, Wait{}, nil
 }
 
-// SendAdvances submits started advances, after waiting until no caller can still hold one of their
-// closed cells.
+// SendAdvances submits the given operations to the stores. It first waits for allocations that may
+// still be using the keys.
 func (t *Table) SendAdvances(all []*Advance) {
 	if len(all) == 0 {
 		return
@@ -254,7 +254,8 @@ func (t *Table) SendAdvances(all []*Advance) {
 	for i, a := range all {
 		items[i] = (*advanceItem)(a)
 	}
-	// The wait ignores the caller's context, because a closed key must always be released.
+	// This wait cannot be canceled, because the keys stay blocked until their operations are
+	// submitted.
 	_ = t.cfg.Arena.Guard().Wait(context.Background())
 	if t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 		for _, it := range items {
@@ -263,7 +264,6 @@ func (t *Table) SendAdvances(all []*Advance) {
 	}
 }
 
-// advanceItem is an Advance in the queue.
 type advanceItem Advance
 
 // Fill implements storelink.Item.
@@ -294,7 +294,7 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 	}
 }
 
-// answer records the stores' result, and translates it to the result of the underlying key release.
+// answer records the stores' reply to an advance and converts it for keyRelease.Done.
 func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 	a.Existed = res.Existed
 	switch res.Refusal {
@@ -310,8 +310,7 @@ func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 		a.Fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses to advance the key to %d", a.to)
 		return res, storelink.ErrMoot
 	case state.RefusedFrozen:
-		// The range is frozen for a migration, which will release the key. Until then the key is
-		// not served.
+		// The key is migrating, so leave it blocked. The migration will release it.
 		return res, storelink.ErrMoot
 	case state.RefusedCur:
 		a.Fail = ErrUntrusted

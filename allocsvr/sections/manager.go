@@ -22,30 +22,30 @@ type manager struct {
 	log  *zap.Logger
 	stop context.CancelFunc
 	done chan struct{}
-	wake chan struct{} // capacity 1
+	wake chan struct{}
 
-	appliedVersion atomic.Uint64 // version of the last directive applied
+	appliedVersion atomic.Uint64
 
 	mu        sync.Mutex
-	directive *seqpb.Directive // the latest directive
+	directive *seqpb.Directive
 	events    []event
 	held      []terms.Key // keys of failed owners, to be prefetched
 
 	// Only the manager goroutine accesses the remaining fields.
 	releases map[terms.Section]*release
-	// endedEpoch holds each section's last released or dropped epoch, so that an older directive
-	// cannot reopen the section.
+	// endedEpoch holds the last epoch in which this node gave up each section. It prevents an
+	// outdated assignment from the leader from reopening the section.
 	endedEpoch map[terms.Section]terms.Epoch
 	// The doubts map counts, per section, the consecutive releases that the stores rejected as
 	// inconsistent. Such a release is not attempted again until the retry timer fires.
 	doubts map[terms.Section]int
 	retry  *time.Timer
-	// These fields describe the group of sections being released: the number of its unacknowledged
-	// operations, and when it stopped serving.
+	// These fields describe the group of sections being released: how many operations are
+	// unacknowledged, and when the group stopped serving.
 	outstanding int
 	closed      time.Time
-	// resting is true during the pause between releasing two groups of sections. The timer ends the
-	// pause.
+	// The rest timer ends the pause between two groups of section releases. The resting flag is
+	// true during that pause.
 	rest    *time.Timer
 	resting bool
 	// The left field counts the sections still to release after the current group.
@@ -57,7 +57,6 @@ type manager struct {
 	recorder sync.WaitGroup
 }
 
-// event is a notification to the manager from another goroutine.
 type event struct {
 	sec   terms.Section
 	epoch terms.Epoch
@@ -140,8 +139,8 @@ func (k *manager) run(ctx context.Context) {
 	}
 }
 
-// applyDirective brings the sections in line with the directive, as far as is possible without
-// waiting for the stores.
+// applyDirective opens, drops and starts releasing sections to match the leader's assignment. It
+// does not wait for the stores.
 func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	// Block frozen ranges first, so that they are not served when their sections open.
 	if k.freezes.reconcile(d.Frozen) && !k.t.cfg.Bugs.ServeFrozen {
@@ -189,16 +188,17 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	k.freezeRanges(ctx)
 }
 
-// open starts serving an assigned section, unless the section was already closed in this epoch.
+// open starts serving an assigned section, unless this node already stopped serving it in the same
+// epoch.
 func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	sec := &k.t.sections[no]
 	ph, at := sec.State()
 	switch {
 	case k.releases[no] != nil, ph != Absent && at >= e:
-		return // A closing section stays closing, even if the revocation was canceled.
+		return // A release cannot be undone, even if the leader cancels the handover.
 	case ph != Absent:
-		// The section was reassigned to this node in a later epoch, and the end of the earlier
-		// epoch was missed.
+		// This node lost the section without noticing and has now been assigned it again, so
+		// discard the old state.
 		k.dropAll(ctx, []terms.Section{no})
 	}
 	var held []terms.Key
@@ -207,7 +207,7 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	case stored > e:
 		return
 	case stored == e && closed:
-		// A previous process closed the section, so it must still be released.
+		// The process restarted while releasing this section, so the release must be finished.
 		sec.mu.Lock()
 		sec.phase, sec.epoch = Closing, e
 		sec.mu.Unlock()
@@ -225,7 +225,7 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	}
 }
 
-// start makes the section serve. It must already be open in the arena at that epoch.
+// start begins serving the section in epoch e. The caller must have opened it in the arena first.
 func (sec *Section) start(e terms.Epoch) bool {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -241,8 +241,8 @@ func (sec *Section) start(e terms.Epoch) bool {
 	return true
 }
 
-// shut blocks new callers for the rest of this epoch. Callers already inside the guard may still
-// take numbers.
+// shut stops the section from accepting new calls for the rest of this epoch. Allocations already
+// in progress may still finish.
 func (sec *Section) shut() {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -268,8 +268,8 @@ func (sec *Section) ownershipLost() {
 	sec.t.manager.event(event{sec: sec.no, epoch: sec.epoch})
 }
 
-// markInconsistent keeps a key closed because a store record contradicts the arena. The caller must
-// hold sec.mu.
+// markInconsistent stops serving a key because the stores and the arena disagree about its counter.
+// The caller must hold sec.mu.
 func (sec *Section) markInconsistent(k terms.Key) {
 	if sec.doubted == nil {
 		sec.doubted = map[terms.Key]bool{}
@@ -277,7 +277,6 @@ func (sec *Section) markInconsistent(k terms.Key) {
 	sec.doubted[k] = true
 }
 
-// wantsRelease reports whether the section must be released and its release has not started.
 func (k *manager) wantsRelease(no terms.Section, e terms.Epoch, revoked bool) bool {
 	if rel := k.releases[no]; rel != nil {
 		if !revoked && k.t.cfg.Bugs.ReopenClosing {
@@ -309,7 +308,8 @@ func (k *manager) dropAll(ctx context.Context, secs []terms.Section) {
 	}
 }
 
-// forget removes a section from memory and from the arena. All callers must have left the guard.
+// forget frees all state of a section. No allocation may still be using the section (see
+// Guard.Wait).
 func (k *manager) forget(no terms.Section, e terms.Epoch) {
 	k.endedEpoch[no] = max(k.endedEpoch[no], e)
 	delete(k.releases, no)
@@ -343,9 +343,9 @@ func (k *manager) newCarrier() *requestid.Carrier {
 	})
 }
 
-// takeOver imports the deduplication cache that the previous owner sent for a section that is open
-// in the arena but not yet serving. Without one, the section's retention period starts now. It
-// returns the keys that the previous owner held, if known.
+// takeOver imports the deduplication cache that a section's previous owner sent, if any, and
+// returns the keys that owner had in memory. Call it after opening the section in the arena and
+// before serving it.
 func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 	window, ok := k.t.stage.Open(no, e)
 	if !ok || window.Since == 0 {
@@ -357,8 +357,8 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
-		// Keys migrated into this section without their request IDs, so the imported cache is
-		// complete only from that time.
+		// Some keys migrated into this section without their request IDs, so the cache is
+		// incomplete before the time of that migration.
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)

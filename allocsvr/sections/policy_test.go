@@ -77,7 +77,6 @@ func TestAdaptiveStepShrinksToMinimumForRarelyUsedKey(t *testing.T) {
 	}
 }
 
-// Many keys that are each reserved once must not displace a hot key from the adaptive-step table.
 func TestRarelyUsedKeysDoNotResetStepOfBusyKey(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute, Keys: 64}
 	p := newSpaceSteps("", s)
@@ -89,7 +88,7 @@ func TestRarelyUsedKeysDoNotResetStepOfBusyKey(t *testing.T) {
 	if got := p.last(hot); got != 5000 {
 		t.Errorf("its step is known as %d", got)
 	}
-	// Once its entry is stale, the hot key can be displaced.
+	// After an hour without reservations, the busy key's step may be forgotten.
 	for i := range uint64(100_000) {
 		p.granted(terms.Key{Space: 1, Hi: i}, 0, s.Min, now.Add(time.Hour))
 	}

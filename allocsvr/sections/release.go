@@ -51,20 +51,17 @@ const (
 	restMax       = 500 * time.Millisecond
 )
 
-// release tracks the release of one section in one epoch.
 type release struct {
 	t     *Table
 	sec   terms.Section
 	epoch terms.Epoch
 	ops   int
-	// held lists the keys being released.
-	held []terms.Key
+	held  []terms.Key
 	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
-	// hurried is true if the section is released without its request IDs, to meet the shutdown
+	// hurried is true if the transfer of the deduplication cache is skipped to meet the shutdown
 	// deadline.
-	hurried bool
-	// inconsistent is set if the stores rejected a key's release as inconsistent.
+	hurried      bool
 	inconsistent atomic.Bool
 	// abandoned is used only by Bugs.ReopenClosing.
 	abandoned atomic.Bool
@@ -132,16 +129,16 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	}
 }
 
-// tooLateFor reports whether a stopping node is so far behind schedule that it must hand a section
-// over without its large deduplication cache. Missing the shutdown timeout would be worse: it would
-// lose the cache too, and also leave gaps.
+// tooLateFor reports whether a node that is shutting down has run out of time to transfer a
+// section's large deduplication cache. Skipping the transfer is better than exceeding the shutdown
+// timeout, which would also leave gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
 	by := k.t.releaseDeadline.Load()
 	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
-// closeSection closes the section and all its keys in the arena. It returns the key releases,
-// followed by the section release.
+// closeSection stops all keys of a section from issuing numbers. It returns one release operation
+// per key, followed by one for the section.
 func (k *manager) closeSection(rel *release) []storelink.Item {
 	bugs := &k.t.cfg.Bugs
 	sloppy := bugs.HandBackBeforeClose || bugs.ReopenClosing
@@ -176,7 +173,7 @@ func (k *manager) reopen(rel *release) {
 	k.t.sections[rel.sec].start(rel.epoch)
 }
 
-// released finishes a release whose last operation was answered or will not be sent.
+// The released method cleans up after a section's release has succeeded or failed.
 func (k *manager) released(ctx context.Context, rel *release) {
 	if k.releases[rel.sec] != rel {
 		return
@@ -211,7 +208,8 @@ func (k *manager) keep(rel *release) {
 	}
 }
 
-// startPause delays the next group. The pause is shorter if the releases have a deadline.
+// startPause delays the release of the next group of sections. The pause is shortened to meet a
+// shutdown deadline.
 func (k *manager) startPause() {
 	took := time.Since(k.closed)
 	rest := min(restShare*took, restMax)
@@ -231,12 +229,12 @@ const (
 	inconsistentPause = time.Second
 )
 
-// handleInconsistent handles a release that failed because a store record contradicts the arena.
-// Releasing the section would end its epoch cleanly with a wrong number, and keeping it closed
-// would leave it unserved and block a drain forever. The release is therefore retried, in case the
-// conflict was transient. If it keeps failing, the session is abandoned, because an arena that is
-// wrong about one key cannot be trusted with the others. Each key then gets a recorded gap, as
-// after a machine loss.
+// handleInconsistent handles a section release that failed because the stores and the arena
+// disagree about a key's counter. Forcing the release could persist a wrong number, and giving up
+// would leave the section unserved forever.
+//
+// The release is therefore retried a few times. If it keeps failing, the arena cannot be trusted,
+// so the node abandons its session. Each key then gets a gap, as after a machine loss.
 func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log *zap.Logger) {
 	k.doubts[no]++
 	if k.doubts[no] < inconsistentTries {
@@ -250,7 +248,7 @@ func (k *manager) handleInconsistent(ctx context.Context, no terms.Section, log 
 	}
 }
 
-// retryInconsistent clears the failed releases, so that the next reconciliation starts them again.
+// retryInconsistent forgets the failed section releases, so that the manager starts them again.
 func (k *manager) retryInconsistent() {
 	for no := range k.doubts {
 		if rel := k.releases[no]; rel != nil && rel.inconsistent.Load() {
@@ -259,7 +257,6 @@ func (k *manager) retryInconsistent() {
 	}
 }
 
-// current reports whether the release's remaining operations should still be sent.
 func (rel *release) current() bool { return !rel.t.lost.Load() && !rel.abandoned.Load() }
 
 // returnItem releases one key as part of a section release.
@@ -288,11 +285,11 @@ func (it *returnItem) Done(res state.OpResult, err error) {
 	switch res.Refusal {
 	case state.OK:
 	case state.RefusedRange:
-		// This node already released the key for a migration, but missed the reply. The other Set
-		// continues from the value in that release.
+		// The key has migrated to another Set. This node had already released it but missed the
+		// reply, so nothing is lost.
 	case state.RefusedNotOwner, state.RefusedEpoch:
-		// Either the section was already released and the reply lost, or this session never owned
-		// it.
+		// Either an earlier attempt released the section and its reply was lost, or this session
+		// never owned the section.
 	default:
 		it.rel.t.log.Error("key release refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
 			zap.Uint64("cur", uint64(it.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
@@ -329,8 +326,8 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
 }
 
-// nextOwners returns the planned next owner of each section that the directive revokes. Sections
-// without one are omitted.
+// nextOwners returns the intended new owner, if any, of each section that the leader is taking from
+// this node.
 func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 	addr := make(map[uint64]string, len(d.Next))
 	for _, n := range d.Next {
@@ -352,9 +349,8 @@ func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 	return next
 }
 
-// needsTransfer reports whether the release must wait until the section's deduplication cache or
-// key list has reached the next owner. The cache no longer changes, because the section is closed
-// and its callers have left.
+// needsTransfer reports whether the section's deduplication cache or key list must be sent to the
+// next owner before the section is released.
 func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
 	bugs := &k.t.cfg.Bugs
 	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&

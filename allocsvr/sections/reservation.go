@@ -19,11 +19,11 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// This file and Acquire bound the gap that a machine loss can cause. A reservation requests the
-// key's step, or the count of one call if that is larger. If other callers used up the previous
-// reservation first, it requests up to one maximum step more. So while no caller waits, the bound
-// is at most one step above the last issued number. Anything beyond that step was requested by a
-// call that is still waiting or has given up.
+// The size of reservations bounds the gap that a machine loss can cause. A reservation normally
+// covers one step, the key's configured or adaptive reservation size. It is larger only for a call
+// that needs more numbers, or that lost its previous reservation to concurrent calls (see Acquire).
+// So a key has at most one step of unissued numbers, plus any reserved for calls that are still
+// waiting or have given up.
 
 // Raise is a range reservation for one key. The fields after epoch are guarded by sec.mu.
 type Raise struct {
@@ -31,32 +31,31 @@ type Raise struct {
 	key   terms.Key
 	epoch terms.Epoch
 
-	// The need field is the largest count that a waiting caller requires. The step field is the
-	// key's step, computed from the counter value (cur) and the time (at). The asked field is the
-	// size requested, the larger of the two.
+	// These fields determine the size of the reservation:
+	//
+	//   - need: the largest count that a waiting caller requires
+	//   - step: the key's normal size, computed from the counter (cur) and the time (at)
+	//   - asked: the size requested, which is the larger of need and step
 	need, asked, step, cur terms.Seq
 	at                     time.Time
-	// spare is the extra count reserved in case other callers take numbers first; see Acquire.
+	// spare is the extra count reserved in case concurrent calls use some up; see Acquire.
 	spare terms.Seq
-	// most is the maximum size of the reservation while it is only a prefetch.
+	// The most field caps the reservation's size, unless a caller is waiting for it.
 	most terms.Seq
-	// queued is true once the reservation is in the queue, and urgent is true once it has the
-	// priority of a waiting caller.
+	// These flags record whether the reservation is queued, and whether it has high priority.
 	queued, urgent bool
-	// carrier is the queue entry through which the reservation was sent, or nil if it was not sent
-	// yet.
+	// carrier is the queue entry that was sent to the stores, or nil if none has been sent yet.
 	carrier *ticket
 	settled bool
 
-	// These fields are set before the done channel is closed. They hold the reservation's error,
-	// and whether the key is temporarily unavailable and should be retried.
+	// These fields are set before done is closed. If moving is true, the caller should retry later.
 	fail   *status.Failure
 	moving bool
 	done   chan struct{}
 }
 
-// reserve requests at least need numbers for a waiting caller. The caller must hold sec.mu, and the
-// section must be serving.
+// reserve queues a high-priority reservation for a waiting caller. The caller must hold sec.mu, and
+// the section must be serving.
 func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.Failure) {
 	e := sec.raises[k]
 	if e == nil {
@@ -69,7 +68,7 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 		case err == nil:
 			e.urgent, e.queued = true, true
 			sec.t.cfg.Count.Raises.Add(1)
-		case !e.queued: // a reservation already queued as a prefetch still completes, so keep it
+		case !e.queued: // give up only if the reservation is not already queued as a prefetch
 			sec.removeReservation(e)
 			return Wait{}, submitFailure(err)
 		}
@@ -108,11 +107,10 @@ func (sec *Section) startPrefetch(k terms.Key, most terms.Seq) *Raise {
 	return e
 }
 
-// smallMap is the capacity of the smallest Go map.
 const smallMap = 8
 
-// removeReservation removes a finished reservation. When a map that grew during a burst becomes
-// empty, it is replaced to free its memory. The caller must hold sec.mu.
+// removeReservation removes a finished reservation from the section's map. Go maps never shrink, so
+// a map that grew large is replaced once it is empty. The caller must hold sec.mu.
 func (sec *Section) removeReservation(r *Raise) {
 	sec.raisesGrew = sec.raisesGrew || len(sec.raises) > smallMap
 	if delete(sec.raises, r.key); len(sec.raises) == 0 && sec.raisesGrew {
@@ -127,8 +125,8 @@ func submitFailure(err error) *status.Failure {
 	return status.Refusef(seqpb.Code_CODE_BUSY, "%v: back off and try again", err)
 }
 
-// ticket is a reservation's entry in one lane of the queue. A prefetch that a caller later waits
-// for has tickets in two lanes, and only the first to be sent is used.
+// ticket is a queue entry for a reservation. If a caller starts waiting for a prefetch, the
+// reservation gets a second, high-priority entry. Only the first entry to be sent takes effect.
 type ticket struct{ e *Raise }
 
 // Fill implements storelink.Item. It sizes the reservation from the key's current state.
@@ -172,12 +170,12 @@ func (t *ticket) Done(res state.OpResult, err error) {
 	case errors.Is(err, storelink.ErrClosed):
 		e.fail = ErrStopping
 	case err != nil:
-		// The reservation was dropped because this node no longer serves the key. The callers check
-		// again.
+		// This node no longer serves the key, so the reservation was not sent. Waiting callers will
+		// look up the owner again.
 	case !e.wanted():
-		// The node stopped serving the key while the reservation was in flight, so its numbers must
-		// not be issued. If the key was not in memory before, releasing its section or range also
-		// cancels this reservation.
+		// The node stopped serving the key while the reservation was in flight, so the reserved
+		// numbers must not be issued. Releasing the key, its section or its range cancels the
+		// reservation.
 	default:
 		e.apply(res)
 	}
@@ -222,7 +220,8 @@ func (e *Raise) apply(res state.OpResult) {
 		// The key is migrating or its space has become exact. This node will be notified shortly.
 		e.moving = true
 	case state.RefusedClosed:
-		// The leader may not have told this node yet why the Set is closed.
+		// The Set has stopped serving. Use a generic message if the leader has not sent the reason
+		// yet.
 		e.fail = cmp.Or(e.sec.t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
 	case state.RefusedExhausted:
 		e.fail = ErrExhausted
@@ -255,8 +254,9 @@ func (e *Raise) publish(res state.OpResult) {
 	}
 	_, bound, _ := cell.Load()
 	if bound == 0 && res.HoleTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutHole) {
-		// The first number after a gap must be returned together with the gap. The hot path cannot
-		// report gaps, so the range stays hidden from it until TakeFirst.
+		// The first response after a gap must report the gap, which the lock-free allocation path
+		// cannot do. So keep the new range out of the arena until TakeFirst has served that
+		// response.
 		e.sec.holes[e.key] = Hole{floor: res.Floor, bound: res.Bound, From: res.HoleFrom, To: res.HoleTo}
 		return
 	}
@@ -287,7 +287,6 @@ func (s *Spaces) Have(k terms.Key) bool {
 	return int(k.Space) < len(s.steps) && s.steps[k.Space] != nil
 }
 
-// of returns the step policy of the key's space, which must exist.
 func (s *Spaces) of(k terms.Key) *spaceSteps { return s.steps[k.Space] }
 
 // All returns the spaces. The caller must not change them.
@@ -314,7 +313,7 @@ func (s *Spaces) Named(name string) (terms.Space, bool) {
 // loses its entry restarts at the minimum step, which costs more reservations but never widens a
 // gap.
 type spaceSteps struct {
-	// The half field is half of the maximum step. A key with at least that many numbers remaining
+	// The half field caches half of the maximum step. A key with at least that many numbers left
 	// needs no prefetch.
 	half terms.Seq
 	Steps
@@ -324,23 +323,22 @@ type spaceSteps struct {
 	known [][adaptiveWays]keyStep // empty for a fixed step
 
 	sum atomic.Uint64
-	// raises counts reservations by size; see stepBuckets.
+	// The raises array is a histogram of reservation sizes; see stepBuckets.
 	raises [len(stepBuckets) + 1]atomic.Uint64
 }
 
-// keyStep is the adaptive-step state of one key.
 type keyStep struct {
 	tag  uint32 // hash of the key; 0 marks a free entry
-	at   uint32 // time of the last reservation, in ms since begun, modulo 2^32
+	at   uint32 // time of the last reservation, in ms since spaceSteps.begun, modulo 2^32
 	cur  uint32 // low 32 bits of the counter at the last reservation
-	step uint32 // step of the last reservation
+	step uint32
 }
 
 const (
 	adaptiveStripes = 64
 	adaptiveWays    = 4
 	adaptiveChange  = 4
-	// An entry is stale, and may be replaced, after adaptiveStale times Target without a
+	// A key's adaptive-step entry may be replaced after this many Steps.Target periods without a
 	// reservation.
 	adaptiveStale = 8
 )
@@ -381,7 +379,6 @@ func (st *spaceSteps) next(k terms.Key, cur terms.Seq, now time.Time) terms.Seq 
 	return min(max(wanted, st.Min), st.Max)
 }
 
-// granted records a successful reservation of step numbers after cur.
 func (st *spaceSteps) granted(k terms.Key, cur, step terms.Seq, now time.Time) {
 	if !st.Adaptive {
 		return
@@ -395,7 +392,8 @@ func (st *spaceSteps) granted(k terms.Key, cur, step terms.Seq, now time.Time) {
 	*p = keyStep{tag: tag, at: st.ms(now), cur: uint32(cur), step: uint32(step)}
 }
 
-// last returns the step of the key's last reservation, or the minimum step if that is unknown.
+// The last method returns the size of the key's previous step, or the minimum step if that is
+// unknown.
 func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	if !st.Adaptive {
 		return st.Step

@@ -28,8 +28,8 @@ const (
 )
 
 // Section is this process's state for one section. Its lock guards the lifecycle state and the
-// pending reservations, and is never held while waiting. Opening the section and every cell update
-// except Take happen under the lock, so they are atomic with respect to a close.
+// pending reservations, and is never held while waiting. Every change to a key except a plain
+// allocation holds the lock, so it cannot race with closing the section.
 type Section struct {
 	// open is true while callers may take numbers. It is set only in state Serving and with mu
 	// held. Callers read it without the lock, inside the arena guard.
@@ -40,28 +40,27 @@ type Section struct {
 	t     *Table
 	no    terms.Section
 	phase State
-	epoch terms.Epoch // the current epoch, or the last one while Absent
-	// raises holds the queued and in-flight reservations, at most one per key.
+	epoch terms.Epoch // the current epoch, or the previous one if the section is not owned
+	// The raises map holds the queued and in-flight range reservations, at most one per key.
 	raises     map[terms.Key]*Raise
 	raisesGrew bool
-	// holes holds the reserved keys whose gap has not been reported to a caller yet. Their ranges
-	// are not in the arena, so the hot path cannot serve them.
+	// The holes map holds each key's gap until it is reported to a caller. Until then the key's new
+	// range is kept out of the arena, so that no allocation can skip the report.
 	holes map[terms.Key]Hole
-	// returning holds the closed keys whose release is not yet acknowledged; see keyRelease.
+	// The returning map holds the keys whose release the stores have not acknowledged yet.
 	returning map[terms.Key]*keyRelease
 	// The doubted map holds the keys that are not served because their record in the stores
 	// contradicts the arena.
 	doubted map[terms.Key]bool
 
-	// The left counter is incremented when a key is freed and when keys migrate into the Set; see
-	// Section.Left.
+	// The left field is the change counter that Section.Left returns.
 	left atomic.Uint32
 }
 
 // Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.
 type Hole struct {
 	From, To terms.Seq
-	// floor and bound delimit the new reservation.
+	// The new reservation covers the numbers above floor, up to and including bound.
 	floor, bound terms.Seq
 }
 
@@ -88,14 +87,14 @@ func (sec *Section) Serving() terms.Epoch {
 	return sec.epoch
 }
 
-// serving reports whether the section is served. The caller must hold sec.mu.
+// serving requires the caller to hold sec.mu.
 func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.Load() }
 
-// servingAt reports whether the section is served in epoch e. The caller must hold sec.mu.
+// servingAt requires the caller to hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
 
-// Left returns a counter that changes whenever a value read earlier from the stores may have become
-// stale: when a key of the section is evicted, or when keys migrate in from another Set.
+// Left returns a change counter that callers use to invalidate values read from the stores. It
+// changes when a key of the section is evicted, and when keys migrate in from another Set.
 func (sec *Section) Left() uint32 { return sec.left.Load() }
 
 // Of returns the section of a key.
@@ -110,28 +109,28 @@ func (t *Table) Set() string { return t.cfg.Set }
 // Spaces returns the cluster's spaces as this node knows them.
 func (t *Table) Spaces() *Spaces { return t.spaces.Load() }
 
-// Closed returns the failure for calls to a closed Set, which gives the reason and how to reopen
-// it. It returns nil if the Set is open.
+// Closed returns nil if the Set is serving. Otherwise it returns the error for clients, which
+// explains why the Set is closed and how to reopen it.
 func (t *Table) Closed() *status.Failure { return t.closed.Load() }
 
-// Serves reports whether the key's section is open on this node and its range belongs to the Set.
-// Call it inside the arena guard, because closing a section or range waits for callers in the
-// guard.
+// Serves reports whether this node serves the key's section and the key belongs to this Set. Call
+// it while holding the arena guard, so that the key cannot be released before the caller is done.
 func (t *Table) Serves(k terms.Key) bool { return t.Of(k).Open() && t.ranges.Load().Has(k) }
 
-// Ranges returns the ranges that may be served now. It returns nil, which contains no key, until
-// routes are known.
+// Ranges returns the key ranges that may be served now. Until the routes are known it returns nil,
+// which acts as an empty set.
 func (t *Table) Ranges() *Ranges { return t.ranges.Load() }
 
-// Ranges is an immutable set of the positions that this node may serve: the Set's ranges in the
-// directory, minus those frozen for a migration. It ensures that two Sets never serve the same key.
+// Ranges is an immutable set of the key ranges that this node may serve: those that the directory
+// assigns to its Set, except ranges frozen for a migration. Checking it ensures that two Sets never
+// serve the same key.
 type Ranges struct {
-	// whole is true if every position of every space may be served, so that no search is needed.
+	// whole is true if all keys may be served, so that no search is needed.
 	whole bool
 	// spaces holds the served ranges of each space, in a compact layout for searching.
 	spaces []spaceRanges
-	// These fields hold the directory's version, the Set's ranges in that version, and the frozen
-	// ranges. The Set owns the frozen ranges, or did until very recently.
+	// These fields hold the directory's version, the ranges that it assigns to this Set, and the
+	// ranges frozen for a migration.
 	version     uint64
 	own, frozen []sets.Range
 }
@@ -187,8 +186,8 @@ func (r *Ranges) Frozen(k terms.Key) bool {
 	return false
 }
 
-// Here returns the epoch in which this node serves the key. If the key is not served or the Set is
-// closed, it returns 0 and either what to wait for or a failure.
+// Here returns the section's epoch if this node can serve the key now. Otherwise it returns 0, with
+// either a condition to wait for or a failure.
 func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -200,8 +199,8 @@ func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return e, wait, fail
 }
 
-// here is like Table.Here, but does not check whether the Set is closed. The caller must hold
-// sec.mu.
+// The here method is like Table.Here, but does not check whether the Set is closed. The caller must
+// hold sec.mu.
 func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	switch ours := sec.t.ranges.Load(); {
 	case ours.Frozen(k):
@@ -234,7 +233,7 @@ func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 		return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the key is served by set %s; its owners are known to its stores %v", r.Set, routes.Set(r.Set).Stores), false
 	case r.Owned() && r.Owner.Session != t.cfg.Session && r.Owner.Addr != t.cfg.Addr:
 	case t.lost.Load() || r.Owned() && r.Owner.Session != t.cfg.Session:
-		// This includes a section owned by an earlier session of this node, which no node serves
+		// The owner may be an earlier session of this node. In that case no node serves the section
 		// until that session's lease expires.
 		return ErrNotOwner, false
 	default:
@@ -246,8 +245,8 @@ func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 	}, false
 }
 
-// Wait describes what to wait for before checking a key again. If End and Until are both unset, the
-// caller waits for a change of sections or ranges.
+// Wait describes what a blocked call must wait for before it retries. If the End and Until fields
+// are both unset, the call waits until this node's sections or key ranges change.
 type Wait struct {
 	// End is closed when the pending reservation or release finishes.
 	End <-chan struct{}
@@ -274,16 +273,15 @@ var (
 	ErrUntrusted = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "the stores' record of the key conflicts with this node's arena; see this node's log"}
 )
 
-// movingPause is the delay before retrying a key that the stores rejected because its range is
-// migrating. A change of ranges ends the delay early.
+// movingPause is the delay before retrying a key that the stores rejected because it is migrating.
+// A routing update ends the delay early.
 const movingPause = 10 * time.Millisecond
 
-// ready is a closed channel, for keys that can be checked again immediately.
 var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Acquire starts whatever operation the key needs to get n numbers, and returns what to wait for.
-// The last parameter is the reservation that the caller previously waited for, if any. The order of
-// the checks matters.
+// Acquire starts the operation, usually a range reservation, that the key needs before it can issue
+// n numbers. It returns what to wait for. On a retry, pass the reservation that the call previously
+// waited for. The order of the checks matters.
 func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -292,7 +290,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case last != nil && last.isDone() && last.fail != nil:
 		return Wait{}, last.fail
 	case last != nil && last.isDone() && last.moving:
-		// The stores have newer ranges than this node, so retry after the update may have arrived.
+		// This node's routes are out of date. Wait briefly for an update before retrying.
 		return Wait{Until: time.Now().Add(movingPause), Late: ErrMoving}, nil
 	}
 	if e, wait, fail := sec.here(k); e == 0 {
@@ -307,7 +305,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 		return Wait{End: sec.returning[k].done}, nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
-	// Allocate the cell first, so that no range is reserved that the arena cannot hold.
+	// Allocate the key's memory first, so that no numbers are reserved for a key that does not fit.
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
 		var full *region.FullError
@@ -322,10 +320,10 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	}
 	switch {
 	case closed && bound == 0:
-		sec.forgetKey(k) // No number was issued from this cell.
+		sec.forgetKey(k) // The key issued no numbers, so there is nothing to release.
 		return Wait{End: ready}, nil
 	case closed:
-		// A previous process closed the key and may not have released it.
+		// The process restarted while releasing this key, so release it again.
 		ev := sec.closeKey(k, cell)
 		if err := t.cfg.Queue.Submit(storelink.HandBack, ev); err != nil {
 			return Wait{}, submitFailure(err)
@@ -348,9 +346,11 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	return sec.reserve(k, min(n+spare, terms.MaxSeq), spare)
 }
 
-// TakeFirst takes the first n numbers after a gap, and only then exposes the key to the hot path,
-// which cannot report gaps. It returns 0 and no failure if the key has no unreported gap or too few
-// numbers after it. The caller must hold the guard and have checked the lease.
+// TakeFirst allocates the first n numbers after a gap and returns them with the gap. Only
+// afterwards can the key use the lock-free allocation path, which cannot report gaps.
+//
+// It returns 0 and no failure if the key has no unreported gap or too few reserved numbers. The
+// caller must hold the arena guard and have checked the lease.
 func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(floor, bound terms.Seq) (terms.Seq, *status.Failure)) (terms.Seq, Hole, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -378,9 +378,8 @@ func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Se
 	}
 }
 
-// taken counts the numbers issued in each section. The counters are striped so that concurrent
-// callers rarely share a cache line. A single counter per section would be the only memory that
-// calls for different keys both write, and would dominate their cost.
+// The taken type counts the numbers issued in each section. The counters are striped, because
+// contention on one shared cache line would dominate the cost of an allocation.
 type taken [takenStripes][]atomic.Uint64 // indexed by stripe, then section
 
 const takenStripes = 16
@@ -393,7 +392,6 @@ func newTaken(sections uint32) *taken {
 	return &t
 }
 
-// add counts n issued numbers in the stripe of the caller's guard token.
 func (t *taken) add(in arena.Token, no terms.Section, n uint64) {
 	t[in.Stripe()%takenStripes][no].Add(n)
 }

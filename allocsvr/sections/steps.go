@@ -36,7 +36,7 @@ const (
 	DefaultMin          terms.Seq = 10
 	DefaultMax          terms.Seq = 10_000
 	DefaultTarget                 = 10 * time.Minute
-	DefaultAdaptiveKeys           = 1 << 18 // 4 MB
+	DefaultAdaptiveKeys           = 1 << 18 // 4 MB of memory
 	AdaptiveMaxMax      terms.Seq = 1<<31 - 1
 	TargetMin                     = 100 * time.Millisecond
 	TargetMax                     = 24 * time.Hour
@@ -77,7 +77,7 @@ func (s Steps) Check() error {
 	return nil
 }
 
-// stepBuckets are the upper bounds of the step histogram's buckets. One more bucket has no bound.
+// stepBuckets holds the upper bounds of the reservation size histogram's buckets.
 var stepBuckets = [...]terms.Seq{1, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000, 100_000, 1_000_000}
 
 // SpaceSteps summarizes one space's range reservations in this session.

@@ -20,7 +20,7 @@ import (
 
 // Config configures a Table. All fields except DialPeer and Bugs are required.
 type Config struct {
-	// ClusterID, Set, Session, Spaces and the number of Sections come from the leader's Welcome.
+	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
 	Session        terms.SessionID
 	// Pass is the session's credential.
@@ -42,7 +42,7 @@ type Config struct {
 	Count    *Counters
 	Logger   *zap.Logger
 
-	// Changed wakes the callers that are waiting for a change of sections.
+	// Changed is a callback that wakes the calls waiting for section ownership to change.
 	Changed func()
 	// Abandon abandons the session. It returns false if the request could not be delivered and must
 	// be retried.
@@ -54,22 +54,23 @@ type Config struct {
 // Bugs disables individual safety rules, so that tests can prove that they detect the resulting
 // violations. It must be set only in tests.
 type Bugs struct {
-	// IgnoreLease serves after the lease has run out.
+	// IgnoreLease makes the node keep serving after its lease has expired.
 	IgnoreLease bool
-	// HandBackBeforeClose releases keys while callers can still take numbers, and closes them only
-	// afterwards.
+	// HandBackBeforeClose makes the node release keys before it stops issuing their numbers.
 	HandBackBeforeClose bool
-	// ReopenClosing serves a section again, in the same epoch, when the leader stops revoking it.
+	// ReopenClosing makes the node resume serving a partly released section if the leader cancels
+	// the handover.
 	ReopenClosing bool
 	// ForgetBeforeAck frees keys when their release is sent instead of when it is acknowledged.
 	ForgetBeforeAck bool
 	// ServeFrozen keeps serving a range that is migrating to another Set, while reporting it as
 	// released.
 	ServeFrozen bool
-	// WarmWithoutRaise issues numbers for the previous owner's keys without reserving a range.
+	// WarmWithoutRaise makes a section's new owner issue numbers without first reserving them from
+	// the stores.
 	WarmWithoutRaise bool
-	// WarmWithoutHole prefetches the previous owner's keys after a machine loss without reporting
-	// their gaps.
+	// WarmWithoutHole makes a section's new owner omit the gap report for keys that it prefetched
+	// after a machine loss.
 	WarmWithoutHole bool
 	Arena           arena.Bugs
 }
@@ -83,25 +84,24 @@ type Table struct {
 	sections []Section
 	taken    *taken
 	manager  *manager
-	// stage holds the request IDs of sections that are about to be handed over to this node.
-	stage *requestid.Stage
+	stage    *requestid.Stage
 	// The lost flag means that the session no longer owns its sections. It is set before any
 	// section is dropped, and never cleared.
 	lost atomic.Bool
-	// ranges holds the positions that may be served, based on the latest routes and the frozen
-	// ranges. While it is nil, no routes are known and nothing is served.
+	// ranges holds the key ranges that may be served. It is nil, and nothing is served, until the
+	// routes are known.
 	ranges atomic.Pointer[Ranges]
-	// rangesMu serializes updates of the served ranges and guards the next three fields: the ranges
-	// frozen now, all ranges frozen since the known directory version, and for each section the
-	// time (Unix ms) at which keys last migrated into it.
+	// rangesMu serializes updates of the served ranges. It also guards:
+	//
+	//   - frozen: the ranges currently blocked for a migration
+	//   - left: every range frozen since the directory version last changed
+	//   - gained: when keys last migrated into each section, in Unix ms
 	rangesMu sync.Mutex
 	frozen   []sets.Range
 	left     []sets.Range
 	gained   []uint64
-	// The told flag is set once the leader's first section assignment has been applied. From then
-	// on, an empty section list means that the node owns none.
-	told atomic.Bool
-	// releaseDeadline is when all sections must have been released, or nil if there is no deadline.
+	told     atomic.Bool
+	// releaseDeadline, if not nil, is when all sections must have been released.
 	releaseDeadline atomic.Pointer[time.Time]
 	closed          atomic.Pointer[status.Failure]
 }
@@ -145,8 +145,8 @@ func (t *Table) Close() {
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 
-// updateSpaces applies added or switched spaces. It registers them with the arena first, so that
-// the arena is ready before any of their keys is accepted.
+// updateSpaces applies a space list in which spaces were added or changed mode. It updates the
+// arena first, so that the arena is ready before any key of a new space is accepted.
 func (t *Table) updateSpaces(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
@@ -170,7 +170,8 @@ func newer(all, old []terms.Space) bool {
 // to this node.
 func (t *Table) Stage() *requestid.Stage { return t.stage }
 
-// Directed accepts the leader's latest directive, which the manager applies asynchronously.
+// Directed accepts the leader's latest section assignment (directive), which is applied
+// asynchronously.
 func (t *Table) Directed(d *seqpb.Directive) {
 	var closed *status.Failure
 	if d.Closed != "" {
@@ -187,9 +188,9 @@ func (t *Table) Directed(d *seqpb.Directive) {
 // Hurry shortens the pauses between section releases so that all finish by the given time.
 func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
-// Held receives keys that still have a reservation, according to the leader. Keys of exact spaces
-// are released. The others belonged to a failed owner, and are prefetched once their sections are
-// assigned to this node.
+// Held receives the leader's list of keys that still have reserved numbers. Keys of exact spaces
+// are released. The other keys come from a failed node, and are prefetched if this node now serves
+// them.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -198,28 +199,28 @@ func (t *Table) Held(keys []terms.Key) {
 	k.nudge()
 }
 
-// CarriedOut returns the version of the last directive applied. Releases that it started may still
-// be waiting for the stores.
+// CarriedOut returns the version of the last directive from the leader that was applied. Section
+// releases started by that directive may still be in flight.
 func (t *Table) CarriedOut() uint64 { return t.manager.appliedVersion.Load() }
 
-// Told reports whether a directive has been applied, so that the node knows which sections it owns.
+// Told reports whether the leader's first section assignment has been applied.
 func (t *Table) Told() bool { return t.told.Load() }
 
 // Routed applies the latest routes and the spaces listed in them.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
-// RoutedWith is like Routed, but takes the spaces from the leader's message, which may list none.
-// The route table's list is not used, because after a rollback of the stores it can contain changes
-// that the leader has lost.
+// RoutedWith is like Routed, but uses the given spaces, which come directly from the leader and may
+// be empty. The spaces in the cached route table can be wrong after the stores are rolled back to
+// older data.
 func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.updateSpaces(spaces)
 	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
 // applyRoutes recomputes the served ranges from the routes. Keys that migrate into the Set arrive
-// without their request IDs, so it restarts the deduplication retention period of their sections
-// before serving them. The first call of a session skips this, because the previous process already
-// knew at least these routes.
+// without their request IDs, so their sections' deduplication caches are first marked incomplete. A
+// session's first call skips that step, because any earlier migration was handled before the
+// restart.
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -236,8 +237,8 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.ranges.Store(next)
 }
 
-// returned lists the ranges that may have migrated to another Set and back in directory versions
-// that this node missed. The caller must hold rangesMu.
+// The returned method lists the ranges that may have migrated away and back while this node missed
+// directory updates. The caller must hold rangesMu.
 func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	was := t.ranges.Load()
 	if was == nil || next.version == was.version {
@@ -260,24 +261,24 @@ func (t *Table) freeze(frozen []sets.Range) {
 	}
 }
 
-// gainedAt returns when keys of the section last migrated into the Set, or 0 if they never did.
+// gainedAt returns when keys last migrated into the section, or 0 if they never did.
 func (t *Table) gainedAt(no terms.Section) uint64 {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
 	return t.gained[no]
 }
 
-// Counters are cumulative across sessions. Calls on warm keys do not update them.
+// Counters holds statistics across sessions. Allocations served from memory do not update them.
 type Counters struct {
 	// Raises counts the range reservations that a caller waited for, and Prefetches those made in
 	// advance.
 	Raises, Prefetches atomic.Uint64
 	// Discontinuities counts the gaps reported to callers, and Released the sections released.
 	Discontinuities, Released atomic.Uint64
-	// Exact counts the numbers of exact spaces issued through this node.
+	// Exact counts the numbers issued through this node for keys in exact spaces.
 	Exact atomic.Uint64
-	// Evicted counts the keys released individually. Returning is the number of such releases not
-	// yet acknowledged.
+	// Evicted counts the keys evicted from memory. Returning is the number of single-key releases
+	// that the stores have not acknowledged yet.
 	Evicted   atomic.Uint64
 	Returning atomic.Int64
 	// These fields count deduplication caches: sent to a section's next owner, not delivered, and
@@ -304,9 +305,8 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// gained returns the ranges that the Set newly owns in the given version, compared with the
-// receiver. If the receiver is nil, all ranges count as new, unless the directory has never
-// changed.
+// The gained method returns the key ranges that the Set owns in next but not in r. If r is nil, all
+// ranges count as new, unless the directory is still at its first version.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {
@@ -321,7 +321,7 @@ func (r *Ranges) gained(next *Ranges) []sets.Range {
 	return more
 }
 
-// eachSection calls f for each section that contains positions of the range.
+// eachSection calls f for each section that overlaps the key range.
 func eachSection(r sets.Range, sections int, f func(terms.Section)) {
 	first, last := uint64(r.Lo)>>terms.BlockShift, uint64(r.Last)>>terms.BlockShift
 	n := uint64(sections)

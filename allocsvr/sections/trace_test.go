@@ -8,11 +8,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-// traceResult is the cost of a step policy on the chat trace.
+// traceResult measures how a reservation size policy performs on the chat traffic trace.
 type traceResult struct {
 	raises, messages int
-	// wasted is how many numbers a machine loss would skip, averaged over the trace. most is the
-	// maximum.
+	// These fields are the mean and the maximum count of numbers that a machine loss would skip.
 	wasted float64
 	most   terms.Seq
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// When a section arrives, the warmer prefetches the keys that the previous owner held, before
-// callers need them. The key list comes from that owner in a planned handover, and from the leader
-// after a machine loss. It is only a hint: numbers still come from ordinary reservations, and an
-// unlisted key just makes its first caller wait.
+// When this node takes over a section, the warmer reserves numbers in advance for the keys that the
+// previous owner had in memory. The key list comes from that owner in a planned handover, and from
+// the leader after a machine loss. The list affects only latency: the first call for an unlisted
+// key waits for a reservation.
 const (
-	// warmStep limits the size of a prefetch after a change of owner. The key may no longer be in
-	// use, and a machine loss would skip all its reserved numbers. Once half of them are used, the
-	// next prefetch requests a full step.
+	// warmStep limits a key's first prefetch after a change of owner. It is small because the key
+	// may no longer be in use, and a machine loss would skip all its reserved numbers. Later
+	// prefetches have the normal size.
 	warmStep terms.Seq = 100
 	// warmBatch is the number of keys prefetched at a time, twice as many as a handover releases at
 	// once. A caller's reservation has priority, so it waits behind at most one such batch.
@@ -29,11 +29,11 @@ type warmer struct {
 	t    *Table
 	stop context.CancelFunc
 	done chan struct{}
-	wake chan struct{} // capacity 1
+	wake chan struct{}
 
 	mu       sync.Mutex
 	arrivals []arrival
-	waiting  int // total keys in arrivals
+	waiting  int // total number of keys waiting to be prefetched
 }
 
 // arrival is a newly assigned section with the keys that remain to be prefetched.
@@ -66,8 +66,6 @@ func (w *warmer) arrived(a arrival) {
 	notify.Ring(w.wake)
 }
 
-// enqueueKeys queues keys for prefetching in the given order, skipping those whose section is not
-// serving.
 func (w *warmer) enqueueKeys(keys []terms.Key) {
 	for len(keys) > 0 {
 		sec, n := w.t.Of(keys[0]), 1
@@ -155,7 +153,7 @@ func (w *warmer) reserve(a arrival, k terms.Key) *Raise {
 		return nil
 	}
 	defer t.cfg.Arena.Guard().Enter().Exit()
-	// Allocate the cell first, as Acquire does.
+	// Allocate the key's memory first, so that no numbers are reserved for a key that does not fit.
 	cell, err := t.cfg.Arena.Ensure(k)
 	if err != nil {
 		return nil

@@ -42,16 +42,16 @@ func (s *Session) depth() (int, <-chan struct{}) {
 	return 1, changed
 }
 
-// streams reports whether batches on this connection are sent over a commit stream. Older stores do
-// not support commit streams.
+// The streams method reports whether batches on this connection can be pipelined over one stream.
+// Older stores need a separate RPC per batch.
 func (s *Session) streams(l *link) bool {
 	_, ok := l.conn.(commitstream.Dialer)
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
-// start sends a batch, after recording its sequence number in the arena. No sequence number is
-// assigned while there is no leader connection, so the next Hello reports exactly the last batch
-// that was sent.
+// start records the next batch sequence number in the arena and sends the batch. Without a leader
+// connection it fails without using a number, so that the next handshake reports the last batch
+// actually sent.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -70,8 +70,8 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	stream := l.stream
 	s.mu.Unlock()
 	if s.clusterVersion.Load() < 2 {
-		// Cluster version 1 supports neither Issued nor IfAbsent. Without them, the stores record a
-		// seeded key's skipped numbers as a gap.
+		// Cluster version 1 does not support these two flags. Without them, the stores report a gap
+		// when a key is initialized from another system's counter.
 		for i := range ops {
 			ops[i].Issued, ops[i].IfAbsent = false, false
 		}
@@ -111,16 +111,16 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		// The stores have already seen a later batch. A retry gets a higher sequence number.
 		return nil, fmt.Errorf("store %s: batch %d was superseded by a later batch", l.addr, b.Seq)
 	}
-	// Either the session has ended or a restarted process has taken it over. Reconnect, so that the
-	// leader's reply to the Hello shows which is the case.
+	// Either the session has ended or a restarted process has taken it over. Reconnect to find out
+	// which.
 	s.giveUp(l, fmt.Errorf("batch refused: %v", out.Refusal))
 	return nil, fmt.Errorf("store %s: batch refused: %v", l.addr, out.Refusal)
 }
 
 var errNoOutcome = errors.New("the leader did not answer the batch in time")
 
-// batchStream adds a timeout to a commit stream. It ends with its link, at the first error, or when
-// no reply arrives in time, and then fails all batches in flight.
+// batchStream is a stream of batches to the leader, with a reply timeout. It closes on
+// disconnection, on the first error, or on timeout, and then fails all batches in flight.
 type batchStream struct {
 	commitstream.Stream
 	unary   bool

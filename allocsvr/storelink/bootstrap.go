@@ -29,7 +29,7 @@ const (
 // bootstrapIDs maps each bootstrap ID to the addresses of the stores that reported it.
 type bootstrapIDs map[string][]string
 
-// nameOf returns the bootstrap ID, or the cluster ID for a Set that has none.
+// nameOf returns the bootstrap ID, or the cluster ID if the bootstrap ID is empty.
 func nameOf(clusterID, founding string) string { return cmp.Or(founding, clusterID) }
 
 func (f bootstrapIDs) String() string {
@@ -63,7 +63,6 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	}
 }
 
-// pollBootstrapIDs queries all stores concurrently. all is true if every store replied.
 func (s *Session) pollBootstrapIDs(ctx context.Context) (f bootstrapIDs, all bool) {
 	ctx, cancel := context.WithTimeout(ctx, bootstrapPollTimeout)
 	defer cancel()
@@ -88,7 +87,8 @@ func (s *Session) pollBootstrapIDs(ctx context.Context) (f bootstrapIDs, all boo
 	}
 	for name, at := range f {
 		slices.Sort(at)
-		// Ignore stores whose bootstrap ID was superseded by a recovery that they missed.
+		// A disaster recovery gives the Set a new bootstrap ID. Ignore stores that missed the
+		// recovery and still report the old ID.
 		maps.DeleteFunc(f, func(other string, _ []string) bool { return status.Supersedes(name, other) })
 	}
 	return f, all
@@ -145,8 +145,8 @@ func (m *machine) suspend(now time.Duration, why string) []action {
 	return append([]action{refused{err: err}}, m.leaveStream(now)...)
 }
 
-// forget discards the session and registers a new one. It is used when the Set was bootstrapped
-// again and the old session has no state worth keeping.
+// forget discards the session and registers a new one. It is used after the Set was wiped and
+// bootstrapped again.
 func (m *machine) forget(now time.Duration, why string) []action {
 	out := m.lose(why)
 	m.id, m.barred = Identity{}, false

@@ -21,11 +21,11 @@ type stream struct {
 	out    chan *seqpb.SessionUp
 	ctx    context.Context
 	cancel context.CancelFunc
-	// routed is true once a route table from this stream has been applied.
 	routed bool
 }
 
-// event is an input to the state machine. Apart from gen, exactly one field is set.
+// event is an input to the state machine. The gen field identifies the stream, and exactly one
+// other field is set.
 type event struct {
 	gen     uint64
 	opened  StoreConn
@@ -33,8 +33,8 @@ type event struct {
 	down    *seqpb.SessionDown
 	leave   string
 	abandon string
-	// foundings holds the stores' bootstrap IDs. It is non-nil in every event that reports a poll,
-	// even if no store replied.
+	// The foundings field holds the result of polling the stores for their bootstrap IDs. It is
+	// non-nil even if no store replied.
 	foundings bootstrapIDs
 }
 
@@ -78,14 +78,15 @@ func (s *Session) run(ctx context.Context) {
 	}
 }
 
-// loop holds the I/O state of run, which is kept outside the state machine.
+// loop holds the connection state of the session's event loop, so that the state machine itself
+// does no I/O.
 type loop struct {
 	s   *Session
 	m   *machine
 	ctx context.Context
 	cur *stream
-	// quietUntil rate-limits logging: it holds, per unreachable store, the earliest time of the
-	// next log line.
+	// quietUntil rate-limits logging. It maps each unreachable store to the time when it may be
+	// logged again.
 	quietUntil map[string]time.Duration
 }
 
@@ -140,7 +141,7 @@ func (l *loop) execute(acts []action) {
 			l.send(a.gen, &seqpb.SessionUp{Heartbeat: hb})
 		case welcomed:
 			if !l.welcomed(a) {
-				return // The remaining actions refer to the abandoned stream.
+				return // The stream was closed, so skip its remaining actions.
 			}
 		case leased:
 			l.s.lease.Store(a.holder)
@@ -212,8 +213,8 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	}
 }
 
-// welcomed handles the leader's Welcome. The Handler must persist the session's identity before any
-// batch can use the connection.
+// The welcomed method handles the leader's handshake reply. It has the Handler persist the
+// session's identity before any batch can use the connection.
 func (l *loop) welcomed(a welcomed) bool {
 	if l.cur == nil || l.cur.gen != a.gen {
 		return false
@@ -227,8 +228,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.log.Info("session attached", zap.Uint64("session", w.Session), zap.Uint32("incarnation", w.Incarnation),
 		zap.Bool("resumed", w.Resumed), zap.String("store", a.addr))
 	l.s.mu.Lock()
-	// Skip one batch sequence number, so that the arena records a nonzero value even if the session
-	// never sends a batch. A Hello uses 0 to mean "unknown".
+	// Skip one batch sequence number, so that the arena holds a nonzero value even if the session
+	// never sends a batch. The handshake uses 0 to mean "unknown".
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()
@@ -236,9 +237,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	return true
 }
 
-// routed passes a route update to the Handler. If a delta cannot be applied, it abandons the
-// stream, because a new stream starts with the full table. If the full table is rejected, a new
-// stream would not help, so it only logs the error.
+// The routed method passes a route update to the Handler. If an incremental update fails, it
+// reconnects to get the full table. If the full table fails too, it only logs the error.
 func (l *loop) routed(a routed) bool {
 	err := l.s.cfg.Handler.Routed(a.routes)
 	switch {
@@ -271,7 +271,7 @@ func (s *Session) serve(st *stream) {
 		s.post(st.ctx, event{gen: st.gen, broken: fmt.Errorf("dial: %w", err)})
 		return
 	}
-	// Close the connection with the stream instead of reusing it, because it may be stuck.
+	// Do not reuse the connection after the stream ends, because it may be stuck.
 	defer conn.Close()
 	rpc, err := conn.Session(st.ctx)
 	if err != nil {

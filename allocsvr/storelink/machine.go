@@ -12,19 +12,20 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Protocol is the version of the session protocol that Hello announces.
+// Protocol is the session protocol version that this node announces in its handshake.
 const Protocol = 1
 
-// Identity identifies a session and the incarnation that holds it. Its ClusterID is empty until a
-// store has reported one.
+// Identity identifies a session and the process start (incarnation) that holds it. Its ClusterID is
+// empty until a store has reported one.
 type Identity = arena.Identity
 
-// Peer describes this process in a Hello.
+// Peer describes this process to the stores during the handshake.
 type Peer struct {
 	Node, Cluster, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// action is a side effect that the machine requests. Actions must be executed in order.
+// action is a side effect that the session's state machine requests. Actions must be executed in
+// order.
 type action any
 
 type (
@@ -41,45 +42,43 @@ type (
 		gen    uint64
 		number uint64
 	}
-	// The welcomed action persists the session's identity, and then starts using it on this stream.
+	// This action persists the session's identity, and then starts using it on the stream.
 	welcomed struct {
 		gen     uint64
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// The leased action makes the lease visible to callers. The state machine keeps renewing and
-	// revoking it through the same Holder.
+	// This action publishes the lease, so that the serving path can check it. It runs once, because
+	// later renewals update the same Holder.
 	leased struct{ holder *lease.Holder }
-	// The lost action stops serving immediately and drops all sections.
+	// This action stops serving immediately and drops all sections.
 	lost struct{ reason string }
-	// The outdated action sets aside an arena that is a stale copy. It follows the loss of the
-	// session.
+	// This action sets the arena aside because its content is out of date. The session has already
+	// been dropped.
 	outdated struct{ reason string }
-	// The renewed action reports that the stream's first heartbeat was acknowledged, so the lease
-	// is valid.
+	// This action reports that the stream's first heartbeat was acknowledged, so the lease is
+	// valid.
 	renewed  struct{}
 	directed struct{ directive *seqpb.Directive }
 	routed   struct{ routes *seqpb.RouteTable }
-	// The held action delivers the keys that a failed previous owner had in memory.
-	held struct{ keys []*seqpb.KeyRef }
-	// The admitted action delivers an updated user list.
+	// This action delivers the keys that a failed previous owner had in memory.
+	held     struct{ keys []*seqpb.KeyRef }
 	admitted struct{ users []byte }
-	// The ended action reports that the node has given up all its sections and the session is over.
-	ended struct{}
-	// The refused action reports that a store rejected this process's configuration.
+	// This action reports that the node has given up all its sections and the session is over.
+	ended   struct{}
 	refused struct{ err *RefusedError }
-	// The doubtful action polls all stores for their bootstrap IDs, after one store has reported a
-	// mismatch of the cluster ID or bootstrap ID.
+	// This action polls all stores for their bootstrap IDs, after one store has rejected this
+	// node's cluster ID or bootstrap ID.
 	doubtful struct{}
-	// The outlived action reports that all responding stores have a different bootstrap ID than the
-	// session.
+	// This action reports that the Set was bootstrapped again after the session began.
 	outlived struct{ foundings bootstrapIDs }
 )
 
 // RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
 // version.
 type RefusedError struct {
-	// Addr is the address of the store. It is empty if the error comes from comparing all stores.
+	// Addr is the address of the rejecting store. It is empty if the error is that the stores'
+	// bootstrap IDs conflict.
 	Addr    string
 	Code    seqpb.RefusalCode
 	Message string
@@ -95,12 +94,12 @@ func (e *RefusedError) Error() string {
 type phase uint8
 
 const (
-	checkingBootstrap phase = iota // waiting for the stores' bootstrap IDs
+	checkingBootstrap phase = iota
 	backingOff
 	opening
-	handshaking // Hello sent, waiting for the reply
-	attached    // Welcome received
-	finished    // ended or closed
+	handshaking // handshake sent, waiting for the reply
+	attached    // handshake completed
+	finished
 )
 
 // backOffMin is the first pause after all stores have been tried without success. The pause doubles
@@ -116,24 +115,28 @@ type machine struct {
 	stores []string
 	jitter func(time.Duration) time.Duration
 
-	id      Identity // a zero Session means that the next Hello registers
-	leaving string   // reason for leaving, or empty
-	// barred is true while the stores' bootstrap IDs differ from each other or from the session's.
+	id      Identity // if its session ID is 0, the next handshake registers a new session
+	leaving string   // why the node is leaving the cluster; empty if it is not
+	// The barred flag prevents connecting while the stores' bootstrap IDs conflict with each other
+	// or with the session's.
 	barred bool
-	// contested is the error of a store that rejected the session's cluster ID or bootstrap ID. It
-	// is reported only after all stores have been polled.
+	// The contested field holds one store's rejection of this node's cluster ID or bootstrap ID.
+	// Reporting it is deferred until all stores have been polled.
 	contested *RefusedError
 
 	phase phase
 	// gen identifies the current stream. Events from earlier streams are ignored.
 	gen  uint64
 	addr string
-	// until is when the current backoff, connection attempt or handshake times out.
+	// The until field is when the current backoff, connection attempt or handshake times out.
 	until time.Duration
 
-	// The hint field, if set, is the store to try next; otherwise that is stores[next]. The tries
-	// field counts connection attempts since the last Welcome or backoff. The rests and timeouts
-	// fields count backoffs and timeouts since the last Welcome.
+	// These fields control reconnection:
+	//
+	//   - hint: the presumed leader, which is tried first if set
+	//   - next: the round-robin position in the list of stores
+	//   - tries: connection attempts since the last backoff or successful handshake
+	//   - rests, timeouts: backoffs and timeouts since the last successful handshake
 	hint     string
 	next     int
 	tries    int
@@ -142,17 +145,16 @@ type machine struct {
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
-	lease      *lease.Holder // nil until the first Welcome
+	lease      *lease.Holder // nil until the first handshake completes
 	number     uint64        // number of the last heartbeat sent on any stream
 	nextBeat   time.Duration
-	// unacked holds the send times of this stream's unacknowledged heartbeats, oldest first. The
-	// last entry is for the most recently sent heartbeat.
+	// unacked holds the send times of this stream's unacknowledged heartbeats, oldest first.
 	unacked []time.Duration
-	// renewed is true once a heartbeat on this stream has been acknowledged.
+	// The renewed flag is set once a heartbeat on this stream has been acknowledged.
 	renewed bool
-	// answered is the round-trip time of the last acknowledged heartbeat.
+	// The answered field is the round-trip time of the last acknowledged heartbeat.
 	answered time.Duration
-	// directive is the version of the last directive received on this stream.
+	// directive is the version of the last section assignment received on this stream.
 	directive uint64
 }
 
@@ -163,7 +165,7 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 	return &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
 }
 
-// wake returns the latest time at which tick must be called next.
+// wake returns the deadline for the next call to the tick method.
 func (m *machine) wake() (at time.Duration, ok bool) {
 	switch m.phase {
 	case backingOff, opening, handshaking:
@@ -215,8 +217,8 @@ func (m *machine) try(now time.Duration) []action {
 	m.gen++
 	m.addr = addr
 	m.phase = opening
-	// A leader on a slow disk takes long to commit a resume, and rapid retries would only lengthen
-	// its queue. The timeout therefore doubles each time.
+	// Double the timeout after each attempt that timed out. The leader may just have a slow disk,
+	// and rapid retries would add to its backlog.
 	m.until = now + m.replyTimeout()<<min(m.timeouts, 4)
 	return []action{connect{gen: m.gen, addr: addr}}
 }
@@ -257,7 +259,6 @@ func (m *machine) broken(now time.Duration, gen uint64) []action {
 	return m.leaveStream(now)
 }
 
-// leave requests that the leader move all sections off this node.
 func (m *machine) leave(reason string) []action {
 	if m.leaving != "" {
 		return nil
@@ -286,7 +287,6 @@ func (m *machine) sendLeaving() action {
 	return send{gen: m.gen, up: &seqpb.SessionUp{Leaving: &seqpb.Leaving{Reason: m.leaving}}}
 }
 
-// close disconnects without notifying the leader.
 func (m *machine) close() []action {
 	if m.phase == finished {
 		return nil
@@ -332,7 +332,6 @@ func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []ac
 	return out
 }
 
-// end finishes the session permanently. No new session follows.
 func (m *machine) end() []action {
 	gen := m.gen
 	m.phase = finished
@@ -426,7 +425,7 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 			out = m.lose(r.Message)
 		}
 		if m.leaving != "" {
-			// The session has no sections left to release.
+			// The node was leaving anyway, so do not start a new session.
 			return append(out, m.end()...)
 		}
 		m.hint = m.addr // This store is the leader, so register with it.

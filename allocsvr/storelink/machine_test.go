@@ -281,7 +281,7 @@ func TestOlderDirectiveIsIgnored(t *testing.T) {
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 5}}), "directed")
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 4}}), "")
-	// A new leader numbers its directives from 1 again.
+	// A new leader restarts its assignment versions at 1.
 	p.broken()
 	p.opened()
 	p.welcome(7, 2)

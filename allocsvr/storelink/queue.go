@@ -28,7 +28,7 @@ type Lane uint8
 const (
 	// Urgent is for items that a caller is waiting for.
 	Urgent Lane = iota
-	// HandBack is for releases. This lane never rejects items with ErrFull.
+	// HandBack is the priority class for releases. It never rejects items with ErrFull.
 	HandBack
 	// Prefetch is for items that no caller is waiting for yet.
 	Prefetch
@@ -37,8 +37,9 @@ const (
 
 // Item is one queued operation.
 type Item interface {
-	// Fill writes the operation from the current state. If it returns false, the item is not sent
-	// and completes with ErrMoot. Fill runs on the queue's goroutine and must not block.
+	// Fill builds the operation from the latest state, just before it is sent. If it returns false,
+	// the item is not sent and completes with ErrMoot. Fill runs on the queue's goroutine and must
+	// not block.
 	Fill(op *state.Op) bool
 	// Done completes the item. If err is nil, res is the state machine's result. Done runs on the
 	// queue's goroutine, never inside Submit. It must not block, but may call Submit.
@@ -60,7 +61,7 @@ type QueueConfig struct {
 	Logger   *zap.Logger
 	// BatchOps is the maximum number of operations in one batch.
 	BatchOps int
-	// QueueMax is the capacity of the Urgent lane, and of the Prefetch lane.
+	// QueueMax limits the queued urgent items and, separately, the queued prefetches.
 	QueueMax int
 	// Prefetches are sent after PrefetchDelay, or as soon as PrefetchKeys of them are queued.
 	PrefetchDelay time.Duration
@@ -69,8 +70,8 @@ type QueueConfig struct {
 	RetryMin, RetryMax time.Duration
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
-	// Settled, if set, is called after the queue has processed a group of batch replies. It must
-	// not block.
+	// Settled is an optional callback that runs after the queue has processed a group of batch
+	// replies. It must not block.
 	Settled func()
 }
 
@@ -94,7 +95,7 @@ type Stats struct {
 	Took time.Duration
 }
 
-// The latest batch has a weight of 1/tookWeight in the moving average Stats.Took.
+// Each new sample has a weight of 1/tookWeight in the average batch latency.
 const tookWeight = 8
 
 // Queue collects items into batches; see the package comment. It owns one
@@ -102,16 +103,15 @@ const tookWeight = 8
 type Queue struct {
 	cfg QueueConfig
 
-	mu     sync.Mutex
-	lane   [lanes][]Item
-	oldest time.Time // when the oldest queued prefetch was submitted
-	closed bool
-	flying int
-	stats  Stats
-	// answered holds the batches whose outcome the queue's goroutine has not processed yet.
+	mu       sync.Mutex
+	lane     [lanes][]Item
+	oldest   time.Time // when the oldest queued prefetch was submitted
+	closed   bool
+	flying   int
+	stats    Stats
 	answered []*batch
 
-	wake   chan struct{} // capacity 1; signaled on a submission or a reply
+	wake   chan struct{} // signaled on a submission or a reply
 	cancel context.CancelFunc
 	done   chan struct{}
 }
@@ -157,8 +157,8 @@ func (q *Queue) Submit(l Lane, items ...Item) error {
 		q.oldest = time.Now()
 	}
 	q.lane[l] = append(q.lane[l], items...)
-	// The queue's goroutine was already woken for the lane's first item. Wake it again only when
-	// enough prefetches are queued to fill a batch.
+	// Wake the sender only for the first item of a priority class, or when enough prefetches are
+	// queued to send them early.
 	wake := first || len(q.lane[l]) >= q.cfg.PrefetchKeys
 	q.mu.Unlock()
 	if wake {
@@ -187,8 +187,8 @@ func (q *Queue) Stats() Stats {
 	return s
 }
 
-// Close ends the goroutine, abandons the batches in flight, and settles every
-// item with ErrClosed.
+// Close stops the queue without waiting for the batches in flight. Every unfinished item completes
+// with ErrClosed.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
@@ -213,8 +213,6 @@ func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	return wait <= 0, false, wait
 }
 
-// settle calls Done on items that have been removed from the queue. If err is not nil, results is
-// nil.
 func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	if len(items) == 0 {
 		return
@@ -265,8 +263,8 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 			q.oldest = time.Time{} // Send the remaining prefetches without further delay.
 		}
 	}
-	// A full batch may leave a later item for the same key in the queue. Send no other batch
-	// concurrently, so that the key's items stay in order.
+	// If the batch is full, a later operation on one of its keys may still be queued. Wait for this
+	// batch before sending another, to keep each key's operations in order.
 	b.alone = b.alone || left == 0
 }
 

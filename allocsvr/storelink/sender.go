@@ -18,9 +18,9 @@ type pipeline interface {
 	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
 	// channel is closed when that number may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch. The callers argument counts the operations that a caller is waiting for.
-	// The done callback is called once, from any goroutine, with a function that returns the
-	// batch's outcome and may block briefly.
+	// start sends a batch. The callers argument is the number of its operations that a client is
+	// waiting for. The done callback runs once, on any goroutine. It receives a function that
+	// returns the batch's outcome and may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
@@ -39,23 +39,21 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 type batch struct {
 	items   []Item
 	callers int
-	// alone is true if no other batch may be sent while this one is in flight. A batch that
-	// releases unused ranges must also wait for all earlier batches, because it lowers bounds that
-	// they may have increased.
+	// The alone flag means that no other batch may be sent while this one is in flight. A batch
+	// that releases unused numbers also waits for all earlier batches, so that an earlier
+	// reservation cannot be applied after the release.
 	alone bool
-	// begun is when the batch was first sent. The order field numbers the batches in the order in
-	// which they were first sent.
-	begun time.Time
-	order uint64
-	// outcome is set before the batch is appended to Queue.answered.
+	// These fields record when, and in which order, the batch was first sent.
+	begun   time.Time
+	order   uint64
 	outcome func() ([]state.OpResult, error)
 }
 
 type sender struct {
 	*Queue
 	leader pipeline
-	// Both lists are in the order in which the batches were first sent. Failed batches take
-	// precedence: the oldest is retried once retryAt has passed and no batch is in flight.
+	// Both lists are ordered by first send. Failed batches are retried before any new batch, once
+	// the backoff has ended and nothing is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	backoff          time.Duration
@@ -116,7 +114,8 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 			b.items, b.callers = append(b.items, s.failed[0].items...), b.callers+s.failed[0].callers
 		}
 		if b.alone = true; len(s.failed) == 0 {
-			// New items join the retry, so that they do not wait for another commit after an outage.
+			// Add queued items to the retried batch, so that they need not wait for a second commit
+			// after an outage.
 			s.take(b, s.cfg.BatchOps-len(b.items), true)
 		}
 		return b, 0
@@ -131,7 +130,6 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	return b, 0
 }
 
-// send builds the items' operations and starts the batch, unless none of them is still needed.
 func (s *sender) send(b *batch) {
 	ops, kept := make([]state.Op, len(b.items)), b.items[:0]
 	var moot []Item

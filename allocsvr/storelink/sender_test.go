@@ -36,8 +36,8 @@ func (p manualPipeline) start(ops []state.Op, _ int, done func(func() ([]state.O
 	p.sent <- b
 }
 
-// pipelined runs f against a new queue. In f, add submits an item, and expect checks which batches
-// were sent since the previous check.
+// pipelined runs f against a new queue and passes it two helpers. The first submits an item. The
+// second checks which batches were sent since the previous check.
 func pipelined(t *testing.T, f func(add func(Lane, terms.Seq), expect func(string) []sentBatch)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := manualPipeline{sent: make(chan sentBatch, 10)}

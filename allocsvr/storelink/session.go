@@ -44,7 +44,8 @@ type Config struct {
 	Peer   Peer
 	Stores []string
 	Dial   DialStore
-	// Resume is the identity to resume. If its Session is 0, a new session is registered.
+	// Resume identifies an existing session to continue. If its session ID is 0, a new session is
+	// registered.
 	Resume  Identity
 	Memory  Memory
 	Handler Handler
@@ -56,7 +57,7 @@ type Config struct {
 	Bugs lease.Bugs
 }
 
-// Memory stores the session's progress across process restarts. The arena implements it.
+// Memory persists the session's latest batch and heartbeat numbers across process restarts.
 type Memory interface {
 	Note(terms.SessionID, arena.Progress)
 	Progress() arena.Progress
@@ -65,8 +66,8 @@ type Memory interface {
 // Handler reacts to session events. Its methods are called in order from one goroutine. They must
 // not block for more than a few milliseconds, because they delay heartbeats.
 type Handler interface {
-	// Welcomed persists the identity before it is used. If it returns an error, the stream is
-	// abandoned and another is tried.
+	// Welcomed is called when the leader accepts the session, and must persist the session's
+	// identity. If it returns an error, the session reconnects.
 	Welcomed(w *seqpb.Welcome) error
 	// Directed receives the complete list of the sections that the session owns.
 	Directed(d *seqpb.Directive)
@@ -76,38 +77,38 @@ type Handler interface {
 	// Held receives the keys that were in memory on a failed node whose sections this session now
 	// owns.
 	Held(keys []*seqpb.KeyRef)
-	// Admitted receives the user list whenever it changes after the Welcome.
+	// Admitted receives the list of authorized users whenever it changes.
 	Admitted(users []byte)
 	// Renewed is called once per stream, when its first heartbeat renews the lease.
 	Renewed()
 	// Lost is called when the session has ended and owns nothing. It must stop serving before it
 	// returns. A new session follows.
 	Lost(reason string)
-	// Outdated is called after Lost if the arena is a stale copy: the stores have seen later
-	// activity from this session than the arena records. The Handler must set the arena aside. A
-	// new session follows.
+	// Outdated is called after Handler.Lost if the arena is out of date, meaning that the stores
+	// have seen later activity from this session than the arena records. The Handler must stop
+	// using that arena. A new session follows.
 	Outdated(reason string)
-	// Ended is called after Leave, once the leader has confirmed or the session was already lost.
+	// Ended is called when Session.Leave has completed, or the session was lost while leaving.
 	Ended()
 	// Outlived is called if the Set was bootstrapped again after the session began. It returns nil
 	// if the session can be discarded, and otherwise the reason why this process must not serve.
 	Outlived(foundings string) error
 	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
-	// Load fills in the load figures of a heartbeat.
+	// Load adds the node's load statistics to an outgoing heartbeat.
 	Load(hb *seqpb.Heartbeat)
 }
 
-// Session keeps one session alive. It owns its goroutines; Close ends them.
+// Session maintains an AllocSvr's lease with its stores. Close stops its goroutines.
 type Session struct {
 	cfg Config
 	log *zap.Logger
 
-	// lease is nil until the first Welcome. Only the session's state machine renews it.
-	lease atomic.Pointer[lease.Holder]
-	// heartbeat is the round-trip time of the last acknowledged heartbeat.
+	// lease is nil until the first handshake completes. Only the session's state machine renews it.
+	lease     atomic.Pointer[lease.Holder]
 	heartbeat atomic.Int64
-	// clusterVersion is the Set's cluster version, as the leader reported it; 0 means 1.
+	// clusterVersion is the Set's cluster version, as reported by the leader. Zero is treated as
+	// version 1.
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
@@ -117,15 +118,15 @@ type Session struct {
 	changed chan struct{}  // closed and replaced whenever the link field changes
 	seq     terms.BatchSeq // sequence number of the last batch sent
 
-	events chan event
-	// recheckBootstrap has capacity 1 and triggers an early poll of the stores' bootstrap IDs.
+	events           chan event
 	recheckBootstrap chan struct{}
 	cancel           context.CancelFunc
 	done             chan struct{}
 	wg               sync.WaitGroup
 }
 
-// link is the connection to the current leader, with the identity from its Welcome.
+// link is the connection to the current leader, with the session identity that the leader
+// confirmed.
 type link struct {
 	id   Identity
 	addr string
@@ -138,7 +139,7 @@ type link struct {
 	// ctx is canceled when the stream is abandoned, which ends every call on the link.
 	ctx context.Context
 
-	// stream carries the link's batches; nil if none is open. Session.mu guards it.
+	// stream carries the batches, and is nil until one is sent. It is guarded by Session.mu.
 	stream *batchStream
 }
 
@@ -171,7 +172,8 @@ func (s *Session) Close() {
 	<-s.done
 }
 
-// Leave requests that the leader move all sections off this node. Handler.Ended follows.
+// Leave asks the leader to move all sections off this node. Handler.Ended is called when that is
+// done.
 func (s *Session) Leave(reason string) {
 	select {
 	case s.events <- event{leave: reason}:
@@ -179,9 +181,9 @@ func (s *Session) Leave(reason string) {
 	}
 }
 
-// Abandon drops the session as if its arena were lost. Handler.Lost follows, and then a new
-// session, or Handler.Ended if the node was leaving. Abandon does not block, and returns false if
-// the session's event queue is full.
+// Abandon drops the session without releasing its sections, which then fail over as after a machine
+// loss. A new session follows unless the node was leaving. Abandon does not block, and returns
+// false if the session's event queue is full.
 func (s *Session) Abandon(reason string) bool {
 	select {
 	case s.events <- event{abandon: reason}:
@@ -227,9 +229,8 @@ func (s *Session) LeaderNode() string {
 	return ""
 }
 
-// RequestsSince returns the time, in Unix milliseconds, since which the stores have retained all
-// request IDs of exact spaces. The value comes from the latest reply to an allocation in an exact
-// space.
+// RequestsSince returns the time, in Unix ms, from which the stores can deduplicate all requests in
+// exact spaces. The value comes from the latest reply to such a request.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
 
 func (s *Session) setLink(k *link) {
@@ -266,15 +267,14 @@ func (s *Session) await(ctx context.Context) (*link, error) {
 	}
 }
 
-// call derives a context that ends with the link or after the link's timeout.
 func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
 }
 
-// Read returns the keys' values from the stores, without waiting for a leader. The away result
-// holds the indexes of the keys that this Set cannot currently read.
+// Read returns the keys' values from the stores. It fails immediately if there is no leader. The
+// second result holds the indexes of the keys that this Set cannot currently read.
 func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
 	vals, _, away, err = s.Lookup(ctx, keys)
 	return vals, away, err
@@ -286,8 +286,8 @@ func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Se
 	return s.lookup(ctx, keys, false)
 }
 
-// LookupExact is like Lookup, but the caller need not own the keys. The away result also includes
-// the keys for which the owner holds a reserved range.
+// LookupExact is like Lookup, but this node need not own the keys. Keys whose owner has reserved
+// numbers are also listed as unreadable, because the stores do not know their current value.
 func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	return s.lookup(ctx, keys, true)
 }
@@ -358,8 +358,8 @@ func keyRef(k terms.Key) *seqpb.KeyRef {
 	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
 }
 
-// checkRefusal converts a refusal to an error. It abandons the link if the refusal shows that the
-// session must reconnect.
+// checkRefusal converts a store's rejection to an error, and reconnects if the rejection requires
+// it.
 func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {
 	if r == nil || r.Code == seqpb.RefusalCode_REFUSAL_NONE {
 		return nil
@@ -373,7 +373,7 @@ func (s *Session) checkRefusal(l *link, r *seqpb.Refusal) error {
 	return err
 }
 
-// giveUp abandons the link's stream, unless it has already been replaced.
+// giveUp forces a reconnection, unless the given connection has already been replaced.
 func (s *Session) giveUp(l *link, err error) {
 	s.post(l.ctx, event{gen: l.gen, broken: err})
 }

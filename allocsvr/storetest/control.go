@@ -55,8 +55,8 @@ func (s *Store) Move(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Keep cancels a call to Move, so that the sections stay with their owners. A real leader must
-// never do this.
+// Keep cancels the handover that Store.Move started, so that the sections stay with their owners. A
+// real leader must never do this.
 func (s *Store) Keep(secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,11 +133,11 @@ func (s *Store) Held(node string, keys ...terms.Key) {
 	s.streams[s.sessionOf(node)].push(&seqpb.SessionDown{Held: refs})
 }
 
-// Refuse makes the store reject every Hello as coming from the wrong cluster, with the given text.
-// An empty text ends this.
+// Refuse makes the store reject every handshake as coming from the wrong cluster, with the given
+// message. An empty message turns this off.
 func (s *Store) Refuse(text string) { s.mu.Lock(); s.refused = text; s.mu.Unlock() }
 
-// SetReady(false) makes the store answer Hellos and batches with NOT_READY, until SetReady(true).
+// SetReady(false) makes the store reject handshakes and batches with NOT_READY.
 func (s *Store) SetReady(ready bool) { s.mu.Lock(); s.unready = !ready; s.mu.Unlock() }
 
 // Put overwrites a key's record directly, bypassing the state machine.

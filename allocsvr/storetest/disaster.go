@@ -12,7 +12,7 @@ type Data struct {
 	index uint64
 }
 
-// Data takes a snapshot. The Store must use the default map-based Keys.
+// Data takes a snapshot of the store's state. It requires the default in-memory key storage.
 func (s *Store) Data() *Data {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +53,6 @@ func (s *Store) restart(change func()) {
 	}
 }
 
-// endAll notifies every session that it has expired.
 func (l *leader) endAll() {
 	for id, st := range l.streams {
 		st.push(&seqpb.SessionDown{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, Message: l.state.Meta.Closed}})

@@ -15,7 +15,7 @@ const OtherSet = "s2"
 // OtherStores holds the store addresses of OtherSet.
 var OtherStores = []string{"other-store:1"}
 
-// Part is a frozen migration chunk, whose later steps the test controls.
+// Part is one chunk of a migration, which a test drives through the migration steps.
 type Part struct {
 	s    *Store
 	move sets.MoveID
@@ -48,7 +48,8 @@ func (p Part) freeze() {
 	p.s.changed()
 }
 
-// Again freezes the range again, as the migration's next chunk. Call it after Thaw.
+// Again aborts the chunk and freezes the same range as the migration's next chunk. The range must
+// have been unfrozen with Part.Thaw.
 func (p Part) Again() Part {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -75,9 +76,9 @@ func (p Part) Waiting() int {
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate applies a batch on a node's behalf, without replying to the node. As in older AllocSvrs,
-// one batch both releases the unused range of key k, whose counter is cur, and gives up the whole
-// migration chunk.
+// Vacate simulates a node whose release of the migrating range is applied but whose reply is lost.
+// It releases key k at counter value cur and then the whole range, in one batch, as older AllocSvrs
+// did.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()
@@ -95,7 +96,7 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	return rep.Results[1].Refusal
 }
 
-// Seal seals the chunk, after which it can no longer be unfrozen by a timeout.
+// Seal moves the chunk to the sealed state, in which a timeout can no longer unfreeze it.
 func (p Part) Seal() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -161,8 +162,6 @@ func rangePB(r sets.Range) *seqpb.Range {
 	return &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)}
 }
 
-// otherSets returns the routes of all Sets in the directory. Section owners are included only for
-// the local Set, whose routes the caller passes in.
 func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.SetRoutes {
 	all := make([]*seqpb.SetRoutes, 0, len(p.Sets))
 	for _, info := range p.Sets {
@@ -178,7 +177,7 @@ func (l *leader) otherSets(own *seqpb.SetRoutes, p *sets.Published) []*seqpb.Set
 	return all
 }
 
-// Export returns the record that a migration's target would import for a key.
+// Export returns a key's record as it would be sent to the target Set of a migration.
 func (s *Store) Export(k terms.Key) state.KeyedRecord {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Net is the network between one node and the store. The zero value delivers at once.
+// Net simulates the network between one node and the store. The zero value delivers messages
+// immediately.
 type Net struct {
-	mu sync.Mutex
-	// delay is the one-way latency of each message.
+	mu    sync.Mutex
 	delay time.Duration
 	cut   bool
 	fates []Fate
@@ -31,9 +31,9 @@ const (
 	LoseReply
 	// LoseRequest returns an error to the caller without applying the batch.
 	LoseRequest
-	// Hold is like LoseRequest, but keeps the request for Redeliver.
+	// Hold returns an error without applying the batch, and saves the request for Store.Redeliver.
 	Hold
-	// Copy is like Deliver, but also keeps the request for Redeliver.
+	// Copy delivers the request normally, and saves a duplicate for Store.Redeliver.
 	Copy
 )
 
@@ -48,7 +48,7 @@ func (n *Net) SetDelay(d time.Duration) { n.mu.Lock(); n.delay = d; n.mu.Unlock(
 // Cut(true) makes the network drop all messages silently, and Cut(false) restores it.
 func (n *Net) Cut(cut bool) { n.mu.Lock(); n.cut = cut; n.mu.Unlock() }
 
-// Fates queues the outcomes of the next Execute calls.
+// Fates sets, in order, what the network does to the next Execute calls.
 func (n *Net) Fates(f ...Fate) { n.mu.Lock(); n.fates = append(n.fates, f...); n.mu.Unlock() }
 
 // Break breaks every open connection.
@@ -163,8 +163,8 @@ func (c *conn) Execute(ctx context.Context, req *seqpb.ExecuteRequest) (*seqpb.E
 	return rep, err
 }
 
-// Redeliver delivers the requests that the network saved for the fates Hold and Copy, and returns
-// their replies.
+// Redeliver delivers the requests that the network has delayed or duplicated, and returns their
+// replies.
 func (s *Store) Redeliver(n *Net) []*seqpb.ExecuteReply {
 	n.mu.Lock()
 	late := n.late

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Peers is the network between AllocSvrs. The zero value delivers at once.
+// Peers simulates the network between AllocSvrs. The zero value delivers messages immediately.
 type Peers struct {
 	mu    sync.Mutex
 	at    map[string]seqpb.Peer
@@ -43,7 +43,7 @@ func (ps *Peers) Hook(f func(*seqpb.TakeWindowRequest) bool) {
 // Calls returns the number of calls made so far.
 func (ps *Peers) Calls() int { ps.mu.Lock(); defer ps.mu.Unlock(); return ps.calls }
 
-// Dial is a requestid.DialPeer.
+// Dial connects to the simulated peer at addr.
 func (ps *Peers) Dial(addr string) (requestid.PeerConn, error) { return &peerConn{ps, addr}, nil }
 
 type peerConn struct {

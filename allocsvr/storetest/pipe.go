@@ -38,7 +38,7 @@ func (p *pipe[T]) put(v T, delay time.Duration) error {
 	return nil
 }
 
-// close ends the pipe: a reader gets what is queued, then err.
+// close ends the pipe. Readers get err after the queued messages.
 func (p *pipe[T]) close(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -18,7 +18,7 @@ type Config struct {
 	Sections uint32
 	Spaces   []terms.Space
 	TTL      time.Duration
-	// Auto gives unowned sections to the session that owns the fewest.
+	// Auto makes the store assign each unowned section to the node that has the fewest sections.
 	Auto bool
 	// Keys stores the per-key state. If it is nil, a map is used.
 	Keys state.Keys
@@ -42,14 +42,13 @@ type leader struct {
 	index    uint64
 	heard    map[terms.SessionID]time.Duration
 	streams  map[terms.SessionID]*clientStream
-	revoking map[terms.Section]terms.SessionID // next owner, or 0 for none
+	revoking map[terms.Section]terms.SessionID // intended next owner of each section being handed over; 0 for none
 	version  uint64
 	executed []state.Batch
-	refused  string // if set, every Hello is rejected as WRONG_CLUSTER with this text
+	refused  string // if set, every handshake is rejected as WRONG_CLUSTER with this text
 	unready  bool
 	// beats holds the number of each session's last heartbeat.
-	beats map[terms.SessionID]uint64
-	// bootstrapOverrides maps store addresses to the different bootstrap IDs that they report.
+	beats              map[terms.SessionID]uint64
 	bootstrapOverrides map[string]string
 }
 
@@ -207,8 +206,8 @@ func (l *leader) expire(id terms.SessionID) {
 	}
 }
 
-// changed notifies all sessions of their sections and the current routes. If Config.Auto is set, it
-// first assigns the unowned sections.
+// The changed method sends every session its section assignment and the current routes. If
+// Config.Auto is set, it first assigns the unowned sections.
 func (l *leader) changed() {
 	if l.cfg.Auto {
 		l.place()
