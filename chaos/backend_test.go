@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// backend is a test cluster that is used the way a chat back end would use it, through proxies that
+// backend is a test cluster for chat-style bulk operations. Clients reach it through proxies that
 // can drop replies.
 type backend struct {
 	*fleet
@@ -83,9 +83,8 @@ func (b *backend) uidsOf(t *testing.T, owner string, n int) []uint64 {
 	return all
 }
 
-// withStableOwners retries a subtest until it runs without any key changing owner, which the
-// subtest reports by returning true. Owners can change unexpectedly when the test machine stalls
-// for longer than a lease.
+// withStableOwners retries a subtest until it returns true, meaning that no key changed owner while
+// it ran. Owners can change unexpectedly when the test machine stalls for longer than a lease.
 func (b *backend) withStableOwners(f func(t *testing.T) bool) func(t *testing.T) {
 	return func(t *testing.T) {
 		for range maxStableAttempts {
@@ -288,9 +287,9 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	}))
 }
 
-// forgotten reports whether the owner's deduplication cache started after the given time, and so
-// could not replay the request. This happens if a key moves to a node just as that node is killed
-// or its replies are dropped.
+// The forgotten function reports whether a retry was not deduplicated because the owner's cache
+// does not reach back to the original request. This happens if the key changed owner and its cache
+// was not transferred.
 func forgotten(r client.Result, asked time.Time) bool {
 	return !r.Replayed && r.WindowSince.Add(time.Millisecond).After(asked)
 }

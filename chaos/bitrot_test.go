@@ -20,7 +20,7 @@ import (
 )
 
 // bitRotCluster is a cluster with a single store, so corrupt files cannot be repaired from a
-// replica. The last field holds the last number issued for each key.
+// replica.
 type bitRotCluster struct {
 	*fleet
 	store, alloc *cluster.Process
@@ -29,8 +29,8 @@ type bitRotCluster struct {
 	outcomes     map[string]int
 }
 
-// Flips bits in the files of stopped nodes. A node must either refuse to run or be unaffected:
-// every key continues at its next number, except for a declared gap if the arena was discarded.
+// Flips bits in the files of stopped nodes. Each node must either refuse to run or continue every
+// key at its next number. A reported gap is allowed only if the node discarded its arena.
 func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	testenv.Long(t)
 	flips := 12 + 88*long()
@@ -145,7 +145,7 @@ func (w *bitRotCluster) serve(t *testing.T) string {
 	if err == nil {
 		last := maps.Clone(w.last)
 		err = w.next(t, 0)
-		w.last = last // the next run starts from the same copy
+		w.last = last // restore the expected numbers, because the next run starts from the same data
 	}
 	if err == nil {
 		return "no effect"

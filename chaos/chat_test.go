@@ -18,8 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// startParallel starts a cluster for a test that may run in parallel with others, because its short
-// mode asserts no time limits.
+// startParallel starts a cluster. In short mode, which checks no time limits, it also marks the
+// test as parallel.
 func startParallel(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
 	if long() == 0 {
@@ -71,7 +71,7 @@ type chat struct {
 	store   *im.Memory
 	mu      sync.Mutex
 	dropped map[string][]int64   // numbers of the messages that the store lost, by conversation
-	strays  map[string][]im.Span // issued but unused numbers that the lost messages reported, by conversation
+	strays  map[string][]im.Span // unused numbers that were reported only in lost messages, by conversation
 	doomed  map[im.ID]bool       // IDs of the messages that the store lost
 	sent    map[im.ID]string
 	lost    bool
@@ -323,8 +323,8 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 			}
 		}
 	}
-	// If a lost message's number lies in a gap, a device can learn that the message existed only
-	// from the next message.
+	// Each device must notice every lost message that it did not see, and must not mistake it for a
+	// deliberately unused number.
 	blanks := s.Blanks(conv)
 	for _, n := range dropped {
 		_, seen := shown[n]

@@ -57,7 +57,7 @@ func TestArenaForTwoMillionKeysServesTenMillion(t *testing.T) {
 			}
 		}
 	})
-	// Both early and recent keys continue at the next number.
+	// Sample keys from the whole range. Each must continue at 2, whether or not it was evicted.
 	for part := range 10 {
 		must(t, takeEach(t, f.client, some(part*keys/10+batch/2), 2))
 	}

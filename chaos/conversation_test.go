@@ -20,8 +20,8 @@ type conversation struct {
 	many atomic.Int64
 }
 
-// runCallers runs concurrent callers that allocate from the key until play returns. Each caller
-// models a member who sends messages sequentially, with a UUID as the request ID.
+// runCallers allocates from the key on concurrent goroutines until the play callback returns. Each
+// goroutine models a chat member who sends one message at a time, with a unique request ID.
 func (c *conversation) runCallers(t *testing.T, clients []*client.Client, callers int, play func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -32,7 +32,7 @@ func (c *conversation) runCallers(t *testing.T, clients []*client.Client, caller
 			for n := int64(1); ctx.Err() == nil; n = n%3 + 1 {
 				var id [16]byte
 				_, _ = rand.Read(id[:])
-				call, cancel := context.WithTimeout(t.Context(), 30*time.Second) // outlives ctx, so no call is abandoned
+				call, cancel := context.WithTimeout(t.Context(), 30*time.Second) // not derived from ctx, so that stopping the callers cancels no call
 				r, err := clients[i%len(clients)].AllocN(call, c.key, n, client.WithRequestID(id))
 				cancel()
 				if err != nil {
@@ -52,7 +52,6 @@ func (c *conversation) runCallers(t *testing.T, clients []*client.Client, caller
 	wg.Wait()
 }
 
-// awaitResults waits until the callers have received n more results.
 func (c *conversation) awaitResults(t *testing.T, n int64) {
 	t.Helper()
 	until := c.many.Load() + n
@@ -63,9 +62,8 @@ func (c *conversation) awaitResults(t *testing.T, n int64) {
 	}
 }
 
-// chain sorts the results and checks that they do not overlap. It classifies the numbers missing
-// between two results as declared (the second result reports them as a gap) or stray (they were
-// issued, but the reply was lost).
+// The chain method checks that no number was issued twice, and classifies the missing numbers.
+// Declared ranges were reported as gaps. Stray ranges were issued, but their reply was lost.
 func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray []client.Hole) {
 	t.Helper()
 	got := slices.Clone(c.got)
@@ -150,8 +148,7 @@ func TestHotKeyNumbersAreAllAccountedForAfterKillAndMachineLoss(t *testing.T) {
 	if most := int64(step + 3*callers); len(declared) != 1 || declared[0].From <= before || missing > most {
 		t.Fatalf("%d numbers are missing of at most %d, declared %v", missing, most, declared)
 	}
-	// One client may lose all replies of a batch while another client still receives those of a
-	// later batch.
+	// Replies can be lost out of order across clients, so several separate ranges may be missing.
 	lost := int64(0)
 	for _, h := range stray {
 		lost += h.To - h.From + 1

@@ -54,7 +54,6 @@ type dev struct {
 	cmd         *exec.Cmd
 }
 
-// readyWithin is how long a start may take on a busy machine.
 const readyWithin = 30 * time.Second
 
 func startDev(t *testing.T, dir string) *dev {
@@ -85,7 +84,7 @@ func (d *dev) start(t *testing.T) {
 	go func() {
 		sc := bufio.NewScanner(stdout)
 		ready <- sc.Scan() && strings.HasPrefix(sc.Text(), "ready listen="+d.listen)
-		for sc.Scan() { // drain the pipe until the process exits
+		for sc.Scan() {
 		}
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)

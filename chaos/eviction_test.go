@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Clients repeatedly allocate from many more uids and names than the arena holds, while another key
-// is allocated from continuously. The arena has fewer pages than there are sections, so sections
-// must compete for pages to store their names.
+// Clients repeatedly allocate from many more keys than fit in memory, while one key stays in
+// constant use. The arena has fewer pages than there are sections, so sections must compete for
+// pages.
 func TestUndersizedArenaEvictsUIDsAndNamesWithoutGaps(t *testing.T) {
 	testenv.Long(t)
 	// The arena needs one megabyte in addition to its pages.

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// mixedKeys returns n keys. Half are uids, in both adjacent and distant blocks, and half are names.
+// mixedKeys returns n keys. Half are uids, some adjacent and some far apart, and half are names.
 func mixedKeys(n int) []string {
 	var out []string
 	for i := range n / 2 {

@@ -187,7 +187,6 @@ func (f *fleet) current(t *testing.T, uid uint64) int64 {
 	return n
 }
 
-// memory is the resident size of a node's process.
 func memory(t *testing.T, f *fleet, node string) int64 {
 	t.Helper()
 	file, err := os.Open(fmt.Sprintf("/proc/%d/status", f.process(node).PID()))

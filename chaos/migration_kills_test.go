@@ -23,26 +23,27 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// participants lists the processes involved in a migration. The directory is in a Set that is
-// neither source nor target.
+// participants lists the roles of the processes involved in a migration. A third Set holds the
+// directory, so that each role is a separate process.
 var participants = []string{"source leader", "target leader", "directory leader", "source owner", "target owner", "seqctl"}
 
 const seqctlItself = "seqctl"
 
-// moveKills kills participants of migrations between s2 and s3 while clients use the migrating
-// keys.
+// moveKills is a test scenario that kills processes while keys migrate between Sets s2 and s3 under
+// load.
 type moveKills struct {
 	*stage
 	probe *ownershipProbe
 	// The at field names the Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
-	// starting is the last measured delay between launching seqctl and the start of its migration.
+	// The starting field is how long seqctl last took from launch to starting its migration.
 	starting time.Duration
 	tries    map[string]*killStats
 }
 
-// killStats counts the kills aimed at a migration step, and how many landed in that step.
+// killStats counts the kills aimed at one migration step, and how many happened before that step
+// ended.
 type killStats struct{ kills, hits int }
 
 // Kills participants of a migration in each of its steps. The migration must end without
@@ -78,7 +79,8 @@ func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 				k.inStep(who, moveSteps[steps[i]], k.rng.IntN(2) == 0)
 			}
 		}
-		// In the migration back to s1, the directory's leader is also the target's leader.
+		// Set s1 holds the directory, so migrating back to s1 tests a kill of one process that has
+		// two roles.
 		k.kill("directory leader", moveSteps[k.rng.IntN(len(moveSteps))], "s1", false)
 		t.Logf("numbers by Set, asked directly: %v", k.probe.total)
 		if k.probe.total["s2"] == 0 || k.probe.total["s3"] == 0 {
@@ -90,8 +92,8 @@ func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 			}
 		}
 	})
-	// An owner that restarts after its lease has expired loses numbers, as a lost machine does, and
-	// declares them as gaps.
+	// A node that restarts after its lease has expired causes gaps. Check for exact values only if
+	// that did not happen.
 	if r := checkHistory(t, h, check.Options{}); r.DeclaredGaps == 0 && long() == 0 {
 		currentAll(t, f.client, warm, 1)
 		allocAll(t, f.client, warm, 2)
@@ -188,14 +190,14 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	return hit
 }
 
-// reach waits until the migration is in the given step. To reach the "aborting" step, it aborts the
-// migration itself. If it uses seqctl for that, it also returns the seqctl process.
+// reach waits until the migration is in the given step. To reach the "aborting" step, it requests
+// an abort, and returns the seqctl process if it used one.
 func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (was *seqpb.MoveStatus, abort *ctlRun, in bool) {
 	parts := uint32(k.rng.IntN(4))
 	switch {
 	case step == "prepare":
-		// Most of the prepare step is too brief to hit with a kill. Aim at the queries that seqctl
-		// makes before it starts the migration.
+		// The prepare step is too brief to hit reliably. Kill during the queries that seqctl makes
+		// just before it.
 		pause(k.t, time.Duration(k.rng.Int64N(int64(k.starting)*3/4)))
 		return &seqpb.MoveStatus{State: step}, nil, true
 	case step != "aborting":
@@ -220,7 +222,7 @@ func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (
 // without starting the migration.
 func (k *moveKills) outcome(ctx context.Context, id uint64, ctl *ctlRun) *seqpb.MoveStatus {
 	k.t.Helper()
-	const late = 2 * time.Second // the directory may still be processing the request of an exited seqctl
+	const late = 2 * time.Second // seqctl's request may still start a migration after seqctl exits
 	var gone time.Time
 	for ; k.lastMove(ctx) < id; pause(k.t, 10*time.Millisecond) {
 		switch {
@@ -288,8 +290,7 @@ func (k *moveKills) note(step string, in, hit bool) {
 	}
 }
 
-// settle makes one Set own all the keys again. If the migration was aborted after moving some keys,
-// it migrates the rest too.
+// settle makes one Set own all the keys again, by finishing a migration that was aborted partway.
 func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.t.Helper()
 	k.at = m.To
@@ -303,12 +304,12 @@ func (k *moveKills) settle(ctx context.Context, m *seqpb.MoveStatus) {
 	k.checkOwner(ctx, k.at)
 }
 
-// ctlRun is a seqctl process. It is nil if the process was never started.
+// ctlRun is a seqctl process. A nil *ctlRun stands for one that was never started.
 type ctlRun struct {
 	cmd      *exec.Cmd
 	out, err bytes.Buffer
 	ended    chan struct{}
-	status   error // valid after ended is closed
+	status   error // valid once the process has exited
 	killed   bool
 }
 
@@ -326,7 +327,6 @@ func (k *moveKills) seqctl(ctx context.Context, args ...string) *ctlRun {
 	return r
 }
 
-// kill kills the process. It returns nil if the process has already exited.
 func (r *ctlRun) kill() error {
 	if r == nil {
 		return nil

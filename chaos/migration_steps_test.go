@@ -17,10 +17,9 @@ var moveSteps = []string{"prepare", "copying", "frozen", "sealed", "committed", 
 
 // moveWatch polls the state of one migration at a high rate.
 type moveWatch struct {
-	t         *testing.T
-	id        uint64
-	directory *rpc.AdminConn
-	// source and target are connections to the leaders of the two Sets.
+	t              *testing.T
+	id             uint64
+	directory      *rpc.AdminConn
 	source, target *rpc.SetsConn
 	from, to       string
 	clusterID      string
@@ -98,9 +97,9 @@ func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m
 
 func isOver(m *seqpb.MoveStatus) bool { return m.State == "done" || m.State == "aborted" }
 
-// stillIn reports whether the migration is still in the same step as in an earlier status. If the
-// directory's leader is down, the step is inferred from the source and target Sets, whose states
-// look the same in the "sealed" and "committed" steps.
+// stillIn reports whether the migration has stayed in the step of an earlier status. If the
+// directory's leader is down, it infers the step from the source and target Sets. That fallback
+// cannot tell "sealed" from "committed".
 func (w *moveWatch) stillIn(ctx context.Context, was *seqpb.MoveStatus) bool {
 	if was.State == "done" {
 		return true

@@ -75,8 +75,8 @@ func TestPlannedHandoverFreezesSectionsBrieflyWithoutGaps(t *testing.T) {
 
 const moveBatch = 5000
 
-// spread returns the uid of the i-th key. It puts at most 250 keys in a block, so that every
-// section gets the same number of keys.
+// spread returns the uid of the i-th key, chosen so that every section gets the same number of
+// keys.
 func spread(i, keys int) client.Key {
 	block := min(250, keys/1000)
 	return client.UID(uint64(i/block<<8 | i%block))
@@ -121,7 +121,7 @@ func currentAll(t *testing.T, c *client.Client, keys int, want int64) {
 func frozenTimes(t *testing.T, from, to *cluster.Process) []time.Duration {
 	t.Helper()
 	shut, opened := map[uint64]time.Time{}, map[uint64]time.Time{}
-	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at }) // the last event of a section wins
+	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at }) // keep only the latest time for each section
 	sectionEvents(t, to, "section opened", func(sec uint64, at time.Time) { opened[sec] = at })
 	var out []time.Duration
 	for sec, at := range shut {
@@ -133,7 +133,6 @@ func frozenTimes(t *testing.T, from, to *cluster.Process) []time.Duration {
 	return out
 }
 
-// sectionEvents calls f with the section and time of each log line that has the given message.
 func sectionEvents(t *testing.T, p *cluster.Process, message string, f func(sec uint64, at time.Time)) {
 	t.Helper()
 	logLines(t, p, message, func(at time.Time, b []byte) {
@@ -143,7 +142,7 @@ func sectionEvents(t *testing.T, p *cluster.Process, message string, f func(sec 
 	})
 }
 
-// logLines reads lines TIME<tab>LEVEL<tab>…<tab>MESSAGE<tab>{fields} of a log.
+// logLines calls f with the time and JSON fields of each log line that has the given message.
 func logLines(t *testing.T, p *cluster.Process, message string, f func(at time.Time, fields []byte)) {
 	t.Helper()
 	file, err := os.Open(p.LogPath)

@@ -36,7 +36,6 @@ func during(times int, act func(i int)) {
 	}
 }
 
-// unserved returns the longest time that any key was unavailable during the named fault.
 func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 	t.Helper()
 	return time.Duration(r.MaxUnavailableMS[name]) * time.Millisecond
@@ -49,8 +48,8 @@ const tries = 3
 // killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. It
 // uses the median because other work on the machine may slow any single restart.
 //
-// In short mode, tests running in parallel slow down process startup. The limit is then extended by
-// however much longer than programStart it takes to run `allocsvr --version`.
+// In short mode, parallel tests slow down process startup. The limit is extended by that slowdown,
+// which is measured by timing `allocsvr --version`.
 func killAndRestart(t *testing.T, f *fleet, c clients) {
 	const limit, programStart = 300 * time.Millisecond, 100 * time.Millisecond
 	var median, start time.Duration
@@ -104,8 +103,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	for try := range tries {
 		h := f.underLoad(t, c, func(s *stage) {
 			during(1, func(i int) {
-				// Pick a different node each time, because a node that is lost repeatedly gets no
-				// sections for a while.
+				// Pick a different node each time, because the leader temporarily assigns no
+				// sections to a node that fails repeatedly.
 				node := f.Allocs()[(try+i)%len(f.Allocs())]
 				s.inject(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
 					must(t, f.Kill(node))
@@ -117,9 +116,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 				pause(t, time.Second)
 			})
 		})
-		// checkHistory verifies that each key loses at most one reservation step per machine loss,
-		// and that the next reply declares the gap. declaredInLedger verifies that the stores
-		// recorded that gap.
+		// Each machine loss may skip at most one reservation step per key. The gap must be both
+		// reported to a client and recorded by the stores.
 		r := checkHistory(t, h, check.Options{Settle: time.Second})
 		declaredInLedger(t, h)
 		if r.DeclaredGaps == 0 {
@@ -133,8 +131,8 @@ func loseMachines(t *testing.T, f *fleet, c clients) {
 	t.Errorf("a key goes unserved for %v when its owner's machine is lost, %v are allowed", worst, limit)
 }
 
-// declaredInLedger checks that the stores recorded every gap that a reply declared. The stores
-// merge gaps to limit their number, so a larger recorded gap also counts.
+// declaredInLedger checks that the stores recorded every gap that was reported to a client. The
+// stores may merge gaps, so a larger recorded gap also counts.
 func declaredInLedger(t *testing.T, h *history.History) {
 	t.Helper()
 	declared := 0

@@ -15,10 +15,9 @@ import (
 // ownershipProbe continuously requests the same keys from the AllocSvrs of several Sets. It
 // bypasses routing, so that it notices a Set that serves a key it does not own.
 type ownershipProbe struct {
-	t    *testing.T
-	mu   sync.Mutex
-	seen []served
-	// total counts the checked replies by Set.
+	t     *testing.T
+	mu    sync.Mutex
+	seen  []served
 	total map[string]int
 }
 
@@ -35,8 +34,8 @@ func (f *fleet) probeOwnership(t *testing.T, uids []uint64, sets ...string) *own
 	ctx, stop := context.WithCancel(context.Background())
 	var asking sync.WaitGroup
 	for _, set := range sets {
-		// Use the frame protocol, as the SDK does. Over gRPC a node would forward keys that it does
-		// not own.
+		// Use the SDK's binary protocol, because over gRPC a node would forward requests for keys
+		// that it does not own.
 		conn, err := frames.Dial(f.p.AllocsOf(set)[0].RPCAddr, nil)
 		must(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
@@ -90,9 +89,9 @@ func (c *ownershipProbe) since(begin time.Time) []served {
 	return slices.Clone(c.seen)
 }
 
-// oneOwner checks that the source Set served no key after the target Set did, and that each key's
-// numbers increased. It covers the calls since the given time, during which at most one migration
-// may have run between the two Sets.
+// oneOwner checks the replies since the given time: each key's numbers must increase, and the
+// source Set must not serve a key after the target Set has. At most one migration may have run in
+// that time.
 func (c *ownershipProbe) oneOwner(begin time.Time, from, to string) {
 	c.t.Helper()
 	all := c.since(begin)

@@ -14,7 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Performs each planned operation in turn under load. No number may be lost and no call may fail.
+// Scales out, drains, rebalances, restarts and scales in under load. No number may be lost and no
+// call may fail.
 func TestPlannedOperationsLoseNoNumbersAndFailNoCalls(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
@@ -94,7 +95,6 @@ func (f *fleet) until(t *testing.T, what string, is func(*seqpb.SetStatus) bool)
 	}
 }
 
-// drain moves all sections off a node and returns the final progress report.
 func (s *stage) drain(node string) *seqpb.DrainProgress { return s.f.drain(s.t, node) }
 
 func (f *fleet) drain(t *testing.T, node string) (last *seqpb.DrainProgress) {

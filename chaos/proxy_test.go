@@ -15,7 +15,7 @@ type lossyProxy struct {
 	// ready is closed once the destination address has been set.
 	ready chan struct{}
 	to    string
-	// While losing is true, the proxy closes the connection instead of delivering the next reply.
+	// If this flag is set, the proxy closes the connection instead of delivering the next reply.
 	losing atomic.Bool
 	lost   atomic.Int32
 
@@ -29,8 +29,7 @@ type lossyProxy struct {
 const requestBytes = 8 << 10
 
 // firstNumbers is the byte pattern of a successful reply for many new keys, which all get the
-// number 1. The proxy drops only such replies, because a reply that rejects its keys carries no
-// numbers to lose.
+// number 1. The proxy uses it to drop only replies that carry numbers.
 var firstNumbers = bytes.Repeat([]byte{1}, 64)
 
 // startProxies starts one proxy for each node. The nodes are started later.

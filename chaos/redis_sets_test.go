@@ -64,8 +64,8 @@ func TestRedisClientsReachKeysOfEverySetThroughAnyNode(t *testing.T) {
 	t.Run("a dead set", func(t *testing.T) { f.redisWithoutSet(t, one, "s2", uid+1) })
 }
 
-// redisWithoutSet kills a Set while clients are connected to a node of another Set. It uses two
-// surviving keys: one owned by that node, and one owned by its peer.
+// redisWithoutSet kills one Set while Redis clients are connected to a node of another Set. Keys of
+// the surviving Set must still be served, whichever of its nodes owns them.
 func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, lost uint64) {
 	kept := map[string]uint64{}
 	for uid := uint64(1 << 30); len(kept) < 2; uid += terms.BlockSize {
@@ -121,7 +121,8 @@ func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, l
 	}
 	asking.Wait()
 
-	// Pipelined replies arrive in request order, and each has its own key's outcome.
+	// In a pipeline, only the command for the dead Set's key must fail, and the replies must stay
+	// in order.
 	pipe := r.Pipeline()
 	var cmds []*goredis.IntCmd
 	for _, uid := range []uint64{own, lost, own} {
@@ -202,7 +203,6 @@ func (r redisTarget) Alloc(ctx context.Context, q load.Request) history.Op {
 	return r.AllocMany(ctx, []load.Request{q})[0]
 }
 
-// AllocMany sends one pipeline for each space.
 func (r redisTarget) AllocMany(ctx context.Context, qs []load.Request) []history.Op {
 	cmds := make([]*goredis.IntCmd, len(qs))
 	for space, c := range r.of {

@@ -32,11 +32,10 @@ type idResult struct {
 	since    time.Time
 }
 
-// idProtocol allocates from a named key with a request ID over one protocol.
+// idProtocol adapts one client protocol for the request ID tests.
 type idProtocol struct {
-	name  string
-	alloc func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error)
-	// isInvalid reports whether an error is the protocol's invalid-argument error.
+	name      string
+	alloc     func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error)
 	isInvalid func(error) bool
 }
 
@@ -138,7 +137,8 @@ func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 	}
 }
 
-// race sends many concurrent copies of one request, as the first request for a cold key.
+// race sends many concurrent copies of one request for a new key. The counter must increase only
+// once.
 func race(t *testing.T, f *fleet, d idProtocol) {
 	const rounds, copies = 5, 500
 	for range rounds {

@@ -41,7 +41,8 @@ func (in binaryLinks) copyOf(path, name string) string {
 	return to
 }
 
-// startUpgradable starts a cluster whose AllocSvrs are launched through binaryLinks.
+// startUpgradable starts a cluster whose AllocSvrs are launched through symbolic links, so that a
+// test can swap their binaries.
 func startUpgradable(t *testing.T) (*fleet, binaryLinks) {
 	in := binaryLinks{t, t.TempDir()}
 	old := buildBinary(t, "allocsvr")
@@ -61,7 +62,6 @@ func executableOf(t *testing.T, p *cluster.Process) string {
 	return exe
 }
 
-// restart sends the same restart request as seqctl.
 func (f *fleet) restart(t *testing.T, node string) (rep *seqpb.RestartReply, err error) {
 	err = f.admin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		var err error

@@ -30,8 +30,7 @@ const (
 	convSpace = 2
 )
 
-// halfOf returns ranges that cover about half of a stage's keys: half of its adjacent uids, and the
-// lower half of the name space.
+// halfOf returns key ranges that cover about half of the keys of the given test scenario.
 func halfOf(stage uint64) []*seqpb.Range {
 	return []*seqpb.Range{
 		{Space: uidSpace, Lo: 0, Last: stage<<20 + 99},
@@ -135,7 +134,7 @@ func startSets(t *testing.T, o cluster.ProcessOptions, stores map[string]string)
 		s := map[string]string{}
 		maps.Copy(s, stores)
 		if strings.HasPrefix(node, "s1-") {
-			s["log_level"] = "debug" // makes the directory's leader log each chunk's frozen time
+			s["log_level"] = "debug" // makes the leader log how long each migration chunk was frozen
 		}
 		return s
 	}
@@ -164,7 +163,8 @@ func (p *frozenChunk) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// frozenChunks returns the chunks of all migrations, from the shortest freeze to the longest.
+// frozenChunks returns the logged timings of all migration chunks, sorted by how long each was
+// frozen.
 func (f *fleet) frozenChunks(t *testing.T) (out []frozenChunk) {
 	t.Helper()
 	for _, p := range f.p.StoresOf("s1") {

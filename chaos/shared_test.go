@@ -87,7 +87,6 @@ func replayTrace(t *testing.T, f *fleet) {
 		}
 		return nil
 	}
-	// Each sender sends its messages in order.
 	work := make([]chan testdata.Send, senders)
 	errs := make(chan error, senders)
 	var wg sync.WaitGroup

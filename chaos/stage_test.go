@@ -44,7 +44,7 @@ type stage struct {
 	f   *fleet
 	rec *history.Recorder
 	ctx context.Context // canceled when the test ends
-	// The stage's number determines which keys it uses; see freshKeys.
+	// The no field is the scenario's number, from which its keys are derived.
 	no uint64
 }
 
@@ -82,9 +82,9 @@ func freshKeys(n int) (no uint64, keys []string) {
 	return no, keys
 }
 
-// underLoad allocates once from each of a set of new keys, and then runs the clients on them until
-// the act function returns. It finishes with a final allocation, read and gap query for each key,
-// and returns the history.
+// underLoad runs client load on a set of new keys while the act callback runs, and returns the
+// recorded history. It allocates from each key once beforehand, and reads each key's final state
+// afterwards.
 func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.History {
 	t.Helper()
 	rec := history.NewRecorder()
@@ -129,7 +129,7 @@ func (s *stage) inject(f history.Fault, do func()) {
 	end()
 }
 
-// planned records a planned operation, during which no call may fail.
+// The planned method runs a maintenance operation, during which no call may fail.
 func (s *stage) planned(name, node string, do func()) {
 	s.t.Helper()
 	begin := time.Now()

@@ -7,9 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// noteStalls watches, until ctx ends, for stalls of the test machine that are long enough to expire
-// leases. It records each as a fault in which every owner may have lost its memory, so that the
-// checker accepts the resulting gaps and downtime.
+// noteStalls detects stalls of the test machine that are long enough to expire leases. It records
+// each as a possible machine loss, so that the checker accepts the resulting gaps and downtime.
 func noteStalls(ctx context.Context, rec *history.Recorder, owners int, ttl time.Duration) {
 	const every = 20 * time.Millisecond
 	tick := time.NewTicker(every)

@@ -20,9 +20,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Injects faults into the stores and their disks. No call on a warm key may fail. A call on a cold
-// key must return a correct number or an error by its deadline. A store whose disk has failed must
-// exit with an explanation.
+// Injects faults into the stores and their disks. No call for a key in memory may fail. A call for
+// any other key must return a correct number or an error by its deadline. A store whose disk has
+// failed must exit with an explanation.
 func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
@@ -36,8 +36,8 @@ func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 			return nil
 		},
 	})
-	// Allocate single numbers, slowly enough that no key exhausts its reserved range. A warm key
-	// needs the stores only for a new reservation.
+	// Allocate single numbers, slowly enough that no key exhausts its reserved range and has to
+	// wait for the stores.
 	c := clients{targets: f.targets(t, 4), keys: 40, rate: 100, mix: load.Mix{Alloc: 9, AllocMany: 1}, timeout: 10 * time.Second}
 	run := func(name string, act func(*stage)) {
 		t.Run(name, func(t *testing.T) {
@@ -75,8 +75,8 @@ func (s *stage) follower() *cluster.Process {
 	return nil
 }
 
-// cold allocates from an unused key, and fails the test unless the call returns 1 or an error
-// within the budget.
+// The cold method allocates from a new key, which needs the stores. The call must return 1 or an
+// error within the given time.
 func (s *stage) cold(budget time.Duration) (outcome string) {
 	s.t.Helper()
 	_, keys := freshKeys(1)
@@ -109,12 +109,11 @@ func (s *stage) killStore(name string, p *cluster.Process) {
 	})
 }
 
-// oldDisk restarts a store from a copy of its directory that lacks recent commits. This alone is
-// safe, because the other stores have the entries and the leader resends them.
+// oldDisk restarts a store from a copy of its directory that lacks recent commits. This is safe,
+// because the leader resends the missing entries.
 //
-// If the only other store with the newest entries is lost at the same time, two of three disks are
-// lost, which Raft does not tolerate. A node that has applied entries that would then be
-// overwritten stops with raftnode.LostQuorumError.
+// It would not be safe if the only other store with those entries were lost too. A node that
+// detects that case stops with raftnode.LostQuorumError.
 func (s *stage) oldDisk(p *cluster.Process) {
 	t := s.t
 	s.inject(history.Fault{Name: "old-disk", Node: p.ID}, func() {
@@ -124,7 +123,7 @@ func (s *stage) oldDisk(p *cluster.Process) {
 		must(t, os.CopyFS(old, os.DirFS(p.DataDir)))
 		must(t, p.StartReady(s.ctx))
 		for range 20 {
-			s.cold(5 * time.Second) // each cold key causes a commit
+			s.cold(5 * time.Second) // each new key causes a Raft commit
 		}
 		must(t, p.Kill())
 		must(t, p.RemoveData())
@@ -234,8 +233,8 @@ func (s *stage) wantFatalExit(p *cluster.Process, word string) {
 	}
 }
 
-// lead restarts the current leader repeatedly, until store p is the leader (if want is true) or a
-// follower (if want is false).
+// lead restarts whichever store is the leader until store p has the wanted role: leader if want is
+// true, follower otherwise.
 func (f *fleet) lead(t *testing.T, p *cluster.Process, want bool) {
 	t.Helper()
 	for range 20 {

@@ -141,9 +141,8 @@ func (r *traceRun) send(ctx context.Context, log *history.Log, target load.Targe
 	}
 }
 
-// verify checks the history: every gap must be declared, and each message must have one number
-// unless the server lost its request ID. It then counts the replays and the messages that got two
-// numbers.
+// verify checks that every gap was reported, and that each message got one number unless a machine
+// loss erased its request ID.
 func (r *traceRun) verify() {
 	t := r.t
 	h := r.rec.History()

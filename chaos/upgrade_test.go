@@ -52,7 +52,7 @@ func startUpgradeRig(t *testing.T, oldBin, newBin string) *upgradeRig {
 	var err error
 	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
 		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
-		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // A busy disk must not cause an election during a migration.
+		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // long timeouts, so that a busy disk causes no election
 		Wrap: func(node string, argv []string) []string {
 			own := filepath.Join(r.dir, node)
 			if _, err := os.Stat(own); err != nil {
@@ -105,7 +105,7 @@ func (r *upgradeRig) upgraded() bool {
 	return strings.Count(r.seqctl(r.newBin, "status"), fmt.Sprintf(`"cluster_version":%d`, state.MaxVersion)) == 2
 }
 
-// startLoad returns a function that stops the load and returns its output.
+// startLoad starts a load generator. The returned function stops it and returns its output.
 func (r *upgradeRig) startLoad(bin string) func() string {
 	var out bytes.Buffer
 	cmd := exec.CommandContext(r.t.Context(), filepath.Join(bin, "upgradeload"), r.Addrs()...)

@@ -19,7 +19,7 @@ type watcher struct {
 	told   map[client.Key]int64
 	calls  int
 	missed int
-	// hold, if not nil, blocks the watch callback until it is closed.
+	// If the hold channel is not nil, the watch callback blocks until it is closed.
 	hold chan struct{}
 }
 
